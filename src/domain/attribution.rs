@@ -139,6 +139,7 @@ impl Attribution {
             Outcome::NotSent { text, .. } if is_final => Outcome::Refused {
                 opted_out: false,
                 ambiguous: false,
+                error_code: None,
                 text: format!("{text} (the provider accepts other messages)"),
             },
             // In doubt it returns to the resolver, as after any refusal.

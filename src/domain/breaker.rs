@@ -160,6 +160,7 @@ mod tests {
         let refused = Outcome::Refused {
             opted_out: false,
             ambiguous: false,
+            error_code: None,
             text: String::new(),
         };
         assert_eq!(health_signal(&refused), HealthSignal::Healthy);

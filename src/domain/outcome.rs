@@ -26,6 +26,8 @@ pub enum Outcome {
         opted_out: bool,
         /// The reason is not known to be the recipient or the message: see [`super::attribution`].
         ambiguous: bool,
+        /// See [`super::error_code`].
+        error_code: Option<String>,
         /// The provider's message, sanitized and truncated.
         text: String,
     },
@@ -181,6 +183,15 @@ impl Doubt {
 }
 
 impl Outcome {
+    /// Adds the provider's error code to a refusal.
+    #[must_use]
+    pub fn with_error_code(mut self, code: &str) -> Self {
+        if let Self::Refused { error_code, .. } = &mut self {
+            *error_code = super::error_code::clean(code);
+        }
+        self
+    }
+
     /// Interprets the outcome of a replay. A provider that replays its first response also refused the first request.
     /// Others may check the recipient before the key, so their refusal says nothing about the first request.
     #[must_use]

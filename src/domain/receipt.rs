@@ -73,6 +73,8 @@ pub struct Receipt {
     pub at: Option<DateTime<Utc>>,
     /// The provider's message or code, sanitized and truncated; without the recipient.
     pub text: String,
+    /// Why the delivery failed: see [`super::error_code`].
+    pub error_code: Option<String>,
     /// What it reports beyond this message.
     pub beyond: ReceiptScope,
 }

@@ -99,6 +99,7 @@ fn refused(opted_out: bool) -> Evidence {
     Evidence::Replay(Outcome::Refused {
         opted_out,
         ambiguous: false,
+        error_code: None,
         text: String::new(),
     })
 }

@@ -195,6 +195,7 @@ mod tests {
         Outcome::Refused {
             opted_out,
             ambiguous: false,
+            error_code: None,
             text: String::new(),
         }
     }

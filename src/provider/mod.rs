@@ -10,6 +10,7 @@ pub(crate) mod bytes_tests;
 pub mod client;
 pub mod email_headers;
 pub mod guarantees;
+pub mod listing;
 pub mod log;
 pub mod request;
 pub mod response;
@@ -188,6 +189,11 @@ pub trait Adapter: Send + Sync {
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
         let _ = (lookup, responses);
         LookupStep::failed("the provider does not support lookups")
+    }
+
+    /// The protocol for listing the whole log, if it can be listed.
+    fn listing(&self) -> Option<&dyn listing::LogListing> {
+        None
     }
 
     /// The documented rate limit of the log, which is the default for `lookup_rate`.

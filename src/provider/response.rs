@@ -94,6 +94,7 @@ impl Response {
         Outcome::Refused {
             opted_out: false,
             ambiguous: !names_recipient(&text),
+            error_code: None,
             text,
         }
     }
@@ -104,6 +105,7 @@ impl Response {
         Outcome::Refused {
             opted_out: false,
             ambiguous: false,
+            error_code: None,
             text: self.text(detail),
         }
     }
@@ -114,6 +116,7 @@ impl Response {
         Outcome::Refused {
             opted_out: true,
             ambiguous: false,
+            error_code: None,
             text: self.text(detail),
         }
     }

@@ -64,6 +64,7 @@ impl Learnt {
             Self::Refused => Outcome::Refused {
                 opted_out: false,
                 ambiguous: false,
+                error_code: None,
                 text,
             },
             Self::NotSent(cause) => Outcome::NotSent {

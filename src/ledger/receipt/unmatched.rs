@@ -87,6 +87,7 @@ impl Ledger {
                     opted_out: row.opted_out,
                     at: row.at,
                     text: row.said,
+                    error_code: None,
                     beyond: ReceiptScope::Nothing,
                 };
                 let provider = Arc::from(row.provider);

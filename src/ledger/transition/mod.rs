@@ -240,6 +240,7 @@ impl Move {
                 opted_out: false,
                 at: None,
                 text: "the response arrived late".into(),
+                error_code: None,
                 beyond: ReceiptScope::Nothing,
             },
         })

@@ -205,6 +205,7 @@ impl AwsSmsEvent {
                 .event_timestamp
                 .and_then(DateTime::<Utc>::from_timestamp_millis),
             text: sanitize(&self.event_type, 100),
+            error_code: None,
             beyond: ReceiptScope::Nothing,
         })
     }

@@ -269,6 +269,7 @@ impl BirdEvent {
             opted_out: why == "recipient_opted_out",
             at: self.timestamp,
             text: sanitize(&why, 100),
+            error_code: None,
             beyond: ReceiptScope::Nothing,
         };
         Some(receipt.sent_to(self.data.to.as_str()))

@@ -296,6 +296,7 @@ impl BrevoEvent {
                 .ts_event
                 .and_then(|at| DateTime::<Utc>::from_timestamp(at, 0)),
             text: sanitize(reason, 100),
+            error_code: None,
             beyond,
         };
         Some(receipt.sent_to(self.email.as_deref()))

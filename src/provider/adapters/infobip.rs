@@ -303,6 +303,7 @@ impl InfobipMessage<'_> {
             opted_out: false,
             at: at.map(|at| at.with_timezone(&Utc)),
             text: sanitize(&*self.status.name, 100),
+            error_code: None,
             beyond: ReceiptScope::Nothing,
         })
     }

@@ -330,6 +330,7 @@ impl MailgunEvent {
             opted_out: self.event == "unsubscribed" || self.reason == "suppress-unsubscribe",
             at: self.at(),
             text: sanitize(&self.reason, 100),
+            error_code: None,
             beyond: ReceiptScope::Nothing,
         };
         Some(receipt.sent_to(self.recipient.as_deref()))

@@ -256,6 +256,7 @@ impl PostmarkEvent {
                 opted_out: false,
                 at: self.changed_at,
                 text: String::new(),
+                error_code: None,
                 beyond: ReceiptScope::Unsuppressed(self.recipient?),
             });
         }
@@ -283,6 +284,7 @@ impl PostmarkEvent {
             opted_out: unsubscribed && self.record_type == "SubscriptionChange",
             at: self.delivered_at.or(self.bounced_at).or(self.changed_at),
             text: sanitize(bounce, 100),
+            error_code: None,
             beyond: ReceiptScope::Nothing,
         };
         Some(receipt.sent_to(self.email.or(self.recipient).as_deref()))

@@ -227,6 +227,7 @@ impl ResendEvent {
             opted_out: false,
             at: self.created_at,
             text: sanitize(why.unwrap_or_default(), 100),
+            error_code: None,
             beyond: ReceiptScope::Nothing,
         };
         Some(receipt.sent_to(self.data.to[0].as_str()))

@@ -364,6 +364,7 @@ impl SendGridEvent {
                 .timestamp
                 .and_then(|at| DateTime::from_timestamp(at, 0)),
             text: sanitize(&self.reason, 100),
+            error_code: None,
             beyond,
         };
         Some(receipt.sent_to(self.email.as_deref()))

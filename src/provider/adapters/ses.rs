@@ -305,6 +305,7 @@ impl SesEvent {
             opted_out: details.new_topic_preferences.unsubscribe_all,
             at: details.timestamp.or(self.mail.timestamp),
             text: sanitize(&details.bounce_type, 100),
+            error_code: None,
             beyond,
         };
         Some(

@@ -365,6 +365,7 @@ fn receipt(url: &Url, fields: &[(String, String)]) -> Option<Receipt> {
         opted_out: code == "21610",
         at: None,
         text: sanitize(code, 100),
+        error_code: None,
         beyond: match code {
             // Suspended, or out of credit.
             "30002" => ReceiptScope::Account,

@@ -194,6 +194,7 @@ fn receipt(fields: &BTreeMap<String, String>) -> Option<Receipt> {
         opted_out: false,
         at: at.and_then(|at| DateTime::<Utc>::from_timestamp(at, 0)),
         text: sanitize(field("err-code").unwrap_or_default(), 100),
+        error_code: None,
         beyond: ReceiptScope::Nothing,
     })
 }

@@ -167,6 +167,7 @@ async fn only_an_event_tells_what_became_of_a_text_whose_answer_aws_lost() {
             opted_out: false,
             at: "2026-12-17T09:33:20.123Z".parse().ok(),
             text: "TEXT_DELIVERED".into(),
+            error_code: None,
             beyond: ReceiptScope::Nothing,
         })
     );

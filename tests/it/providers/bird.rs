@@ -188,6 +188,7 @@ async fn birds_events_count_when_signed_a_short_while_ago() {
             opted_out: false,
             at: "2026-12-17T09:00:01Z".parse().ok(),
             text: String::new(),
+            error_code: None,
             beyond: ReceiptScope::Nothing,
         }])
     );

@@ -180,6 +180,7 @@ async fn infobips_reports_count_with_user_and_password_and_come_in_batches() {
             opted_out: false,
             at: "2026-12-17T09:00:01Z".parse().ok(),
             text: "NAME".into(),
+            error_code: None,
             beyond: ReceiptScope::Nothing,
         }
     );

@@ -171,6 +171,7 @@ async fn postmarks_receipts_count_with_user_and_password_only() {
             opted_out: false,
             at: "2026-12-17T09:00:01Z".parse().ok(),
             text: String::new(),
+            error_code: None,
             beyond: ReceiptScope::Nothing,
         }])
     );

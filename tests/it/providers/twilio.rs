@@ -258,6 +258,7 @@ async fn twilios_receipts_count_when_signed_and_name_the_message_in_their_addres
             opted_out: false,
             at: None,
             text: String::new(),
+            error_code: None,
             beyond: ReceiptScope::Nothing,
         }])
     );

@@ -142,6 +142,7 @@ async fn only_a_signed_receipt_tells_what_became_of_a_text_whose_answer_vonage_l
         opted_out: false,
         at: receipts[0].at,
         text: "0".into(),
+        error_code: None,
         beyond: ReceiptScope::Nothing,
     };
     assert_eq!(receipts, [expected]);

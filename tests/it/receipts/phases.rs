@@ -35,6 +35,7 @@ pub fn receipt(reference: Option<Uuid>, id: Option<&str>, delivery: Delivery) ->
             opted_out: false,
             at: None,
             text: String::new(),
+            error_code: None,
             beyond: ReceiptScope::Nothing,
         },
     }

@@ -30,6 +30,7 @@ fn refused(opted_out: bool, text: &str) -> Outcome {
     Outcome::Refused {
         opted_out,
         ambiguous: false,
+        error_code: None,
         text: text.into(),
     }
 }

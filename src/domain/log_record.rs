@@ -1,0 +1,43 @@
+//! One record of a provider's log.
+
+use chrono::{DateTime, Utc};
+use uuid::Uuid;
+
+use super::receipt::Delivery;
+
+/// What a provider's log says about one outbound message. A log of events has several records with the same
+/// `provider_id`, possibly on different pages.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogRecord {
+    /// The provider's message id, in the same format as in its response to the send request.
+    pub provider_id: Option<String>,
+    /// The send key, if the log has it.
+    pub reference: Option<Uuid>,
+    /// The recipient: E.164 with a plus sign, or a bare email address.
+    pub to: Option<String>,
+    /// The sender.
+    pub from: Option<String>,
+    /// The text of an SMS or the subject of an email.
+    pub text: Option<String>,
+    /// When the provider accepted the message. In a log of events, the time of the event.
+    pub at: DateTime<Utc>,
+    /// The delivery status, as a receipt would report it. `None` if the log has none, or an unknown one.
+    pub delivery: Option<Delivery>,
+    /// See [`super::error_code`].
+    pub error_code: Option<String>,
+    /// The recipient has opted out.
+    pub opted_out: bool,
+    /// The number of SMS segments.
+    pub segments: Option<u32>,
+    /// The price of the whole message. Providers add it late, or never.
+    pub cost: Option<Cost>,
+}
+
+/// An amount of money.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cost {
+    /// Millionths of the currency unit. Positive for a charge.
+    pub micros: i64,
+    /// The ISO 4217 code, in upper case.
+    pub currency: String,
+}

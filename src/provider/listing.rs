@@ -1,0 +1,68 @@
+//! Listing a provider's whole log by time, one page per request.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+
+use super::{Request, Response};
+use crate::domain::log_record::LogRecord;
+
+/// The protocol for listing a log. Like [`super::Adapter`], it does no I/O.
+pub trait LogListing: Send + Sync {
+    /// The properties of this log.
+    fn properties(&self) -> ListingProperties;
+
+    /// The request for one page.
+    ///
+    /// # Errors
+    /// If the cursor is invalid. The message contains no secret.
+    fn request(&self, query: &PageQuery<'_>) -> Result<Request, String>;
+
+    /// Parses the response to [`LogListing::request`].
+    ///
+    /// # Errors
+    /// If it is not a page of the log. The message contains no recipient or content.
+    fn page(&self, query: &PageQuery<'_>, response: &Response) -> Result<LogPage, String>;
+}
+
+/// What a caller must know to plan a listing and to interpret it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListingProperties {
+    /// The most records that one request returns.
+    pub page_size: u32,
+    /// How long a message may take to appear.
+    pub settle: Duration,
+    /// How long the log keeps a record.
+    pub retention: Duration,
+    /// The resolution of the time filter: a shorter period costs as many requests as one of this length. `None` if
+    /// there is no filter, so that every listing starts at the newest record.
+    pub resolution: Option<Duration>,
+    /// Whether records of nuncio's messages have the send key.
+    pub has_reference: bool,
+    /// Whether the provider charges for a listing. The resolver never starts such a listing on its own.
+    pub is_paid: bool,
+}
+
+/// One page of a period.
+#[derive(Clone, Copy, Debug)]
+pub struct PageQuery<'a> {
+    /// The period, which is the same for all pages.
+    pub period: &'a Range<DateTime<Utc>>,
+    /// [`LogPage::next`] of the previous page. `None` for the first.
+    pub cursor: Option<&'a str>,
+}
+
+/// The records of one response.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogPage {
+    /// Outbound records, in any order. They may lie outside the period, and may be repeated on another page.
+    pub records: Vec<LogRecord>,
+    /// The cursor of the next page, or `None` after the last. It is all the state of a listing and contains no secret,
+    /// so it can be stored to resume later.
+    pub next: Option<String>,
+    /// How many records could not be parsed.
+    pub unreadable: u32,
+    /// The provider has records in the period that no page will return.
+    pub truncated: bool,
+}
