@@ -41,3 +41,34 @@ pub struct Cost {
     /// The ISO 4217 code, in upper case.
     pub currency: String,
 }
+
+impl Cost {
+    /// Parses a decimal amount. Its sign is ignored, because some providers report a charge as negative. `None` for an
+    /// invalid currency, or an amount that is not a number below a million.
+    #[must_use]
+    pub fn parse(amount: &str, currency: &str) -> Option<Self> {
+        let (amount, currency) = (amount.trim().parse::<f64>().ok()?.abs(), currency.trim());
+        let is_currency = currency.len() == 3 && currency.bytes().all(|c| c.is_ascii_alphabetic());
+        (is_currency && amount < 1e6).then(|| Self {
+            micros: (amount * 1e6).round() as i64,
+            currency: currency.to_ascii_uppercase(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_amount_is_parsed_exactly_or_not_at_all() {
+        let micros = |amount| Cost::parse(amount, "usd").map(|cost| cost.micros);
+        assert_eq!(micros("-0.00790"), Some(7900));
+        assert_eq!(micros("1.005"), Some(1_005_000));
+        assert_eq!(micros("5e-5"), Some(50));
+        for invalid in ["", "0,05", "NaN", "inf", "1e9"] {
+            assert_eq!(micros(invalid), None, "{invalid}");
+        }
+        assert_eq!(Cost::parse("1", "UNKNOWN"), None);
+    }
+}

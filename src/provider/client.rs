@@ -21,6 +21,10 @@ use crate::domain::outcome::{Doubt, NotSent, Outcome};
 /// The maximum size of a response body, in bytes. Real ones have a few hundred.
 pub const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
+/// The maximum size of a page of a whole log, in bytes. Twilio's 1,000 records have 1 MB, or 11 MB with the longest
+/// texts in escaped Unicode.
+pub const MAX_PAGE_BYTES: usize = 16 * 1024 * 1024;
+
 /// Shorter than any request timeout, so that an unreachable provider yields "not sent" instead of a doubt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -175,6 +179,7 @@ impl Client {
         request: Request,
         limit: Duration,
     ) -> Result<Response, RequestFailure> {
+        let max_bytes = request.max_response_bytes;
         let mut request = request.into_reqwest();
         *request.timeout_mut() = Some(limit);
         let client = match is_loopback(request.url()) {
@@ -185,22 +190,26 @@ impl Client {
         let mut response = sent.map_err(|error| failure(error, limit))?;
         let status = response.status().as_u16();
         let headers = std::mem::take(response.headers_mut());
-        let body = read(response, limit).await?;
+        let body = read(response, limit, max_bytes).await?;
         Ok(Response::new(status, headers, body))
     }
 }
 
-async fn read(mut response: reqwest::Response, limit: Duration) -> Result<Bytes, RequestFailure> {
+async fn read(
+    mut response: reqwest::Response,
+    limit: Duration,
+    max_bytes: usize,
+) -> Result<Bytes, RequestFailure> {
     let mut body = BytesMut::new();
     while let Some(chunk) = response
         .chunk()
         .await
         .map_err(|error| failure(error, limit))?
     {
-        if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
+        if body.len() + chunk.len() > max_bytes {
             return Err(RequestFailure::Unknown {
                 cause: Doubt::Unclassified,
-                text: format!("the response exceeds {MAX_RESPONSE_BYTES} bytes"),
+                text: format!("the response exceeds {max_bytes} bytes"),
             });
         }
         body.extend_from_slice(&chunk);

@@ -14,6 +14,7 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 use url::Url;
 
+use super::client::{MAX_PAGE_BYTES, MAX_RESPONSE_BYTES};
 use super::token::TokenSource;
 
 /// A complete HTTP request. The same notification and send key always yield the same bytes.
@@ -33,6 +34,8 @@ pub struct Request {
     pub without_secrets: Option<Bytes>,
     /// Whether the message overrides its channel's sender.
     pub own_sender: bool,
+    /// A larger response fails the request.
+    pub max_response_bytes: usize,
 }
 
 impl Request {
@@ -47,6 +50,7 @@ impl Request {
             body: Bytes::new(),
             without_secrets: None,
             own_sender: false,
+            max_response_bytes: MAX_RESPONSE_BYTES,
         }
     }
 
@@ -93,6 +97,13 @@ impl Request {
     #[must_use]
     pub fn with_credentials(mut self, credentials: &Credentials) -> Self {
         self.credentials = Some(credentials.clone());
+        self
+    }
+
+    /// Allows a response as large as a page of a whole log.
+    #[must_use]
+    pub fn for_listing(mut self) -> Self {
+        self.max_response_bytes = MAX_PAGE_BYTES;
         self
     }
 

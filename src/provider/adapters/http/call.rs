@@ -139,6 +139,7 @@ impl ConfiguredRequest {
                 false => None,
             },
             own_sender: false,
+            max_response_bytes: crate::provider::client::MAX_RESPONSE_BYTES,
         })
     }
 }
