@@ -27,6 +27,9 @@ pub struct LogRecord {
     pub error_code: Option<String>,
     /// The recipient has opted out.
     pub opted_out: bool,
+    /// The provider rejected the message, either in its response or after accepting it, and the log does not say
+    /// which. Such a record proves nothing: it only applies to a row that is already sent under its `provider_id`.
+    pub rejected: bool,
     /// The number of SMS segments.
     pub segments: Option<u32>,
     /// The price of the whole message. Providers add it late, or never.
