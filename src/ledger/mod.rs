@@ -8,6 +8,7 @@
 //! | [`restore`] | detecting a restore or failover, and marking possibly sent rows as in doubt |
 //! | [`quarantine`] | messages that cannot become rows |
 //! | [`receipt`] | delivery receipts |
+//! | [`reconcile`] | comparing a provider's whole log with the ledger |
 //! | [`event`] | outgoing events and webhooks |
 //! | [`suppression`] | the suppression list and its key |
 //! | [`query`] | lookups, lists and searches |
@@ -30,6 +31,7 @@ pub mod event;
 pub mod quarantine;
 pub mod query;
 pub mod receipt;
+pub mod reconcile;
 pub mod restore;
 pub mod retention;
 pub mod schema;

@@ -36,6 +36,7 @@ mod log_health;
 mod lookup;
 mod queue;
 mod reclassify;
+pub mod reconcile;
 mod report;
 mod scheduler;
 mod verdict;

@@ -44,6 +44,7 @@ mod providers;
 mod quarantine;
 mod queries;
 mod receipts;
+mod reconcile;
 mod release;
 mod replay;
 mod replay_record;

@@ -1,0 +1,1 @@
+//! Matches the records of a provider's log or export to notifications.

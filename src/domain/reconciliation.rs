@@ -1,0 +1,229 @@
+//! The result of comparing a provider's whole log with the ledger.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use chrono::{DateTime, Utc};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// The report of one run for one provider.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reconciliation {
+    /// The provider's name in the configuration.
+    pub provider: String,
+    /// Whether the records came from an export instead of the provider's API.
+    pub from_file: bool,
+    /// The start of the period.
+    pub since: DateTime<Utc>,
+    /// The end of the period, exclusive.
+    pub until: DateTime<Utc>,
+    /// When the run ended.
+    pub finished_at: DateTime<Utc>,
+    /// The provider's `reconcile_every`, if it has one. A result much older than this is stale.
+    pub every_seconds: Option<u64>,
+    /// No notification was changed.
+    pub dry_run: bool,
+    /// It continued an interrupted run, and has that run's period.
+    pub resumed: bool,
+    /// The summary.
+    pub status: ReconciliationStatus,
+    /// Exact counts, also of findings that were omitted.
+    pub counts: ReconciliationCounts,
+    /// What could not be compared. Empty if the comparison is complete.
+    pub not_compared: Vec<Limitation>,
+    /// Sorted by channel and country.
+    pub totals: Vec<ReconciliationTotal>,
+    /// Findings beyond the limit of their kind, which are counted but not listed.
+    pub findings_omitted: u64,
+}
+
+/// The summary of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReconciliationStatus {
+    /// Everything was compared, and there is no discrepancy.
+    Matches,
+    /// There is no discrepancy in what could be compared.
+    #[default]
+    Incomplete,
+    /// There are discrepancies. The comparison may be incomplete too.
+    Discrepancies,
+}
+
+/// The counts of a run. Several records with one provider id are one message.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReconciliationCounts {
+    /// Messages in the log.
+    pub log_messages: u64,
+    /// Notifications that the ledger has as sent through this provider, including those just settled.
+    pub ledger_messages: u64,
+    /// Those of them that are in the log.
+    pub matched: u64,
+    /// Notifications that the log proved sent.
+    pub settled: u64,
+    /// Delivery states that no receipt had brought.
+    pub deliveries: u64,
+    /// Notifications that are in doubt and not in the log. A listing does not prove absence.
+    pub in_doubt: u64,
+    /// Notifications that are `sent` and not in the log.
+    pub missing: u64,
+    /// Notifications that are recorded as certainly not sent, and are in the log.
+    pub contradicted: u64,
+    /// Messages beyond the first of each notification, whether or not the ledger counted them.
+    pub extra_copies: u64,
+    /// Those of them that the ledger did not count.
+    pub uncounted_copies: u64,
+    /// Messages that belong to no notification.
+    pub only_in_log: u64,
+    /// Messages of another configured provider that uses the same account.
+    pub other_provider: u64,
+}
+
+impl ReconciliationCounts {
+    /// The sum of everything that an operator should investigate.
+    #[must_use]
+    pub const fn discrepancies(&self) -> u64 {
+        self.missing + self.contradicted + self.uncounted_copies + self.only_in_log
+    }
+}
+
+/// Something that could not be compared.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Limitation {
+    /// The cause.
+    pub reason: LimitationReason,
+    /// The messages that are known to be affected. There may be more.
+    pub messages: u64,
+    /// The cause and its remedy, as a sentence.
+    pub detail: String,
+}
+
+/// Why something could not be compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LimitationReason {
+    /// The provider's log cannot be listed.
+    NoListing,
+    /// The listing ended with an error.
+    ListingFailed,
+    /// The provider withheld records.
+    Truncated,
+    /// Records could not be parsed.
+    Unreadable,
+    /// The period starts before the log's retention.
+    LogRetention,
+    /// The period starts before the ledger's retention.
+    LedgerRetention,
+    /// A restore may have lost the rows.
+    LedgerGap,
+    /// Messages are in flight, or too recent to be in the log.
+    SettleTime,
+    /// Requests were made outside the time that the listing or export covers.
+    NotCovered,
+    /// Messages have no known key or id, and no unique match by recipient and time.
+    Ambiguous,
+}
+
+/// Ledger beside log, for one channel and country.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReconciliationTotal {
+    /// `None` for messages that match no notification.
+    pub channel: Option<String>,
+    /// The ISO 3166 code. `None` for email, and if it is unknown.
+    pub country: Option<String>,
+    /// Sent notifications.
+    pub ledger_messages: u64,
+    /// Their SMS segments, computed from the text.
+    pub ledger_segments: u64,
+    /// Messages in the log.
+    pub log_messages: u64,
+    /// Their SMS segments. `None` if the log has none.
+    pub log_segments: Option<u64>,
+    /// Their cost by currency, in millionths.
+    pub cost_micros: BTreeMap<String, i64>,
+    /// The messages in the log that have a price.
+    pub priced_messages: u64,
+}
+
+/// One notification, or one group of messages that are only in the log. It has no recipient or content.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    /// What was found.
+    pub kind: FindingKind,
+    /// When it was sent. For a group, the start of its hour.
+    pub at: DateTime<Utc>,
+    /// The notification.
+    pub notification_id: Option<Uuid>,
+    /// Its channel.
+    pub channel: Option<String>,
+    /// Its key. Never stored with the finding, because a key may name its recipient.
+    pub key: Option<String>,
+    /// Its phase before the run.
+    pub phase: Option<String>,
+    /// The sender of a group.
+    pub sender: Option<String>,
+    /// The recipients' country.
+    pub country: Option<String>,
+    /// Messages in the log.
+    pub messages: u64,
+    /// Messages that the ledger accounts for.
+    pub expected: u64,
+    /// The provider's ids, or the first few of many.
+    pub provider_ids: Vec<String>,
+}
+
+/// The kinds of findings, most serious first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FindingKind {
+    /// Recorded as certainly not sent, and in the log.
+    Contradicted,
+    /// More copies than the ledger counted.
+    UncountedCopies,
+    /// `sent`, and not in the log.
+    Missing,
+    /// Messages of one sender, country and hour that belong to no notification.
+    OnlyInLog,
+    /// In doubt, and proved sent by the log. Not a discrepancy.
+    Settled,
+}
+
+impl FindingKind {
+    /// Every kind, in order.
+    pub const ALL: [Self; 5] = [
+        Self::Contradicted,
+        Self::UncountedCopies,
+        Self::Missing,
+        Self::OnlyInLog,
+        Self::Settled,
+    ];
+
+    /// The name in JSON and in the ledger.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Contradicted => "contradicted",
+            Self::UncountedCopies => "uncounted_copies",
+            Self::Missing => "missing",
+            Self::OnlyInLog => "only_in_log",
+            Self::Settled => "settled",
+        }
+    }
+}
+
+/// The label for operators.
+impl fmt::Display for FindingKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Contradicted => "Recorded as not sent, but in the log",
+            Self::UncountedCopies => "Copies that the ledger did not count",
+            Self::Missing => "Sent, but not in the log",
+            Self::OnlyInLog => "Only in the log",
+            Self::Settled => "Settled as sent",
+        })
+    }
+}

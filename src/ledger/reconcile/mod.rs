@@ -1,0 +1,3 @@
+//! Reconciliation of a provider's whole log: its working state and its results.
+
+pub mod results;

@@ -1,0 +1,107 @@
+//! The last result of each provider, and its findings.
+
+use chrono::{DateTime, Utc};
+use serde::de::DeserializeOwned;
+
+use crate::domain::reconciliation::{Finding, FindingKind, Reconciliation};
+use crate::ledger::{Ledger, LedgerError};
+
+/// Where the last continuous run left off.
+#[derive(Clone, Copy, Debug)]
+pub struct PreviousRun {
+    /// The end of its period.
+    pub until: DateTime<Utc>,
+    /// Notifications accepted earlier were final before its period.
+    pub scan_from: Option<DateTime<Utc>>,
+}
+
+impl Ledger {
+    /// The last result of each provider, sorted by provider. Dry runs are not stored.
+    pub async fn last_reconciliations(&self) -> Result<Vec<Reconciliation>, LedgerError> {
+        self.run(async |connection| {
+            let reports = sqlx::query_scalar!(
+                r#"select distinct on (provider) report::text as "report!" from reconciliation
+                   order by provider, finished_at desc"#
+            )
+            .fetch_all(connection)
+            .await?;
+            reports.iter().map(|report| decode(report)).collect()
+        })
+        .await
+    }
+
+    /// Each provider's last result with a broken guarantee, if it is less than a day old. Later runs may cover other
+    /// periods, and must not hide it.
+    pub async fn recent_contradictions(&self) -> Result<Vec<Reconciliation>, LedgerError> {
+        self.run(async |connection| {
+            let reports = sqlx::query_scalar!(
+                r#"select distinct on (provider) report::text as "report!" from reconciliation
+                   where finished_at > now() - interval '1 day' and (report->'counts'->>'contradicted')::bigint > 0
+                   order by provider, finished_at desc"#
+            )
+            .fetch_all(connection)
+            .await?;
+            reports.iter().map(|report| decode(report)).collect()
+        })
+        .await
+    }
+
+    /// A page of the findings of a provider's last result, sorted by kind and time.
+    pub async fn reconciliation_findings(
+        &self,
+        provider: &str,
+        kind: Option<FindingKind>,
+        offset: u32,
+        limit: u32,
+    ) -> Result<Vec<Finding>, LedgerError> {
+        self.run(async |connection| {
+            let rows = sqlx::query!(
+                r#"select finding::text as "finding!", (select key from entry where id = page.notification_id) as key
+                   from (
+                        select * from reconciliation_finding
+                        where reconciliation_id = (
+                            select id from reconciliation where provider = $1 order by finished_at desc limit 1)
+                            and ($2::text is null or kind = $2)
+                        order by number offset $3 limit $4
+                   ) page order by number"#,
+                provider,
+                kind.map(FindingKind::as_str),
+                i64::from(offset),
+                i64::from(limit),
+            )
+            .fetch_all(connection)
+            .await?;
+            let mut findings = Vec::new();
+            for row in rows {
+                findings.push(Finding {
+                    key: row.key,
+                    ..decode(&row.finding)?
+                });
+            }
+            Ok(findings)
+        })
+        .await
+    }
+
+    /// The provider's last continuous run.
+    pub async fn previous_reconciliation(
+        &self,
+        provider: &str,
+    ) -> Result<Option<PreviousRun>, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query_as!(
+                PreviousRun,
+                r#"select (report->>'until')::timestamptz as "until!", scan_from from reconciliation
+                   where provider = $1 and is_continuous order by finished_at desc limit 1"#,
+                provider,
+            )
+            .fetch_optional(connection)
+            .await
+        })
+        .await
+    }
+}
+
+pub(super) fn decode<T: DeserializeOwned>(json: &str) -> Result<T, sqlx::Error> {
+    serde_json::from_str(json).map_err(|error| sqlx::Error::Decode(error.into()))
+}

@@ -1,0 +1,1 @@
+//! Reconciliation of a provider's whole log with the ledger.

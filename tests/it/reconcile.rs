@@ -1,0 +1,1 @@
+//! `nuncio reconcile --full` and continuous reconciliation.
