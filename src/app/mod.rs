@@ -5,6 +5,7 @@ mod counters;
 mod drain;
 mod periodic;
 mod start;
+mod stats;
 mod supervisor;
 mod workers;
 

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::drain::WorkerTasks;
 use super::periodic::{monitor_ledger, report_presence, resolve_every};
-use super::{Role, RunningProcess, StartError};
+use super::{Role, RunningProcess, StartError, stats};
 use crate::api::Api;
 use crate::config::Config;
 use crate::console::Console;
@@ -118,6 +118,14 @@ impl RunningProcess {
             self.spawn_background(events.run(self.background_stop.clone()));
         }
         let names = ConfiguredNames::of(config);
+        // Before the first claim, which its lock would delay. The collector retries, and reports a failure.
+        let _ = self.ledger.enable_stats(1).await;
+        let (ledger, background_stop) = (self.ledger.clone(), self.background_stop.clone());
+        self.spawn_background(stats::collect(
+            ledger,
+            names.channels.clone(),
+            background_stop,
+        ));
         warn_of_orphans(&self.ledger, &names).await;
         if is_worker {
             let (ledger, background_stop) = (self.ledger.clone(), self.background_stop.clone());

@@ -32,7 +32,7 @@ pub struct MigrateArgs {
     json: bool,
 }
 
-/// Exits with [`COULD_NOT`] if the event triggers could not be changed.
+/// Exits with [`COULD_NOT`] if triggers could not be changed.
 ///
 /// # Errors
 /// When an index is missing behind PgBouncer, or the ledger or the terminal fails.
@@ -68,7 +68,7 @@ pub async fn run(
     })?;
     if report.incomplete {
         print_stderr(
-            &"nuncio: cannot change the event triggers, because the ledger's tables are busy or belong to another database user: run this again as their owner",
+            &"nuncio: cannot change the triggers for events or statistics, because the ledger's tables are busy or belong to another database user: run this again as their owner",
         );
         return Ok(COULD_NOT);
     }

@@ -13,6 +13,7 @@
 //! | [`suppression`] | the suppression list and its key |
 //! | [`query`] | lookups, lists and searches |
 //! | [`status`] | health, backlog and worker statistics |
+//! | [`stats`] | delivery statistics: rollups and their collector |
 //! | [`control`] | circuit breakers, pauses, rate limits, operator decisions, the audit log |
 //! | [`retention`] | pruning and erasure |
 //! | [`schema`] | migrations, indexes and session settings |
@@ -35,6 +36,7 @@ pub mod reconcile;
 pub mod restore;
 pub mod retention;
 pub mod schema;
+pub mod stats;
 pub mod status;
 pub mod stream;
 pub mod suppression;

@@ -1,4 +1,4 @@
-//! Updates the schema, builds missing indexes, and installs the event triggers of the configured destinations.
+//! Updates the schema, builds missing indexes, and installs the triggers for statistics and configured events.
 
 use serde::Serialize;
 
@@ -19,7 +19,7 @@ pub(crate) struct MigrateRequest<'a> {
 pub(crate) struct MigrateReport {
     pub(crate) built: Vec<String>,
     pub(crate) events_dropped: Vec<&'static str>,
-    /// Some event triggers could not be changed.
+    /// Some triggers could not be changed.
     #[serde(skip)]
     pub(crate) incomplete: bool,
 }
@@ -41,6 +41,7 @@ pub(crate) async fn migrate(
         }
         report.built = ledger.build_indexes(progress).await?;
     }
+    report.incomplete = !ledger.enable_stats(MAX_LOCK_ATTEMPTS).await?;
     for destination in request.events {
         report.incomplete |= !ledger
             .enable_events(*destination, MAX_LOCK_ATTEMPTS)

@@ -130,9 +130,10 @@ impl Ledger {
                 "with gone as (
                     delete from channel_minute where at < now() - interval '1 day'
                  ), accepted as (
-                    select channel, count(*) as many from entry
-                    where accepted_at >= date_trunc('minute', now()) - interval '1 minute'
-                        and accepted_at < date_trunc('minute', now())
+                    -- For the consoles of older versions.
+                    select channel, sum(count) as many from stats_rollup
+                    where seconds = 60 and not detailed and status = 'accepted'
+                        and at = date_trunc('minute', now()) - interval '1 minute'
                     group by channel
                  )
                  insert into channel_minute (at, channel, accepted, waiting, in_doubt, parked)

@@ -1,0 +1,37 @@
+//! Why a notification was not sent or did not arrive.
+//!
+//! A reason is a stable code. Where none is recorded, the ledger uses the name of the phase or delivery status.
+
+use super::outcome::{Outcome, label};
+use super::phase::Phase;
+
+/// The reason of a notification that failed without a refusal.
+pub const ATTEMPTS_EXHAUSTED: &str = "attempts_exhausted";
+
+/// A reason and the provider's error code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// Such as `refused` or `opted_out`.
+    pub reason: &'static str,
+    /// See [`super::error_code`].
+    pub code: Option<String>,
+}
+
+impl Failure {
+    /// Why a notification enters `phase`, given the outcome of its last request if that is known. `None` if the phase
+    /// says it all.
+    #[must_use]
+    pub fn of(phase: Phase, outcome: Option<&Outcome>) -> Option<Self> {
+        let reason = match (phase, outcome) {
+            (Phase::Failed, Some(refusal @ Outcome::Refused { .. })) => label(refusal),
+            (Phase::Failed, _) => ATTEMPTS_EXHAUSTED,
+            (Phase::Suppressed, Some(outcome)) => label(outcome),
+            (_, _) => return None,
+        };
+        let code = outcome.and_then(|outcome| match outcome {
+            Outcome::Refused { error_code, .. } => error_code.clone(),
+            Outcome::Accepted { .. } | Outcome::NotSent { .. } | Outcome::Unknown { .. } => None,
+        });
+        Some(Self { reason, code })
+    }
+}

@@ -1,0 +1,165 @@
+//! Delivery statistics: what is counted, and how counts add up.
+
+mod histogram;
+pub mod period;
+pub mod rollup;
+
+use serde::Serialize;
+
+pub use self::histogram::Histogram;
+use super::failure::ATTEMPTS_EXHAUSTED;
+use super::phase::Phase;
+use super::receipt::Delivery;
+
+/// What statistics can be grouped by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dimension {
+    /// The channel.
+    Channel,
+    /// The provider of the last attempt.
+    Provider,
+    /// See [`super::country`].
+    Country,
+    /// The provider's error code, or else the reason: see [`super::failure`].
+    Error,
+}
+
+impl Dimension {
+    /// Every one.
+    pub const ALL: [Self; 4] = [Self::Channel, Self::Provider, Self::Country, Self::Error];
+
+    /// The name on the command line and in JSON.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Channel => "channel",
+            Self::Provider => "provider",
+            Self::Country => "country",
+            Self::Error => "error",
+        }
+    }
+}
+
+/// What a group has in common. A field is `None` if it is not grouped by, or has no value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
+pub struct GroupKey {
+    /// The channel.
+    pub channel: Option<String>,
+    /// The provider.
+    pub provider: Option<String>,
+    /// The region code.
+    pub country: Option<String>,
+    /// The error code or reason.
+    pub error: Option<String>,
+}
+
+impl GroupKey {
+    /// The value of one dimension.
+    #[must_use]
+    pub fn get(&self, dimension: Dimension) -> Option<&str> {
+        match dimension {
+            Dimension::Channel => self.channel.as_deref(),
+            Dimension::Provider => self.provider.as_deref(),
+            Dimension::Country => self.country.as_deref(),
+            Dimension::Error => self.error.as_deref(),
+        }
+    }
+}
+
+/// Counts of notifications by their current status. All but `accepted` count a notification at the time it was sent or
+/// became final.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Totals {
+    /// Recorded in the ledger.
+    pub accepted: u64,
+    /// Accepted by the provider.
+    pub sent: u64,
+    /// Sent and delivered.
+    pub delivered: u64,
+    /// Sent and reported undelivered.
+    pub undelivered: u64,
+    /// Sent and bounced.
+    pub bounced: u64,
+    /// Sent and reported as spam.
+    pub complained: u64,
+    /// Sent, with no receipt of any kind.
+    pub without_receipt: u64,
+    /// Refused, or out of attempts.
+    pub failed: u64,
+    /// Failed, and not known to have run out of attempts.
+    pub refused: u64,
+    /// Expired before it was sent.
+    pub expired: u64,
+    /// Stopped by the suppression list or a guard.
+    pub suppressed: u64,
+    /// Overtaken in its stream.
+    pub superseded: u64,
+    /// Cancelled.
+    pub cancelled: u64,
+    /// Closed in doubt.
+    pub unconfirmed: u64,
+    /// SMS segments of those sent.
+    pub segments: u64,
+    /// From due to sent.
+    pub time_to_send: Histogram,
+}
+
+impl Totals {
+    /// Adds `other`.
+    pub fn merge(&mut self, other: &Self) {
+        self.accepted += other.accepted;
+        self.sent += other.sent;
+        self.delivered += other.delivered;
+        self.undelivered += other.undelivered;
+        self.bounced += other.bounced;
+        self.complained += other.complained;
+        self.without_receipt += other.without_receipt;
+        self.failed += other.failed;
+        self.refused += other.refused;
+        self.expired += other.expired;
+        self.suppressed += other.suppressed;
+        self.superseded += other.superseded;
+        self.cancelled += other.cancelled;
+        self.unconfirmed += other.unconfirmed;
+        self.segments += other.segments;
+        self.time_to_send.merge(&other.time_to_send);
+    }
+
+    /// Adds notifications with a stored [`status`]. One that a newer version has added is ignored.
+    pub fn add(&mut self, status: &str, count: u64) {
+        let counters: &mut [&mut u64] = match status {
+            ACCEPTED => &mut [&mut self.accepted],
+            "sent" => &mut [&mut self.sent, &mut self.without_receipt],
+            "forwarded" => &mut [&mut self.sent],
+            "delivered" => &mut [&mut self.sent, &mut self.delivered],
+            "undelivered" => &mut [&mut self.sent, &mut self.undelivered],
+            "bounced" => &mut [&mut self.sent, &mut self.bounced],
+            "complained" => &mut [&mut self.sent, &mut self.complained],
+            "failed" => &mut [&mut self.failed, &mut self.refused],
+            ATTEMPTS_EXHAUSTED => &mut [&mut self.failed],
+            "expired" => &mut [&mut self.expired],
+            "suppressed" => &mut [&mut self.suppressed],
+            "superseded" => &mut [&mut self.superseded],
+            "cancelled" => &mut [&mut self.cancelled],
+            "unconfirmed" => &mut [&mut self.unconfirmed],
+            _ => &mut [],
+        };
+        for counter in counters {
+            **counter += count;
+        }
+    }
+}
+
+/// The status under which every notification is counted, at the time it was recorded.
+const ACCEPTED: &str = "accepted";
+
+/// The status under which a final notification is counted, in addition to being accepted.
+#[must_use]
+pub fn status(phase: Phase, delivery: Option<Delivery>, reason: Option<&str>) -> &'static str {
+    match (phase, delivery) {
+        (Phase::Sent, Some(Delivery::Accepted)) => Delivery::Forwarded.as_str(),
+        (Phase::Sent, Some(delivery)) => delivery.as_str(),
+        (Phase::Failed, _) if reason == Some(ATTEMPTS_EXHAUSTED) => ATTEMPTS_EXHAUSTED,
+        (_, _) => phase.as_str(),
+    }
+}

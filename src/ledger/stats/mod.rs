@@ -1,0 +1,282 @@
+//! Delivery statistics: reading the rollups that running processes maintain.
+//!
+//! `collect` counts each notification once, in order of `accepted_at`. A trigger logs the previous state of every later
+//! change, by a worker of any version, and `collect` replaces that state's contribution with the current one. Each step
+//! is one statement fenced by `stats_state.version`, so any number of processes may collect.
+
+mod collect;
+mod coverage;
+mod rows;
+mod state;
+mod write;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+
+pub use self::collect::StatsPass;
+pub use self::coverage::Coverage;
+use super::query::notifications::Moment;
+use super::{Ledger, LedgerError};
+use crate::domain::stats::period::{self, DAY, MINUTE, RESOLUTIONS, Resolution, Span};
+use crate::domain::stats::{Dimension, GroupKey, Histogram, Totals};
+
+/// A period, a grouping and filters.
+#[derive(Clone, Debug)]
+pub struct StatsQuery {
+    /// The start of the period.
+    pub since: Moment,
+    /// Its end. Defaults to now.
+    pub until: Option<Moment>,
+    /// What to group by.
+    pub by: Vec<Dimension>,
+    /// Only this channel.
+    pub channel: Option<String>,
+    /// Only this provider.
+    pub provider: Option<String>,
+    /// Only this region.
+    pub country: Option<String>,
+    /// Only this error code or reason.
+    pub error: Option<String>,
+}
+
+impl StatsQuery {
+    /// Everything in the `period` up to now.
+    #[must_use]
+    pub fn last(period: Duration, by: &[Dimension]) -> Self {
+        Self {
+            since: Moment::Ago(period),
+            until: None,
+            by: by.to_vec(),
+            channel: None,
+            provider: None,
+            country: None,
+            error: None,
+        }
+    }
+
+    fn range(&self, now: DateTime<Utc>) -> (DateTime<Utc>, DateTime<Utc>) {
+        let until = self.until.map_or(now, |until| until.at(now).min(now));
+        (self.since.at(now).min(until), until)
+    }
+}
+
+/// One group's totals.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StatsGroup {
+    /// What it has in common.
+    pub key: GroupKey,
+    /// Its counts.
+    pub totals: Totals,
+}
+
+/// Totals over a period.
+#[derive(Clone, Debug)]
+pub struct StatsReport {
+    /// The period, and how much of it is known.
+    pub coverage: Coverage,
+    /// Sorted by key.
+    pub groups: Vec<StatsGroup>,
+}
+
+impl StatsReport {
+    /// The sum of all groups.
+    #[must_use]
+    pub fn total(&self) -> Totals {
+        let mut total = Totals::default();
+        (self.groups.iter()).for_each(|group| total.merge(&group.totals));
+        total
+    }
+}
+
+/// One group's totals over time.
+#[derive(Clone, Debug)]
+pub struct StatsLine {
+    /// What the group has in common.
+    pub key: GroupKey,
+    /// One per step. `None` where nothing was collected.
+    pub points: Vec<Option<Totals>>,
+}
+
+/// Totals per step of a period.
+#[derive(Clone, Debug)]
+pub struct StatsSeries {
+    /// The period, and how much of it is known.
+    pub coverage: Coverage,
+    /// The start of each step.
+    pub starts: Vec<DateTime<Utc>>,
+    /// Sorted by key. Exactly one if nothing is grouped by.
+    pub lines: Vec<StatsLine>,
+}
+
+/// Totals by group and by the start of their step, in seconds since the epoch.
+type Sums = BTreeMap<GroupKey, BTreeMap<i64, Totals>>;
+
+impl Ledger {
+    /// Totals by group. The period is rounded outwards to the finest buckets that are still kept.
+    pub async fn stats(&self, query: &StatsQuery) -> Result<StatsReport, LedgerError> {
+        let state = self.stats_state().await?;
+        let now = state.now;
+        let (since, until) = query.range(now);
+        let since = period::floor(since, Resolution::finest_at(since, now).seconds);
+        let until = period::ceil(until, Resolution::finest_at(until, now).seconds);
+        let coverage = Coverage::of(&state, since, until, DAY);
+        // The current day's bucket ends now, and replaces many smaller ones.
+        let end = match until >= now {
+            true => period::ceil(until, DAY.seconds),
+            false => until,
+        };
+        let sums = match coverage.as_of {
+            Some(_) => self.sum(query, &period::cover(since, end), None).await?,
+            None => Sums::new(),
+        };
+        let groups = sums.into_iter().map(|(key, mut steps)| StatsGroup {
+            key,
+            totals: steps.remove(&0).unwrap_or_default(),
+        });
+        let groups = groups.collect();
+        Ok(StatsReport { coverage, groups })
+    }
+
+    /// Totals by group and `step`, which is rounded down to whole minutes. Steps are aligned to the epoch.
+    pub async fn stats_series(
+        &self,
+        query: &StatsQuery,
+        step: Duration,
+    ) -> Result<StatsSeries, LedgerError> {
+        let state = self.stats_state().await?;
+        let step = i32::try_from(step.as_secs()).unwrap_or(i32::MAX);
+        let step = (step - step % MINUTE.seconds).max(MINUTE.seconds);
+        let mut dividing = RESOLUTIONS.into_iter();
+        let resolution = dividing.rfind(|one| step % one.seconds == 0);
+        let resolution = resolution.unwrap_or(MINUTE);
+        let (since, until) = query.range(state.now);
+        let (since, until) = (period::floor(since, step), period::ceil(until, step));
+        let coverage = Coverage::of(&state, since, until, resolution);
+        let span = Span {
+            resolution,
+            since,
+            until,
+        };
+        let mut sums = match coverage.as_of {
+            Some(_) => self.sum(query, &[span], Some(step)).await?,
+            None => Sums::new(),
+        };
+        if query.by.is_empty() {
+            sums.entry(GroupKey::default()).or_default();
+        }
+        let next = |start: &DateTime<Utc>| Some(*start + TimeDelta::seconds(step.into()));
+        let starts = std::iter::successors(Some(since), next);
+        let starts: Vec<DateTime<Utc>> = starts.take_while(|start| *start < until).collect();
+        let lines = sums.into_iter().map(|(key, mut steps)| {
+            let points = starts.iter().map(|start| {
+                let totals = steps.remove(&start.timestamp()).unwrap_or_default();
+                coverage.includes(*start).then_some(totals)
+            });
+            let points = points.collect();
+            StatsLine { key, points }
+        });
+        let lines = lines.collect();
+        Ok(StatsSeries {
+            coverage,
+            starts,
+            lines,
+        })
+    }
+
+    /// Sums the rollups in `spans`. Without a `step`, everything is in step 0.
+    async fn sum(
+        &self,
+        query: &StatsQuery,
+        spans: &[Span],
+        step: Option<i32>,
+    ) -> Result<Sums, LedgerError> {
+        let [channel, provider, country, error] = Dimension::ALL.map(|one| query.by.contains(&one));
+        let detailed = country || error || query.country.is_some() || query.error.is_some();
+        let seconds: Vec<i32> = spans.iter().map(|span| span.resolution.seconds).collect();
+        let (since, until): (Vec<_>, Vec<_>) =
+            spans.iter().map(|span| (span.since, span.until)).unzip();
+        let rows = self.run(async |connection| {
+            sqlx::query!(
+                r#"
+                select case when $5 then channel end as channel, case when $6 then provider end as provider,
+                    case when $7 then nullif(country, '') end as country,
+                    case when $8 then nullif(error, '') end as error,
+                    date_part('epoch', at)::bigint / $9::int * $9 as step, status as "status!",
+                    sum(count)::bigint as "count!", sum(segments)::bigint as "segments!",
+                    string_agg(time_to_send, '') as "time_to_send!"
+                from unnest($1::int[], $2::timestamptz[], $3::timestamptz[]) as s(seconds, since, until)
+                join stats_rollup r on r.seconds = s.seconds and detailed = $4 and at >= s.since and at < s.until
+                where ($10::text is null or channel = $10) and ($11::text is null or provider = $11)
+                    and ($12::text is null or country = $12) and ($13::text is null or error = $13)
+                group by 1, 2, 3, 4, 5, 6
+                "#,
+                &seconds,
+                &since,
+                &until,
+                detailed,
+                channel,
+                provider,
+                country,
+                error,
+                step,
+                query.channel,
+                query.provider,
+                query.country,
+                query.error,
+            )
+            .fetch_all(connection)
+            .await
+        });
+        let mut sums = Sums::new();
+        for row in rows.await? {
+            let key = GroupKey {
+                channel: row.channel,
+                provider: row.provider,
+                country: row.country,
+                error: row.error,
+            };
+            let steps = sums.entry(key).or_default();
+            let totals = steps.entry(row.step.unwrap_or(0)).or_default();
+            totals.add(&row.status, u64::try_from(row.count).unwrap_or(0));
+            totals.segments += u64::try_from(row.segments).unwrap_or(0);
+            (totals.time_to_send).merge(&Histogram::decode(&row.time_to_send));
+        }
+        Ok(sums)
+    }
+
+    /// When each provider last pushed a receipt to a process of this or a later version.
+    pub async fn last_receipts(&self) -> Result<Vec<(String, DateTime<Utc>)>, LedgerError> {
+        let rows = self.run(async |connection| {
+            sqlx::query!(
+                r#"select provider, max(at) as "at!" from last_receipt group by 1 order by 1"#
+            )
+            .fetch_all(connection)
+            .await
+        });
+        let rows = rows.await?.into_iter();
+        Ok(rows.map(|row| (row.provider, row.at)).collect())
+    }
+
+    /// Records that these providers have pushed receipts. Writes at most every five seconds.
+    pub async fn record_receipt_arrival(&self, providers: &[&str]) -> Result<(), LedgerError> {
+        self.run(async |connection| {
+            sqlx::query!(
+                "with renewed as (
+                    update last_receipt set at = now() where ctid = any(array(
+                        select ctid from last_receipt
+                        where provider = any($1) and at < now() - interval '5 seconds' for update skip locked))
+                 )
+                 insert into last_receipt (provider, at)
+                 select name, now() from unnest($1::text[]) name
+                 where not exists (select from last_receipt where provider = name)",
+                providers as &[&str],
+            )
+            .execute(connection)
+            .await
+        })
+        .await?;
+        Ok(())
+    }
+}

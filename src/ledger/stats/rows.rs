@@ -1,0 +1,169 @@
+//! Reads current and previous states of notifications for the collector.
+
+use std::collections::HashMap;
+
+use chrono::{DateTime, Utc};
+use uuid::Uuid;
+
+use crate::domain::country;
+use crate::domain::phase::Phase;
+use crate::domain::receipt::Delivery;
+use crate::domain::segments::segments;
+use crate::domain::stats::rollup::Snapshot;
+use crate::ledger::claim::content::read_content;
+use crate::ledger::{Ledger, LedgerError};
+
+/// When first claims were accepted, by notification.
+pub(super) type Acceptances = HashMap<Uuid, DateTime<Utc>>;
+
+/// A row of `entry` or of `stats_change`.
+pub(super) struct RowState {
+    pub id: Uuid,
+    /// The logged changes that this state accounts for.
+    pub changes: Vec<i64>,
+    pub accepted_at: DateTime<Utc>,
+    pub provider: String,
+    pub phone_prefix: Option<String>,
+    /// The token of a first claim.
+    pub claim: Option<Uuid>,
+    phase: Phase,
+    delivery: Option<Delivery>,
+    reason: Option<String>,
+    code: Option<String>,
+    send_at: Option<DateTime<Utc>>,
+    last_request_at: Option<DateTime<Utc>>,
+    settled_at: Option<DateTime<Utc>>,
+    /// Empty in a previous state.
+    channel: String,
+    /// Only in the current state of an SMS that may have several segments.
+    content: Option<Vec<u8>>,
+}
+
+impl RowState {
+    /// This state of the notification whose current state is `current`.
+    pub fn snapshot<'s>(&'s self, current: &'s Self, acceptances: &Acceptances) -> Snapshot<'s> {
+        let accepted = self.claim.and_then(|_| acceptances.get(&self.id).copied());
+        Snapshot {
+            channel: &current.channel,
+            provider: &self.provider,
+            country: self.phone_prefix.as_deref().and_then(country::of),
+            segments: current.segments(),
+            phase: accepted.map_or(self.phase, |_| Phase::Sent),
+            delivery: self.delivery,
+            reason: self.reason.as_deref(),
+            error_code: self.code.as_deref(),
+            accepted_at: self.accepted_at,
+            send_at: self.send_at,
+            last_request_at: self.last_request_at,
+            settled_at: self.settled_at.or(accepted),
+        }
+    }
+
+    /// Zero once it is erased, so its segments stay where they were counted.
+    fn segments(&self) -> u32 {
+        let content = self.content.as_deref().map(read_content);
+        match content.and_then(|content| content.ok()?.text) {
+            Some(text) => segments(&text),
+            None => self.phone_prefix.is_some().into(),
+        }
+    }
+}
+
+impl Ledger {
+    /// The notifications that were accepted in `range`, and those with these `ids`.
+    pub(super) async fn current_states(
+        &self,
+        range: Option<(DateTime<Utc>, DateTime<Utc>)>,
+        ids: &[Uuid],
+    ) -> Result<Vec<RowState>, LedgerError> {
+        let (since, until) = range.unzip();
+        self.run(async |connection| {
+            sqlx::query_as!(
+                RowState,
+                r#"
+                select id as "id!", accepted_at as "accepted_at!", channel as "channel!", provider as "provider!",
+                    phone_prefix(recipient), phase as "phase!: Phase", delivery as "delivery: Delivery",
+                    case when phase = 'sending' and due_at is null then owner end as claim,
+                    error.reason, error.code, send_at, last_request_at, settled_at,
+                    -- Up to 70 bytes of text are one segment.
+                    case when starts_with(recipient, '+') and strpos(recipient, '@') = 0
+                        and octet_length(content) > 70 + length('{"text":""}') then content end as content,
+                    array(select position from stats_change where notification_id = e.id) as "changes!"
+                from (
+                    select * from entry where accepted_at >= $1 and accepted_at < $2
+                    union all
+                    select * from entry where id = any($3)
+                ) e
+                left join lateral notification_error(id, attempt, phase::text, settled_at, delivery::text, delivery_at)
+                    error on true
+                "#,
+                since,
+                until,
+                ids,
+            )
+            .fetch_all(connection)
+            .await
+        })
+        .await
+    }
+
+    /// For up to `limit` changed notifications with ids above `after`, in order: the state before their first logged
+    /// change.
+    pub(super) async fn previous_states(
+        &self,
+        after: Uuid,
+        limit: i64,
+    ) -> Result<Vec<RowState>, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query_as!(
+                RowState,
+                r#"
+                select notification_id as "id!", accepted_at as "accepted_at!", '' as "channel!",
+                    provider as "provider!", phone_prefix, phase::phase as "phase!: Phase",
+                    delivery::delivery as "delivery: Delivery", claim,
+                    error.reason, error.code, send_at, last_request_at, settled_at, null::bytea as content,
+                    changes as "changes!"
+                from (
+                    select notification_id as id, array_agg(position) as changes from stats_change
+                    where notification_id > $1 group by 1 order by 1 limit $2
+                ) changed
+                cross join lateral (
+                    select * from stats_change where notification_id = changed.id order by position limit 1) first
+                left join lateral notification_error(notification_id, attempt, phase, settled_at, delivery, delivery_at)
+                    error on true
+                order by changed.id
+                "#,
+                after,
+                limit,
+            )
+            .fetch_all(connection)
+            .await
+        })
+        .await
+    }
+
+    /// The acceptances of the first claims among these states. Reading whole batches costs Postgres far less than the
+    /// view `notification`, which searches a batch for each row.
+    pub(super) async fn acceptances(
+        &self,
+        mut tokens: Vec<Uuid>,
+    ) -> Result<Acceptances, LedgerError> {
+        tokens.sort_unstable();
+        tokens.dedup();
+        if tokens.is_empty() {
+            return Ok(Acceptances::new());
+        }
+        let batches = self.run(async |connection| {
+            sqlx::query!(
+                // If an outcome was written twice, the first comes last and wins.
+                "select at, ids from acceptance where token = any($1) order by at + interval '0' desc",
+                &tokens,
+            )
+            .fetch_all(connection)
+            .await
+        });
+        let batches = batches.await?.into_iter();
+        let each = batches.flat_map(|batch| batch.ids.into_iter().map(move |id| (id, batch.at)));
+        Ok(each.collect())
+    }
+}
