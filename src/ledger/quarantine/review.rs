@@ -57,12 +57,23 @@ impl Ledger {
         filter: &Filter,
         limit: Option<u32>,
     ) -> Result<Vec<QuarantinedRow>, LedgerError> {
-        self.select_quarantined(None, filter, limit).await
+        self.select_quarantined(None, filter, None, limit).await
+    }
+
+    /// A page of [`Ledger::quarantined`]: the messages that sort after this `last_at` and id.
+    pub async fn quarantined_after(
+        &self,
+        filter: &Filter,
+        after: Option<(DateTime<Utc>, i64)>,
+        limit: u32,
+    ) -> Result<Vec<QuarantinedRow>, LedgerError> {
+        self.select_quarantined(None, filter, after, Some(limit))
+            .await
     }
 
     /// The quarantined messages with these ids, in any state.
     pub async fn quarantined_by_id(&self, ids: &[i64]) -> Result<Vec<QuarantinedRow>, LedgerError> {
-        self.select_quarantined(Some(ids), &Filter::default(), None)
+        self.select_quarantined(Some(ids), &Filter::default(), None, None)
             .await
     }
 
@@ -70,6 +81,7 @@ impl Ledger {
         &self,
         ids: Option<&[i64]>,
         filter: &Filter,
+        after: Option<(DateTime<Utc>, i64)>,
         limit: Option<u32>,
     ) -> Result<Vec<QuarantinedRow>, LedgerError> {
         let (since, since_ago) = moment_params(filter.since);
@@ -89,6 +101,7 @@ impl Ledger {
                         coalesce($5::timestamptz, now() - make_interval(secs => $6), '-infinity')
                     and last_at <
                         coalesce($7::timestamptz, now() - make_interval(secs => $8), 'infinity')
+                    and ($11::bigint is null or (last_at, id) < ($10::timestamptz, $11))
                  order by last_at desc, id desc limit $9"#,
                 ids,
                 &filter.reasons,
@@ -99,6 +112,8 @@ impl Ledger {
                 until,
                 until_ago,
                 limit.map(i64::from),
+                after.map(|(last_at, _)| last_at),
+                after.map(|(_, id)| id),
             )
             .fetch_all(connection)
             .await

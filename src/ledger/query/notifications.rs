@@ -79,6 +79,19 @@ pub struct Filter {
     pub queue: Option<String>,
     /// Still in quarantine: not released or dropped.
     pub held: bool,
+    /// Notifications that sort after this one, for keyset pagination.
+    pub after: Option<RowPosition>,
+}
+
+/// A notification's sort key in [`Ledger::rows`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RowPosition {
+    /// When its doubt began. Only stuck notifications are sorted by it.
+    pub doubt_since: DateTime<Utc>,
+    /// When it was accepted.
+    pub accepted_at: DateTime<Utc>,
+    /// Its id.
+    pub id: Uuid,
 }
 
 impl Filter {
@@ -166,6 +179,10 @@ impl Ledger {
                         or send_at >= coalesce($17, now() - make_interval(secs => $18)))
                     and (num_nonnulls($19::timestamptz, $20::float8) = 0
                         or send_at < coalesce($19, now() - make_interval(secs => $20)))
+                    -- The two `accepted_at` change sides, because that column is sorted in descending order.
+                    and ($23::uuid is null
+                        or (case when $2 then coalesce(doubt_since, due_at, last_request_at) else $21::timestamptz end,
+                            $22::timestamptz, id) > ($21, accepted_at, $23))
                 order by case when $2 then coalesce(doubt_since, due_at, last_request_at) end,
                     case when $1 is null and cardinality($3) = 1 and 'sent' <> all($3) then entry_phase end desc,
                     -- Keeps Postgres from scanning the time index when ids are given.
@@ -192,6 +209,9 @@ impl Ledger {
                 send_from_ago,
                 send_before,
                 send_before_ago,
+                filter.after.map(|last| last.doubt_since),
+                filter.after.map(|last| last.accepted_at),
+                filter.after.map(|last| last.id),
             )
             .fetch_all(connection)
             .await?;
@@ -294,6 +314,9 @@ impl Ledger {
                         or send_at >= coalesce($17, now() - make_interval(secs => $18)))
                     and (num_nonnulls($19::timestamptz, $20::float8) = 0
                         or send_at < coalesce($19, now() - make_interval(secs => $20)))
+                    and ($23::uuid is null
+                        or (case when $3 then coalesce(doubt_since, look_at) else $21::timestamptz end,
+                            $22::timestamptz, id) > ($21, accepted_at, $23))
                 order by case when $3 then coalesce(doubt_since, look_at) end, accepted_at desc, id
                 limit $11
                 "#,
@@ -318,6 +341,9 @@ impl Ledger {
                 send_from_ago,
                 send_before,
                 send_before_ago,
+                filter.after.map(|last| last.doubt_since),
+                filter.after.map(|last| last.accepted_at),
+                filter.after.map(|last| last.id),
             )
             .fetch_all(connection)
             .await
