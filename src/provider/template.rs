@@ -18,13 +18,14 @@ use crate::section::{Env, KeyLocation, ParseContext, Section};
 /// another name would be a second message.
 ///
 /// `dedupe` is part of it: whether a request may be replayed depends on what was declared when it was made.
-const EXCLUDED_KEYS: [&str; 17] = [
+const EXCLUDED_KEYS: &[&str] = &[
     "allow_plain_http",
     "auth",
     "edge",
     "helo_name",
     "host",
     "idempotency_key",
+    "listing",
     "lookup",
     "lookup_rate",
     "rate",
@@ -34,6 +35,7 @@ const EXCLUDED_KEYS: [&str; 17] = [
     "retention",
     "settle",
     "smtputf8",
+    "statuses",
     "test_url",
     "url",
 ];

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use ring::hmac;
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
@@ -152,8 +152,9 @@ pub(crate) fn verify_hex_hmac(
         .map_err(|_| WebhookError::Unauthenticated("wrong signature"))
 }
 
-/// Basic authentication for providers that do not sign webhooks.
+/// Basic authentication, or a token in a header, for providers that do not sign webhooks.
 pub struct BasicAuth {
+    header: HeaderName,
     expected: SecretString,
 }
 
@@ -164,19 +165,26 @@ impl BasicAuth {
         let user = receipts.secret("user");
         let password = receipts.secret("password");
         receipts.finish();
-        let Credentials::Header(_, value) = Credentials::basic(&user?, &password?).ok()? else {
+        let Credentials::Header(name, value) = Credentials::basic(&user?, &password?).ok()? else {
             return None;
         };
-        let expected = value.to_str().ok()?.to_owned().into();
-        Some(Self { expected })
+        Some(Self::of_header(name, &value))
     }
 
-    /// Verifies the `Authorization` header.
+    /// Expects a header with exactly this value.
+    pub(crate) fn of_header(header: HeaderName, value: &HeaderValue) -> Self {
+        let expected = String::from_utf8_lossy(value.as_bytes())
+            .into_owned()
+            .into();
+        Self { header, expected }
+    }
+
+    /// Verifies the header.
     ///
     /// # Errors
     /// [`WebhookError::Unauthenticated`].
     pub fn check(&self, headers: &HeaderMap) -> Result<(), WebhookError> {
-        let given = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
+        let given = headers.get(&self.header).map(HeaderValue::as_bytes);
         let given = given.ok_or(WebhookError::Unauthenticated("no user and password"))?;
         // Compare hashes, so that timing does not reveal a matching prefix.
         let expected = self.expected.expose_secret().as_bytes();

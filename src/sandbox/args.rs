@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use url::Url;
 
+use super::delivery::DeliveryFault;
 use super::fault::Fault;
 use super::limit::ApiLimit;
 use super::plan::FaultPlan;
+use super::receipts::{DEFAULT_TOKEN, Webhook, webhook_url};
 use super::server::serve;
 use crate::duration;
 use crate::output::terminal;
@@ -36,13 +39,17 @@ pub struct Settings {
     pub jitter: Duration,
     /// Limits of `POST /send`.
     pub send_limit: ApiLimit,
-    /// Limits of `GET /log`.
+    /// Limits of `GET /log` and `GET /messages` together.
     pub log_limit: ApiLimit,
     /// Keep totals only: no records, hence no log, no requests, no counts per reference, and rates
     /// drawn by arrival. For benchmarks.
     pub forget: bool,
     /// Keep the bytes of each request, for `GET /requests?bodies=true`. They count into memory.
     pub keep_bodies: bool,
+    /// Where receipts are posted, until `PUT /receipts` changes it.
+    pub webhook: Option<Webhook>,
+    /// How many messages another application sent in the hour before the start.
+    pub foreign: u64,
 }
 
 impl Default for Settings {
@@ -60,6 +67,8 @@ impl Default for Settings {
             log_limit: ApiLimit::default(),
             forget: false,
             keep_bodies: false,
+            webhook: None,
+            foreign: 0,
         }
     }
 }
@@ -136,6 +145,28 @@ pub struct SandboxArgs {
     /// Keep the bytes of each request, to read them at GET /requests?reference=X&bodies=true.
     #[arg(long)]
     pub keep_bodies: bool,
+
+    /// Report deliveries as failed: "+33" (a prefix), "@example.org", "0.1" (a share), or several
+    /// parts, as in "+33,0.5,code=30005,status=undelivered". Repeatable.
+    #[arg(long, value_name = "RULE")]
+    pub undelivered: Vec<DeliveryFault>,
+
+    /// Post a receipt for each message to this URL, which ends in /receipts/PROVIDER.
+    #[arg(long, value_name = "URL", value_parser = webhook_url, conflicts_with = "forget")]
+    pub receipts: Option<Url>,
+
+    /// The bearer token of receipts.
+    #[arg(long, value_name = "TOKEN", default_value = DEFAULT_TOKEN)]
+    pub receipts_token: String,
+
+    /// Share of receipts that are never posted.
+    #[arg(long, value_name = "RATE", default_value_t = 0.0, value_parser = rate)]
+    pub drop_receipts: f64,
+
+    /// Start with this many messages in the log that another application sent in the last hour.
+    /// They take no memory.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub foreign: u64,
 }
 
 impl SandboxArgs {
@@ -147,6 +178,8 @@ impl SandboxArgs {
             plan: FaultPlan {
                 seed: self.seed,
                 rates,
+                undelivered: self.undelivered.clone(),
+                drop_receipts: self.drop_receipts,
                 ..FaultPlan::default()
             },
             window: self.window,
@@ -160,6 +193,11 @@ impl SandboxArgs {
             log_limit: self.log_limit,
             forget: self.forget,
             keep_bodies: self.keep_bodies,
+            webhook: self.receipts.clone().map(|url| Webhook {
+                url,
+                token: self.receipts_token.clone(),
+            }),
+            foreign: self.foreign,
         }
     }
 }

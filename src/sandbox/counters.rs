@@ -15,10 +15,14 @@ pub(super) struct Counters {
     pub(super) malformed: AtomicCounter,
     /// Requests over the send limit.
     pub(super) throttled: AtomicCounter,
-    /// All lookups in the log, and those over its limit.
+    /// Lookups, pages of listings, and those of both that were over the limit.
     pub(super) lookups: AtomicCounter,
+    pub(super) listings: AtomicCounter,
     pub(super) lookups_throttled: AtomicCounter,
     pub(super) sent: AtomicCounter,
+    /// Receipts that the webhook accepted, and those that it never will.
+    pub(super) receipts_posted: AtomicCounter,
+    pub(super) receipts_dropped: AtomicCounter,
     /// References sent at least once; and those sent more than once.
     #[serde(skip)]
     pub(super) references: AtomicCounter,
@@ -83,7 +87,10 @@ impl Counters {
             &self.throttled,
             &self.lookups,
             &self.lookups_throttled,
+            &self.listings,
             &self.sent,
+            &self.receipts_posted,
+            &self.receipts_dropped,
             &self.references,
             &self.repeated,
             &self.replays,

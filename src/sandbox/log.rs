@@ -1,6 +1,7 @@
 //! `GET /log`: the provider's message log, with its lag, retention and lookup faults.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -8,6 +9,7 @@ use super::plan::{Draw, draw};
 use super::response::{bad_request, failed, html, ok, refused, retry_after};
 use super::state::{Sandbox, micros, rfc3339};
 use super::store::{PhysicalSend, RecordKey, locked};
+use crate::domain::receipt::Delivery;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -28,10 +30,22 @@ pub(super) async fn log(
     let Some(name) = query.reference.as_ref().or(query.to.as_ref()) else {
         return bad_request("name a reference or a recipient: ?reference=… or ?to=…");
     };
+    sandbox.tally.lookups.add();
+    read_log(&sandbox, name, || {
+        ok(&BTreeMap::from([("records", find(&sandbox, &query))]))
+    })
+    .await
+}
+
+/// Applies the log's limit, latency and faults, and then calls `read`. Faults are drawn per `name`.
+pub(super) async fn read_log(
+    sandbox: &Sandbox,
+    name: &str,
+    read: impl FnOnce() -> Response,
+) -> Response {
     let gate = sandbox.gate.arrive();
     let plan = sandbox.plan();
     let latency = plan.settings.log_latency;
-    sandbox.tally.lookups.add();
     let _slot = match plan.log_throttle.admit(sandbox.clock.now_us()) {
         Ok(slot) => slot,
         Err(wait) => {
@@ -50,43 +64,73 @@ pub(super) async fn log(
         Some(LogFault::Nonsense) => return html(StatusCode::OK),
         Some(LogFault::Hang) => sandbox.gate.wait(gate).await,
     }
-    ok(&BTreeMap::from([("records", find(&sandbox, &query))]))
+    read()
 }
 
-#[derive(Serialize)]
-struct LogRecord {
+/// Prices, in millionths of a US dollar.
+const SEGMENT_PRICE: u64 = 7_900;
+const EMAIL_PRICE: u64 = 1_000;
+
+/// A message as lookups, listings and receipts show it.
+#[derive(Debug, Serialize)]
+pub(super) struct LogRecord {
     #[serde(skip)]
     at_us: u64,
     id: String,
-    reference: String,
+    reference: Option<String>,
     to: Box<str>,
+    from: Option<Arc<str>>,
     at: String,
     text_sha256: String,
     status: &'static str,
+    error_code: Option<String>,
+    segments: Option<u32>,
+    price: String,
+    currency: &'static str,
+}
+
+impl LogRecord {
+    pub(super) fn new(sandbox: &Sandbox, reference: Option<String>, sent: &PhysicalSend) -> Self {
+        let segments = (!sent.to.contains('@')).then_some(sent.segments);
+        let price = segments.map_or(EMAIL_PRICE, |count| u64::from(count) * SEGMENT_PRICE);
+        let failure = sent.failure.as_deref();
+        Self {
+            at_us: sent.at_us,
+            id: sandbox.message_id(sent.id),
+            reference,
+            to: sent.to.clone(),
+            from: sent.from.clone(),
+            at: rfc3339(sent.at_us),
+            text_sha256: hex::encode(sent.text_hash),
+            status: failure
+                .map_or(Delivery::Delivered, |failure| failure.status)
+                .as_str(),
+            error_code: failure.map(|failure| failure.code.clone()),
+            segments,
+            price: format!("{}.{:06}", price / 1_000_000, price % 1_000_000),
+            currency: "USD",
+        }
+    }
+}
+
+/// The times of acceptance that the log shows now: older than its lag, and younger than its retention.
+pub(super) fn visible_us(sandbox: &Sandbox) -> Range<u64> {
+    let plan = sandbox.plan();
+    let end = sandbox.clock.now_us() + 1;
+    end.saturating_sub(micros(plan.settings.log_retention))
+        ..end.saturating_sub(micros(plan.settings.log_lag))
 }
 
 /// The matching records, oldest first.
 fn find(sandbox: &Sandbox, query: &LogQuery) -> Vec<LogRecord> {
-    let plan = sandbox.plan();
-    let lag = micros(plan.settings.log_lag);
-    let retention = micros(plan.settings.log_retention);
-    let now = sandbox.clock.now_us();
+    let visible = visible_us(sandbox);
     let shown = |sent: &PhysicalSend| {
-        let age = now.saturating_sub(sent.at_us);
-        age >= lag && age < retention && query.to.as_ref().is_none_or(|to| **to == *sent.to)
+        visible.contains(&sent.at_us) && query.to.as_ref().is_none_or(|to| **to == *sent.to)
     };
     let mut found = Vec::new();
     let mut take = |name: &RecordKey, sends: &[PhysicalSend]| {
         let sends = sends.iter().filter(|sent| shown(sent));
-        found.extend(sends.map(|sent| LogRecord {
-            at_us: sent.at_us,
-            id: sandbox.message_id(sent.id),
-            reference: name.to_string(),
-            to: sent.to.clone(),
-            at: rfc3339(sent.at_us),
-            text_sha256: hex::encode(sent.text_hash),
-            status: "delivered",
-        }));
+        found.extend(sends.map(|sent| LogRecord::new(sandbox, Some(name.to_string()), sent)));
     };
     match &query.reference {
         Some(reference) => {

@@ -4,6 +4,8 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use sha2::{Digest, Sha256};
 
+use crate::domain::segments::segments;
+
 /// A SHA-256 digest.
 pub(super) type Hash = [u8; 32];
 
@@ -13,6 +15,7 @@ pub(super) struct SendBody {
     pub(super) to: String,
     pub(super) reference: String,
     text: Option<String>,
+    from: Option<serde_json::Value>,
     published_us: Option<PublishTime>,
     metadata: Option<SendMetadata>,
 }
@@ -40,6 +43,14 @@ impl SendBody {
 
     pub(super) fn text_hash(&self) -> Hash {
         sha256(self.text.as_deref().unwrap_or_default().as_bytes())
+    }
+
+    pub(super) fn sender(&self) -> Option<&str> {
+        self.from.as_ref()?.as_str()
+    }
+
+    pub(super) fn segments(&self) -> u32 {
+        segments(self.text.as_deref().unwrap_or_default())
     }
 
     /// When it was published, in microseconds since 1970, if it says so.

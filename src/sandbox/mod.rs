@@ -9,7 +9,9 @@
 //! | `args`, `server` | settings and command line; routes and connections |
 //! | `send`, `message`, `response` | `POST /send`, its body and its responses |
 //! | `keys`, `limit` | idempotency keys; rate and concurrency limits |
-//! | `log`, `inspect` | `GET /log`, as real providers have it; endpoints for tests |
+//! | `log`, `listing`, `foreign` | `GET /log` and `GET /messages`, as real providers have them; other applications' messages |
+//! | `delivery`, `receipts` | failed deliveries, and the webhook that reports statuses |
+//! | `inspect` | endpoints for tests |
 //! | `fault`, `plan`, `network` | the faults, which request gets one, and those between caller and provider |
 //! | `state`, `store`, `counters` | shared state, records per reference, and totals |
 //!
@@ -18,14 +20,18 @@
 
 mod args;
 mod counters;
+mod delivery;
 mod fault;
+mod foreign;
 mod inspect;
 mod keys;
 mod limit;
+mod listing;
 mod log;
 mod message;
 mod network;
 mod plan;
+mod receipts;
 mod response;
 mod send;
 mod server;
@@ -33,7 +39,9 @@ mod state;
 mod store;
 
 pub use args::{SandboxArgs, Settings, run};
+pub use delivery::DeliveryFault;
 pub use fault::Fault;
 pub use limit::ApiLimit;
 pub use plan::FaultPlan;
+pub use receipts::Webhook;
 pub use server::serve;

@@ -1,12 +1,14 @@
 //! The fault plan: which fault affects which request.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::args::Settings;
+use super::delivery::DeliveryFault;
 use super::fault::Fault;
 use super::limit::{ApiLimit, Throttle};
 use super::log::{LogCursor, LogFault, LogFaults};
@@ -26,6 +28,12 @@ pub struct FaultPlan {
     pub script: BTreeMap<String, Vec<Fault>>,
     /// How lookups in the log fail.
     pub log: LogFaults,
+    /// Which accepted messages fail to arrive. The first rule that affects a message applies.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub undelivered: Vec<DeliveryFault>,
+    /// Share of receipts (0.0 to 1.0) that are never posted.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub drop_receipts: f64,
     /// Overrides `--log-lag`.
     #[serde(with = "optional_duration", skip_serializing_if = "Option::is_none")]
     pub log_lag: Option<Duration>,
@@ -82,6 +90,7 @@ impl ActivePlan {
         if let Some(rate) = plan.log.rate {
             check_rate("log", rate)?;
         }
+        check_rate("drop_receipts", plan.drop_receipts)?;
         let mut response_below = Vec::new();
         let (mut drop_below, mut sum) = (0.0, 0.0);
         for (fault, rate) in &plan.rates {
@@ -140,6 +149,21 @@ impl ActivePlan {
         self.log.take(&plan.log, plan.seed, name)
     }
 
+    /// Why a message does not arrive, if it does not.
+    pub(super) fn delivery_fault(&self, reference: &str, to: &str) -> Option<Arc<DeliveryFault>> {
+        let plan = &self.settings.plan;
+        let mut rules = plan.undelivered.iter().zip(1..);
+        let rule = rules.find(|(rule, number)| {
+            rule.affects(to, draw(plan.seed, reference, *number, Draw::Delivery))
+        });
+        rule.map(|(rule, _)| Arc::new(rule.clone()))
+    }
+
+    pub(super) fn drops_receipt(&self, reference: &str) -> bool {
+        let plan = &self.settings.plan;
+        draw(plan.seed, reference, 1, Draw::Receipt) < plan.drop_receipts
+    }
+
     /// The fault for the `number`th request (from 1) of a reference.
     pub(super) fn fault(&self, reference: &str, to: &str, number: u64) -> Fault {
         match self.script_for(reference, to) {
@@ -178,6 +202,10 @@ impl Script {
     }
 }
 
+fn is_zero(rate: &f64) -> bool {
+    *rate == 0.0
+}
+
 fn check_rate(of: &str, rate: f64) -> Result<(), String> {
     if (0.0..=1.0).contains(&rate) {
         Ok(())
@@ -187,7 +215,7 @@ fn check_rate(of: &str, rate: f64) -> Result<(), String> {
 }
 
 /// Durations such as "2s" and "24h" in JSON.
-mod optional_duration {
+pub(super) mod optional_duration {
     use std::time::Duration;
 
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
@@ -225,6 +253,10 @@ pub(super) enum Draw {
     Response,
     /// Does a lookup in the log fail?
     Log,
+    /// Does the delivery fail?
+    Delivery,
+    /// Is the receipt lost?
+    Receipt,
 }
 
 /// A number in 0.0..1.0 for the `number`th event (from 1) of `name`. It is independent of arrival order, so the same
@@ -234,6 +266,8 @@ pub(super) fn draw(seed: u64, name: &str, number: u64, draw: Draw) -> f64 {
         Draw::Request => 1,
         Draw::Response => 2,
         Draw::Log => 3,
+        Draw::Delivery => 4,
+        Draw::Receipt => 5,
     };
     let hash = mix(mix(hash(seed, name.as_bytes()) ^ number).wrapping_add(salt));
     // The upper 53 bits fill the mantissa of an f64 exactly.

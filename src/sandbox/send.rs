@@ -174,9 +174,9 @@ impl Arrival {
     }
 
     fn accept(&self) -> u64 {
-        let id = self.sandbox.accept(&self.name, &self.message);
+        let id = self.sandbox.accept(&self.plan, &self.name, &self.message);
         if self.fault == Fault::Twice {
-            self.sandbox.accept(&self.name, &self.message);
+            self.sandbox.accept(&self.plan, &self.name, &self.message);
         }
         id
     }

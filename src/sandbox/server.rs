@@ -9,7 +9,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
-use axum::routing::{any, get, post};
+use axum::routing::{any, get, post, put};
 use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -23,9 +23,10 @@ use tower::ServiceExt;
 
 use super::args::Settings;
 use super::plan::FaultPlan;
+use super::receipts::ReceiptQueue;
 use super::response::{bad_request, ok};
 use super::state::Sandbox;
-use super::{inspect, log, send};
+use super::{foreign, inspect, listing, log, receipts, send};
 
 /// Out of file descriptors, most likely: wait for some to be closed.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
@@ -41,10 +42,13 @@ pub async fn serve(
     settings: Settings,
     shutdown: CancellationToken,
 ) -> io::Result<()> {
-    let sandbox = Sandbox::new(settings)
+    let (queue, queued) = ReceiptQueue::new(settings.webhook.clone());
+    let sandbox = Sandbox::new(settings, queue)
+        .map(Arc::new)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-    let router = router(Arc::new(sandbox));
+    let router = router(sandbox.clone());
     let mut connections = JoinSet::new();
+    connections.spawn(receipts::post_all(sandbox, queued));
     loop {
         tokio::select! {
             () = shutdown.cancelled() => break,
@@ -88,6 +92,9 @@ fn router(sandbox: Arc<Sandbox>) -> Router {
     Router::new()
         .route("/send", post(send::send))
         .route("/log", get(log::log))
+        .route("/messages", get(listing::messages))
+        .route("/foreign", post(foreign::add))
+        .route("/receipts", put(receipts::put_webhook))
         .route("/counts", get(inspect::counts))
         .route("/arrivals", get(inspect::arrivals))
         .route("/requests", get(inspect::requests))

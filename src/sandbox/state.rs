@@ -1,7 +1,7 @@
 //! The shared state of a sandbox, its clock, and the gate at which hanging requests wait.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -9,10 +9,13 @@ use tokio::sync::Notify;
 
 use super::args::Settings;
 use super::counters::{Counters, Histogram};
+use super::foreign::{ForeignMessages, ForeignSeries};
 use super::keys::Keys;
+use super::log::LogRecord;
 use super::message::SendBody;
 use super::plan::{ActivePlan, FaultPlan};
-use super::store::{PhysicalSend, RecordKey, Store};
+use super::receipts::ReceiptQueue;
+use super::store::{PhysicalSend, RecordKey, Store, locked};
 
 /// The state shared by all connections.
 #[derive(Debug)]
@@ -20,6 +23,8 @@ pub(super) struct Sandbox {
     pub(super) settings: Settings,
     pub(super) clock: Clock,
     pub(super) store: Store,
+    pub(super) foreign: Mutex<Vec<ForeignSeries>>,
+    pub(super) receipts: ReceiptQueue,
     pub(super) keys: Arc<Keys>,
     pub(super) tally: Counters,
     /// From publishing to arrival here, for messages that say when they were published.
@@ -30,19 +35,28 @@ pub(super) struct Sandbox {
 }
 
 impl Sandbox {
-    pub(super) fn new(settings: Settings) -> Result<Self, String> {
+    pub(super) fn new(settings: Settings, receipts: ReceiptQueue) -> Result<Self, String> {
         let plan = ActivePlan::check(settings.clone())?;
-        Ok(Sandbox {
+        let foreign = ForeignMessages {
+            count: settings.foreign,
+            over: Some(Duration::from_secs(3600)),
+            ..ForeignMessages::default()
+        };
+        let sandbox = Sandbox {
             settings,
             clock: Clock::start(),
             store: Store::new(),
+            foreign: Mutex::default(),
+            receipts,
             keys: Arc::new(Keys::new()),
             tally: Counters::default(),
             delays: Histogram::new(),
             gate: HangGate::default(),
             plan: RwLock::new(Arc::new(plan)),
             next: AtomicU64::new(1),
-        })
+        };
+        ForeignSeries::add(&sandbox, foreign)?;
+        Ok(sandbox)
     }
 
     pub(super) fn plan(&self) -> Arc<ActivePlan> {
@@ -62,6 +76,7 @@ impl Sandbox {
     /// Forgets all records and keys. The plan stays, including the position in its scripts.
     pub(super) fn reset(&self) {
         self.store.clear();
+        locked(&self.foreign).clear();
         self.keys.clear();
         self.tally.clear();
         self.delays.clear();
@@ -69,7 +84,12 @@ impl Sandbox {
 
     /// A unique number.
     pub(super) fn next(&self) -> u64 {
-        self.next.fetch_add(1, Ordering::Relaxed)
+        self.reserve(1)
+    }
+
+    /// The first of `count` consecutive unique numbers.
+    pub(super) fn reserve(&self, count: u64) -> u64 {
+        self.next.fetch_add(count, Ordering::Relaxed)
     }
 
     /// A message id; two runs give different ones.
@@ -77,23 +97,32 @@ impl Sandbox {
         format!("sbx-{:x}-{number:08x}", self.clock.started_us())
     }
 
-    /// Records a physical send, and returns its number.
-    pub(super) fn accept(&self, name: &RecordKey, message: &SendBody) -> u64 {
+    /// Records a physical send, queues its receipt, and returns its number.
+    pub(super) fn accept(&self, plan: &ActivePlan, name: &RecordKey, message: &SendBody) -> u64 {
         let id = self.next();
         self.tally.sent.add();
-        if !self.settings.forget {
-            let at_us = self.clock.now_us();
-            let (to, text_hash) = (message.to.as_str().into(), message.text_hash());
-            let nth = self.store.accept(
-                name,
-                PhysicalSend {
-                    id,
-                    at_us,
-                    to,
-                    text_hash,
-                },
-            );
-            self.tally.sent_again(nth);
+        if self.settings.forget {
+            return id;
+        }
+        let reference = &message.reference;
+        let sent = PhysicalSend {
+            id,
+            at_us: self.clock.now_us(),
+            to: message.to.as_str().into(),
+            from: message.sender().map(Arc::from),
+            text_hash: message.text_hash(),
+            segments: message.segments(),
+            failure: plan.delivery_fault(reference, &message.to),
+        };
+        let receipt = self
+            .receipts
+            .is_enabled()
+            .then(|| LogRecord::new(self, Some(reference.clone()), &sent));
+        self.tally.sent_again(self.store.accept(name, sent));
+        if let Some(receipt) = receipt
+            && (plan.drops_receipt(reference) || !self.receipts.push(receipt))
+        {
+            self.tally.receipts_dropped.add();
         }
         id
     }

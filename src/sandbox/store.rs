@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::Serialize;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
+use super::delivery::DeliveryFault;
 use super::fault::Fault;
 use super::message::Hash;
 use super::plan::hash;
@@ -56,7 +57,11 @@ pub(super) struct PhysicalSend {
     pub(super) id: u64,
     pub(super) at_us: u64,
     pub(super) to: Box<str>,
+    pub(super) from: Option<Arc<str>>,
     pub(super) text_hash: Hash,
+    pub(super) segments: u32,
+    /// `None` if it was delivered.
+    pub(super) failure: Option<Arc<DeliveryFault>>,
 }
 
 /// Enough to avoid contention, few enough that a scan by recipient stays cheap.

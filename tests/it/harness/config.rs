@@ -62,6 +62,12 @@ pub struct Channel {
     pub more_of_provider: String,
     /// More lines for `[providers.NAME.lookup]`.
     pub more_of_lookup: String,
+    /// Whether the provider has a `listing` and error codes, which the released programs do not know.
+    pub is_listed: bool,
+    /// Records per page of the listing.
+    pub page_size: u32,
+    /// More lines for `[providers.NAME.listing]`.
+    pub more_of_listing: String,
     /// All lines of `[providers.NAME]`, for another kind than `http`. `{address}` is the provider's.
     pub service: Option<String>,
     /// More fields of the request's JSON, each with a comma before it.
@@ -91,6 +97,9 @@ impl Channel {
             more: String::new(),
             more_of_provider: String::new(),
             more_of_lookup: String::new(),
+            is_listed: true,
+            page_size: 1000,
+            more_of_listing: String::new(),
             service: None,
             fields: String::new(),
         }
@@ -140,6 +149,12 @@ impl Channel {
         self
     }
 
+    /// Without a listing.
+    pub fn unlisted(mut self) -> Self {
+        self.is_listed = false;
+        self
+    }
+
     fn has_a_key(&self) -> bool {
         matches!(
             self.gives,
@@ -167,6 +182,7 @@ pub struct Config {
     pub end: String,
     /// The whole file, instead of one with all this. The channels still say which queues it has.
     pub whole: Option<String>,
+    receipts: bool,
     database: Url,
     broker: Url,
     prefix: String,
@@ -184,6 +200,7 @@ impl Config {
             top: String::new(),
             end: String::new(),
             whole: None,
+            receipts: false,
             database: database.clone(),
             broker: broker.url.clone(),
             prefix: broker.prefix.clone(),
@@ -206,6 +223,12 @@ impl Config {
     /// How long a stop may take.
     pub fn grace(mut self, time: &str) -> Self {
         self.grace = time.into();
+        self
+    }
+
+    /// Adds a receipts listener, and receipts for each sandbox provider. See [`super::Sandbox::post_receipts_to`].
+    pub fn receipts(mut self) -> Self {
+        self.receipts = true;
         self
     }
 
@@ -265,11 +288,46 @@ impl Config {
             self.write_channel(&mut toml, channel);
             let own = channel.provider.unwrap_or(self.sandbox);
             write_provider(&mut toml, channel, &channel.name, own);
+            self.write_reports(&mut toml, channel, &channel.name, own);
             for (name, address) in &channel.then {
                 write_provider(&mut toml, channel, name, *address);
+                self.write_reports(&mut toml, channel, name, *address);
             }
         }
+        if self.receipts {
+            toml += "[receipts]\nlisten = \"127.0.0.1:0\"\nurl = \"https://hooks.example.com\"\n";
+        }
         toml + &self.end
+    }
+
+    /// The listing and the receipts of a sandbox provider.
+    fn write_reports(&self, toml: &mut String, channel: &Channel, name: &str, address: SocketAddr) {
+        if channel.service.is_some() || !(channel.is_listed || self.receipts) {
+            return;
+        }
+        let Channel {
+            settle,
+            retention,
+            page_size,
+            scheme,
+            ..
+        } = channel;
+        let mut tables = STATUSES.to_owned();
+        if channel.is_listed {
+            tables += &LISTING.replace("ADDRESS", &format!("{scheme}://{address}"));
+            tables += &format!(
+                "page_size = {page_size}\nsettle = \"{settle}\"\nretention = \"{retention}\"\n"
+            );
+            if channel.gives != Gives::FuzzyLookUp {
+                tables += "reference = \"$.reference\"\n";
+            }
+            tables += &channel.more_of_listing;
+        }
+        if self.receipts {
+            tables += &format!("{RECEIPTS}within = \"{settle}\"");
+        }
+        *toml += &tables.replace("[@", &format!("[providers.{name}"));
+        toml.push('\n');
     }
 
     fn write_channel(&self, toml: &mut String, channel: &Channel) {
@@ -341,6 +399,11 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
     } else {
         ""
     };
+    let error_code = if channel.is_listed {
+        "error_code = \"$.code\"\n"
+    } else {
+        ""
+    };
     writeln!(
         toml,
         "[{provider}]\nkind = \"http\"\nrequest_timeout = \"{}\"\n{dedupe}\n{}\n\
@@ -349,7 +412,9 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
         channel.more_of_provider,
         channel.scheme,
         SEND.replace(" }\n", &format!("{fields} }}\n")),
-        (already.to_owned() + ANSWERS).replace("@", &provider),
+        (already.to_owned() + ANSWERS)
+            .replace("@", &provider)
+            .replace("ERROR_CODE\n", error_code),
     )
     .expect("a string takes everything");
     let look_up = match channel.gives {
@@ -404,10 +469,12 @@ means = "mismatch"
 [[@.send.answers]]
 status = 400
 json = { "$.code" = "opted_out" }
+ERROR_CODE
 means = "opted-out"
 [[@.send.answers]]
 status = [400, 422]
 text_of = "$.message"
+ERROR_CODE
 means = "refused"
 [[@.send.answers]]
 status = "5xx"
@@ -432,4 +499,39 @@ records = "$.records"
 to = "$.to"
 at = "$.at"
 id = "$.id"
+"#;
+
+const STATUSES: &str = r#"
+[@.statuses]
+delivered = "delivered"
+undelivered = "undelivered"
+bounced = "bounced"
+complained = "complained"
+"#;
+
+const LISTING: &str = r#"
+[@.listing]
+url = "ADDRESS/messages?after={{ after }}&before={{ before }}&limit={{ page_size }}{% if cursor %}&cursor={{ cursor }}{% endif %}"
+next = "$.next"
+records = "$.records"
+id = "$.id"
+at = "$.at"
+to = "$.to"
+from = "$.from"
+status = "$.status"
+error_code = "$.error_code"
+segments = "$.segments"
+cost = "$.price"
+currency = "$.currency"
+"#;
+
+const RECEIPTS: &str = r#"
+[@.receipts]
+auth = { bearer = "sandbox" }
+records = "$.events"
+reference = "$.reference"
+id = "$.id"
+status = "$.status"
+error_code = "$.error_code"
+at = "$.at"
 "#;

@@ -6,12 +6,13 @@ use std::net::SocketAddr;
 use nuncio::sandbox::{Fault, FaultPlan, Settings, serve};
 use reqwest::Method;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use uuid::Uuid;
 
 use super::http::Http;
+use super::process::Worker;
 use super::wait::PATIENCE;
 
 /// What arrived for one reference.
@@ -135,6 +136,31 @@ impl Sandbox {
     /// The totals: requests, sent, replays, holding and so on.
     pub async fn summary(&self) -> Value {
         self.http.get(&self.at("counts?summary=true")).await.json()
+    }
+
+    /// From now on, posts receipts to a process with the `receipts` role, as those of `provider`.
+    pub async fn post_receipts_to(&self, worker: &mut Worker, provider: &str) {
+        let line = worker.says("listening for receipts address=").await;
+        let address = line
+            .split("address=")
+            .nth(1)
+            .and_then(|rest| rest.split_whitespace().next());
+        let url = format!(
+            "http://{}/receipts/{provider}",
+            address.expect("an address")
+        );
+        let body = json!({"url": url}).to_string();
+        let response = self.http.ask(Method::PUT, &self.at("receipts"), body).await;
+        assert_eq!(response.status, 200, "{}", response.text);
+    }
+
+    /// Adds another application's messages to the log: the body of `POST /foreign`.
+    pub async fn foreign(&self, messages: Value) {
+        let response = self
+            .http
+            .ask(Method::POST, &self.at("foreign"), messages.to_string())
+            .await;
+        assert_eq!(response.status, 200, "{}", response.text);
     }
 
     /// Lets go whatever hangs.

@@ -3,6 +3,7 @@
 use reqwest::header::HeaderName;
 use secrecy::{ExposeSecret, SecretString};
 use toml_span::Value;
+use toml_span::value::ValueInner;
 
 use super::oauth;
 use super::template::percent_encode;
@@ -70,15 +71,17 @@ fn password(basic: &mut Section<'_, '_>) -> Option<SecretString> {
 }
 
 fn header(auth: &mut Section<'_, '_>) -> Option<Credentials> {
-    let name = auth.required("header", |value| {
-        HeaderName::from_bytes(values::string(value)?.as_bytes())
-            .map_err(|_| "invalid header name".into())
-    });
+    let name = auth.required("header", header_name);
     let Some(name) = name else {
         auth.secret("value"); // Report its errors too.
         return None;
     };
     auth.secret_as("value", |value| Credentials::header(name, value))
+}
+
+pub(super) fn header_name(value: ValueInner<'_>) -> Result<HeaderName, String> {
+    HeaderName::from_bytes(values::string(value)?.as_bytes())
+        .map_err(|_| "invalid header name".into())
 }
 
 /// Reads and percent-encodes the query parameters.

@@ -158,13 +158,8 @@ impl Conditions {
 
     /// The capture of a named group of `text`.
     pub(super) fn capture<'s>(&self, group: &str, seen: &'s ParsedResponse<'_>) -> Option<&'s str> {
-        Some(
-            self.text
-                .as_ref()?
-                .captures(seen.text())?
-                .name(group)?
-                .as_str(),
-        )
+        let regex = self.text.as_ref().filter(|_| self.has_group(group))?;
+        Some(regex.captures(seen.text())?.name(group)?.as_str())
     }
 
     /// Whether `text` has a group of this name.

@@ -39,6 +39,14 @@ impl Extractor {
                 .map(str::to_owned),
         }
     }
+
+    /// Whether the response has the field, even if it is null or empty.
+    pub(super) fn is_present(&self, seen: &ParsedResponse<'_>) -> bool {
+        match self {
+            Self::Json(path) => seen.json().is_some_and(|json| !path.query(json).is_empty()),
+            Self::Header(name) => seen.header(name).is_some(),
+        }
+    }
 }
 
 /// The first node of a path as text.

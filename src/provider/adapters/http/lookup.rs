@@ -198,7 +198,7 @@ struct RecordMatches {
 }
 
 /// `None` if the path is absent: an error in a 200 response must not look like an empty log.
-fn records<'j>(path: &JsonPath, json: &'j Value) -> Option<Vec<&'j Value>> {
+pub(super) fn records<'j>(path: &JsonPath, json: &'j Value) -> Option<Vec<&'j Value>> {
     match path.query(json).exactly_one().ok()? {
         Value::Array(records) => Some(records.iter().collect()),
         record @ Value::Object(_) => Some(vec![record]),
@@ -206,7 +206,7 @@ fn records<'j>(path: &JsonPath, json: &'j Value) -> Option<Vec<&'j Value>> {
     }
 }
 
-fn records_path(value: toml_span::value::ValueInner<'_>) -> Result<JsonPath, String> {
+pub(super) fn records_path(value: toml_span::value::ValueInner<'_>) -> Result<JsonPath, String> {
     let text = values::string(value)?;
     if let Some(array) = text.strip_suffix("[*]") {
         return Err(format!(
@@ -217,7 +217,7 @@ fn records_path(value: toml_span::value::ValueInner<'_>) -> Result<JsonPath, Str
 }
 
 /// Requires a condition on the body, because a wrong URL also yields 404.
-fn read_absent(mut section: Section<'_, '_>) -> Conditions {
+pub(super) fn read_absent(mut section: Section<'_, '_>) -> Conditions {
     let place = section.own_location();
     let conditions = Conditions::read(&mut section);
     if !conditions.checks_body() {

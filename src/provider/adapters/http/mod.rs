@@ -8,10 +8,14 @@ mod auth;
 mod body;
 mod call;
 mod conditions;
-
 mod extract;
+mod fields;
+mod listing;
 mod lookup;
 mod oauth;
+mod paging;
+mod receipt_auth;
+mod receipts;
 mod records;
 mod rules;
 mod template;
@@ -27,16 +31,21 @@ use reqwest::Method;
 use crate::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
 use crate::domain::notification::Kind;
 use crate::domain::outcome::Outcome;
+use crate::provider::listing::LogListing;
 use crate::provider::service::Service;
 use crate::provider::settings::{AdapterSetup, CommonSettings};
 use crate::provider::token::TokenSource;
 use crate::provider::{
-    Adapter, Credentials, LookupQuery, LookupStep, Message, RenderError, Request, Response,
+    Adapter, BasicAuth, Credentials, LookupQuery, LookupStep, Message, RenderError, Request,
+    Response, WebhookAction, WebhookError, WebhookRequest, webhook,
 };
 use crate::section::{Section, values};
 
 use call::ConfiguredRequest;
+use fields::StatusMap;
+use listing::ConfiguredListing;
 use lookup::ConfiguredLookup;
+use receipts::ConfiguredReceipts;
 use rules::ResponseRules;
 use template::MESSAGE;
 
@@ -53,6 +62,8 @@ struct HttpProvider {
     call: ConfiguredRequest,
     rules: ResponseRules,
     log: Option<ConfiguredLookup>,
+    listing: Option<ConfiguredListing>,
+    receipts: Option<ConfiguredReceipts>,
     capability: Capability,
 }
 
@@ -93,9 +104,26 @@ impl Adapter for HttpProvider {
             ),
         }
     }
+
+    fn listing(&self) -> Option<&dyn LogListing> {
+        Some(self.listing.as_ref()?)
+    }
+
+    fn basic_auth(&self) -> Option<&BasicAuth> {
+        self.receipts.as_ref()?.header_auth()
+    }
+
+    fn receipts(
+        &self,
+        webhook: &WebhookRequest<'_>,
+        _: &[Response],
+    ) -> Result<WebhookAction, WebhookError> {
+        let receipts = self.receipts.as_ref().ok_or(WebhookError::NotConfigured)?;
+        receipts.parse(webhook).map(WebhookAction::Receipts)
+    }
 }
 
-/// Reads `dedupe`, `auth`, `send` and `lookup`.
+/// Reads `dedupe`, `auth`, `send`, `lookup`, `statuses`, `listing` and `receipts`.
 fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup {
     let dedupe = read_dedupe(section);
     let auth = auth::read(section, common);
@@ -106,30 +134,63 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
         None => Some(Lookup::None),
     };
     let log = lookup.map(|lookup| ConfiguredLookup::read(lookup, common, auth.clone(), look_up));
-    if let (Some(Lookup::ByReference { .. }), Some((call, _))) = (look_up, &send)
-        && !call.reads(&["send_key"])
-    {
-        section.error(
-            "send",
-            "a lookup by reference finds nothing unless the request carries {{ send_key }}",
+    let statuses = section.section("statuses").map(StatusMap::read);
+    let listing = section.section("listing").and_then(|listing| {
+        let (auth, times) = (
+            auth.clone().flatten(),
+            look_up.and_then(|look_up| look_up.times()),
         );
+        ConfiguredListing::read(listing, common, auth, times, statuses.as_ref())
+    });
+    let receipts = webhook::settings(section, common)
+        .and_then(|receipts| ConfiguredReceipts::read(receipts, common, statuses.as_ref()));
+    let support = receipts
+        .as_ref()
+        .map_or(ReceiptSupport::None, |receipts| receipts.support);
+    let by_reference = [
+        (
+            "a lookup",
+            matches!(look_up, Some(Lookup::ByReference { .. })),
+        ),
+        (
+            "a listing",
+            listing
+                .as_ref()
+                .is_some_and(|listing| listing.properties().has_reference),
+        ),
+        ("a receipt", support.settle_within().is_some()),
+    ];
+    if let Some((what, _)) = by_reference.iter().find(|(_, is_used)| *is_used)
+        && send
+            .as_ref()
+            .is_some_and(|(call, _)| !call.reads(&["send_key"]))
+    {
+        let error = format!(
+            "{what} by reference finds nothing unless the request carries {{{{ send_key }}}}"
+        );
+        section.error("send", error);
     }
     let capability = dedupe.zip(look_up).map(|(dedupe, look_up)| Capability {
         dedupe,
         look_up,
-        receipts: ReceiptSupport::None,
+        receipts: support,
     });
     let log = log.map_or(Some(None), |log| log.map(Some)); // Absent, or valid.
-    let adapter = capability.zip(send).zip(log).zip(auth).map(
-        |(((capability, (call, responses)), log), _)| {
-            Arc::new(HttpProvider {
-                call,
-                rules: responses,
-                log,
-                capability,
-            }) as Arc<dyn Adapter>
-        },
-    );
+    let adapter =
+        capability
+            .zip(send)
+            .zip(log)
+            .zip(auth)
+            .map(|(((capability, (call, rules)), log), _)| {
+                Arc::new(HttpProvider {
+                    call,
+                    rules,
+                    log,
+                    listing,
+                    receipts,
+                    capability,
+                }) as Arc<dyn Adapter>
+            });
     AdapterSetup {
         capability,
         adapter,

@@ -123,7 +123,7 @@ impl RecordMatcher {
     }
 }
 
-fn path(value: toml_span::value::ValueInner<'_>) -> Result<JsonPath, String> {
+pub(super) fn path(value: toml_span::value::ValueInner<'_>) -> Result<JsonPath, String> {
     json_path(&values::string(value)?)
 }
 
@@ -139,7 +139,7 @@ fn canonical(kind: Kind, shown: &str) -> String {
 }
 
 /// Parses RFC 3339, RFC 2822, or Unix time in seconds or milliseconds. A time without a zone is rejected.
-fn time(value: &Value) -> Option<DateTime<Utc>> {
+pub(super) fn time(value: &Value) -> Option<DateTime<Utc>> {
     let number = |number: f64| {
         let millis = if number.abs() < SECONDS_END {
             number * 1000.0

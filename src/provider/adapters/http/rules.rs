@@ -46,6 +46,7 @@ struct Rule {
     means: Means,
     id: Option<Extractor>,
     detail: Option<Extractor>,
+    error_code: Option<Extractor>,
 }
 
 impl ResponseRules {
@@ -126,7 +127,14 @@ impl Rule {
         let pick = |value| Extractor::parse(&values::string(value)?);
         let id = section.optional("id", pick);
         let words = section.optional("text_of", pick);
+        let error_code = section.optional("error_code", pick);
         if let Some(means) = means {
+            if error_code.is_some() && !matches!(means, Means::Refused | Means::OptedOut) {
+                section.error(
+                    "error_code",
+                    "only applies to \"refused\" and \"opted-out\"",
+                );
+            }
             let wants_id = id.is_some() || conditions.has_group("id");
             if let Err(message) = check_proof(&conditions, means, wants_id) {
                 section.error("means", message);
@@ -141,6 +149,7 @@ impl Rule {
             means: means?,
             id,
             detail: words,
+            error_code,
         })
     }
 
@@ -158,7 +167,14 @@ impl Rule {
         if id.is_none() && self.needs_id() {
             return Err(FailedCondition::NoId);
         }
-        Ok(outcome(self, id, seen))
+        let code = match &self.error_code {
+            Some(field) => field.from(seen),
+            None => self
+                .conditions
+                .capture("error_code", seen)
+                .map(str::to_owned),
+        };
+        Ok(outcome(self, id, seen).with_error_code(&code.unwrap_or_default()))
     }
 
     /// Whether the id is part of the proof.

@@ -24,8 +24,11 @@ pub(super) static MESSAGE: LazyLock<Vec<&str>> = LazyLock::new(|| {
     .concat()
 });
 
-/// The additional variables of a lookup: its time range.
+/// The time range of a lookup or a listing.
 pub(super) const TIMES: &[&str] = &["after", "before", "after_unix", "before_unix"];
+
+/// The paging variables of a listing.
+pub(super) const PAGES: &[&str] = &["page_size", "cursor", "page", "offset"];
 
 /// The template environment. It has no function that reads a clock or a random number.
 static PLAIN: LazyLock<Environment<'static>> = LazyLock::new(|| {
@@ -285,10 +288,17 @@ fn explain(error: &Error) -> String {
 
 /// A value for every variable, to find a misspelled filter before the first message.
 fn sample() -> Value {
-    let names = MESSAGE.iter().chain(TIMES).map(|name| match *name {
-        "headers" | "metadata" => (*name, Value::from_object(AnyName)),
-        name => (name, Value::from("1")),
-    });
+    let names = MESSAGE
+        .iter()
+        .chain(TIMES)
+        .chain(PAGES)
+        .map(|name| match *name {
+            "headers" | "metadata" => (*name, Value::from_object(AnyName)),
+            "page_size" | "page" | "offset" | "after_unix" | "before_unix" => {
+                (*name, Value::from(1))
+            }
+            name => (name, Value::from("1")),
+        });
     Value::from_pairs(names)
 }
 

@@ -1,8 +1,9 @@
 //! The variables that templates can use.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use chrono::{DateTime, SecondsFormat, Utc};
+use chrono::{DateTime, DurationRound as _, SecondsFormat, TimeDelta, Utc};
 use minijinja::Value;
 
 use crate::domain::notification::Kind;
@@ -16,13 +17,31 @@ pub(super) fn of_message(message: &Message<'_>) -> Value {
 /// The variables of a lookup: the message's, and the time range.
 pub(super) fn of_lookup(lookup: &LookupQuery<'_>) -> Value {
     let (after, before) = lookup.time_range();
-    let times = [
+    Value::from_pairs(pairs(&lookup.message).chain(times(after, before)))
+}
+
+/// The variables of a page of a listing. The period is widened to whole seconds.
+pub(super) fn of_page(
+    period: &Range<DateTime<Utc>>,
+    page_size: u32,
+    position: (&'static str, Value),
+) -> Value {
+    let end = period.end.duration_round_up(TimeDelta::seconds(1));
+    let times = times(period.start, end.unwrap_or(period.end));
+    Value::from_pairs(
+        times
+            .into_iter()
+            .chain([("page_size", Value::from(page_size)), position]),
+    )
+}
+
+fn times(after: DateTime<Utc>, before: DateTime<Utc>) -> [(&'static str, Value); 4] {
+    [
         ("after", Value::from(rfc3339(after))),
         ("before", Value::from(rfc3339(before))),
         ("after_unix", Value::from(after.timestamp())),
         ("before_unix", Value::from(before.timestamp())),
-    ];
-    Value::from_pairs(pairs(&lookup.message).chain(times))
+    ]
 }
 
 fn pairs(message: &Message<'_>) -> impl Iterator<Item = (&'static str, Value)> {

@@ -1,0 +1,169 @@
+//! The record fields that listings and receipts share, and `statuses`, which maps the gateway's statuses to ours.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use serde_json::Value;
+use serde_json_path::JsonPath;
+use toml_span::value::ValueInner;
+use uuid::Uuid;
+
+use super::conditions::JsonConditions;
+use super::extract::first;
+use super::records::path;
+use crate::domain::error_code;
+use crate::domain::receipt::Delivery;
+use crate::provider::response::clean_id;
+use crate::section::{Section, values};
+
+/// The meaning of one of the gateway's statuses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Status {
+    Delivery(Delivery),
+    /// Undelivered, because the recipient has opted out.
+    OptedOut,
+    /// Undelivered, and possibly refused in the response already, so that a record of it proves no acceptance.
+    Rejected,
+    /// Says nothing about delivery, like an open or a click.
+    Ignored,
+}
+
+impl Status {
+    pub(super) const fn delivery(self) -> Option<Delivery> {
+        match self {
+            Self::Delivery(delivery) => Some(delivery),
+            Self::OptedOut | Self::Rejected => Some(Delivery::Undelivered),
+            Self::Ignored => None,
+        }
+    }
+}
+
+/// The gateway's statuses, in lower case.
+pub(super) struct StatusMap(HashMap<String, Status>);
+
+impl StatusMap {
+    /// Reads `statuses`.
+    pub(super) fn read(mut section: Section<'_, '_>) -> Arc<Self> {
+        let deliveries =
+            Delivery::ALL.map(|delivery| (delivery.as_str(), Status::Delivery(delivery)));
+        let others = [
+            ("opted_out", Status::OptedOut),
+            ("rejected", Status::Rejected),
+            ("ignored", Status::Ignored),
+        ];
+        let mut map = HashMap::new();
+        for (key, status) in deliveries.into_iter().chain(others) {
+            let names = section.optional(key, |value| values::one_or_more(value, status_name));
+            for name in names.unwrap_or_default() {
+                if map.insert(name.to_lowercase(), status).is_some() {
+                    section.error(key, format!("{name:?} is listed more than once"));
+                }
+            }
+        }
+        section.finish();
+        Arc::new(Self(map))
+    }
+
+    fn get(&self, name: &str) -> Option<Status> {
+        self.0.get(&name.to_lowercase()).copied()
+    }
+}
+
+fn status_name(value: ValueInner<'_>) -> Result<String, String> {
+    if let ValueInner::Integer(number) = value {
+        return Ok(number.to_string());
+    }
+    values::string(value)
+}
+
+/// Where a record has the message's identity and its status.
+pub(super) struct RecordFields {
+    id: Option<JsonPath>,
+    reference: Option<JsonPath>,
+    status: Option<(JsonPath, Arc<StatusMap>)>,
+    error_code: Option<JsonPath>,
+    /// `where`: conditions on a record, such as its direction.
+    only: JsonConditions,
+}
+
+/// The values of [`RecordFields`] in one record.
+pub(super) struct RecordValues {
+    pub(super) provider_id: Option<String>,
+    /// `None` for the references of other applications.
+    pub(super) reference: Option<Uuid>,
+    /// The status as the gateway spells it.
+    pub(super) status_name: Option<String>,
+    /// `None` if it is absent or not in `statuses`.
+    pub(super) status: Option<Status>,
+    /// Only of a failure, since many gateways report a code such as 0 for success.
+    pub(super) error_code: Option<String>,
+}
+
+impl RecordFields {
+    /// Reads `id`, `reference`, `status`, `error_code` and `where`.
+    pub(super) fn read(section: &mut Section<'_, '_>, statuses: Option<&Arc<StatusMap>>) -> Self {
+        let status = section.optional("status", path);
+        if status.is_some() && statuses.is_none() {
+            section.error(
+                "status",
+                "needs the provider's `statuses`, such as { delivered = \"DELIVRD\", undelivered = [\"UNDELIV\", \"EXPIRED\"] }",
+            );
+        }
+        let only = section.section("where").map(JsonConditions::read);
+        Self {
+            id: section.optional("id", path),
+            reference: section.optional("reference", path),
+            status: status.zip(statuses.cloned()),
+            error_code: section.optional("error_code", path),
+            only: only.unwrap_or_default(),
+        }
+    }
+
+    pub(super) const fn has_reference(&self) -> bool {
+        self.reference.is_some()
+    }
+
+    /// Whether `where` selects the record. `None` if it lacks a field that `where` names.
+    pub(super) fn selects(&self, record: &Value) -> Option<bool> {
+        self.only
+            .are_present(record)
+            .then(|| self.only.hold(record))
+    }
+
+    pub(super) fn values(&self, record: &Value) -> RecordValues {
+        let field = |path: &Option<JsonPath>| first(path.as_ref()?, record);
+        let code = field(&self.error_code);
+        let (status_name, status) = match &self.status {
+            Some((path, statuses)) => {
+                let name = first(path, record);
+                let status = name.as_deref().and_then(|name| statuses.get(name));
+                // Many gateways report an opt-out as a general failure with a specific code.
+                let opted_out = status == Some(Status::Delivery(Delivery::Undelivered))
+                    && code.as_deref().and_then(|code| statuses.get(code))
+                        == Some(Status::OptedOut);
+                (
+                    name,
+                    if opted_out {
+                        Some(Status::OptedOut)
+                    } else {
+                        status
+                    },
+                )
+            }
+            None => (None, None),
+        };
+        let has_failed = matches!(
+            status.and_then(Status::delivery),
+            Some(Delivery::Undelivered | Delivery::Bounced)
+        );
+        RecordValues {
+            provider_id: field(&self.id).and_then(|id| clean_id(&id)),
+            reference: field(&self.reference).and_then(|text| text.parse().ok()),
+            status_name,
+            status,
+            error_code: code
+                .filter(|_| has_failed)
+                .and_then(|code| error_code::clean(&code)),
+        }
+    }
+}
