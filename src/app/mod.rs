@@ -3,6 +3,7 @@
 
 mod counters;
 mod drain;
+mod health;
 mod periodic;
 mod start;
 mod stats;
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use thiserror::Error;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -24,6 +26,7 @@ use crate::broker::topology::ARGUMENT_MISMATCH_HELP;
 use crate::config::Config;
 use crate::http::server::BindError;
 use crate::ledger::{Ledger, LedgerError};
+use crate::ops::status::queues::QueueDepths;
 use crate::provider::client::{Client, ClientBuildError};
 use crate::telemetry::metrics::Metrics;
 use supervisor::Supervisor;
@@ -83,6 +86,8 @@ struct RunningProcess {
     ledger: Ledger,
     client: Client,
     metrics: Arc<Metrics>,
+    /// The latest queue depths. Empty without the `worker` role.
+    queues: watch::Sender<QueueDepths>,
     supervisor: Supervisor,
     /// Tasks other than the workers.
     background: TaskTracker,
@@ -116,6 +121,7 @@ pub async fn run(
             .with_longest_lease(longest_lease(&config)),
         client: Client::new()?,
         metrics: Arc::new(Metrics::new()),
+        queues: watch::Sender::default(),
         supervisor: Supervisor::new(stop.clone()),
         background: TaskTracker::new(),
         stop: stop.clone(),

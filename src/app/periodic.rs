@@ -20,7 +20,7 @@ use crate::telemetry::metrics::Metrics;
 /// How often the heartbeat is written and readiness is updated.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Refreshing the gauges takes at most 1/`COUNT_SHARE` of the time.
-const COUNT_SHARE: u32 = 20;
+pub(super) const COUNT_SHARE: u32 = 20;
 
 /// How often this process records its presence.
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(5);

@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use tokio_util::sync::CancellationToken;
 
 use super::drain::WorkerTasks;
+use super::health::monitor_health;
 use super::periodic::{monitor_ledger, report_presence, resolve_every};
 use super::{Role, RunningProcess, StartError, stats};
 use crate::api::Api;
@@ -135,6 +136,13 @@ impl RunningProcess {
                 background_stop,
             ));
         }
+        self.spawn_background(monitor_health(
+            self.ledger.clone(),
+            names.clone(),
+            self.metrics.clone(),
+            self.queues.subscribe(),
+            self.background_stop.clone(),
+        ));
         let (ledger, metrics) = (self.ledger.clone(), self.metrics.clone());
         self.spawn_background(monitor_ledger(
             ledger,

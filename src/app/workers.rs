@@ -7,10 +7,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::drain::WorkerTasks;
+use super::health::monitor_queues;
 use super::{RunningProcess, StartError};
 use crate::broker::consumer::QueueConsumer;
 use crate::broker::pool::ConnectionPool;
-use crate::broker::queue_depth::report_dead_letters;
 use crate::broker::topology::verify;
 use crate::config::{Broker, Config};
 use crate::http::probes::ConsumerState;
@@ -110,9 +110,13 @@ impl RunningProcess {
             return Ok(());
         };
         let connections = Arc::new(ConnectionPool::new(broker.clone(), lanes.len()));
-        let (channels, metrics) = (config.channels, self.metrics.clone());
-        let counting = report_dead_letters(connections.clone(), channels, metrics, stop.clone());
-        self.spawn_background(counting);
+        self.spawn_background(monitor_queues(
+            connections.clone(),
+            config.channels,
+            self.metrics.clone(),
+            self.queues.clone(),
+            stop.clone(),
+        ));
         let declared = Instant::now();
         let each = lanes.iter().zip(consumers).zip(available);
         for (index, ((lane, state), is_declared)) in each.enumerate() {

@@ -1,20 +1,12 @@
 //! Queue depths, including dead letters, which the ledger knows nothing about.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use lapin::Connection;
 use lapin::protocol::AMQPSoftError::NOTFOUND;
-use tokio_util::sync::CancellationToken;
 
 use super::connection::{BrokerError, with_timeout};
-use super::pool::{ConnectionPool, release};
-use super::topology::{dead_queue, find_queue, has_code};
-use crate::config::Channel;
-use crate::telemetry::metrics::{self, Metrics};
-
-/// How often a worker counts dead letters.
-const COUNT_INTERVAL: Duration = Duration::from_secs(15);
+use super::topology::{find_queue, has_code};
 
 /// The depth of one queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,56 +49,4 @@ pub async fn depths(
     }
     with_timeout(async { Ok(amqp.close(200, "done".into()).await?) }).await?;
     Ok(found)
-}
-
-/// The dead letters of one channel.
-pub type DeadLetters = QueueDepth;
-
-/// Counts the dead letters of these channels.
-pub async fn count_dead_letters(
-    connection: &Connection,
-    channels: impl Iterator<Item = &Arc<Channel>>,
-) -> Result<Vec<DeadLetters>, BrokerError> {
-    let queues = channels.map(|channel| (channel.name.clone(), dead_queue(channel)));
-    depths(connection, queues).await
-}
-
-/// Updates the dead-letter gauge until `stop`.
-pub async fn report_dead_letters(
-    connections: Arc<ConnectionPool>,
-    channels: Vec<Arc<Channel>>,
-    metrics: Arc<Metrics>,
-    stop: CancellationToken,
-) {
-    let counting = async {
-        loop {
-            match count_on_pool(&connections, &channels).await {
-                Ok(counted) => {
-                    let counted = counted.iter();
-                    let sample =
-                        |one: &DeadLetters| (metrics::channel(&one.channel), one.messages.into());
-                    metrics.dead_letters.replace(counted.map(sample));
-                }
-                Err(error) => {
-                    metrics.dead_letters.clear();
-                    tracing::warn!(%error, "cannot count dead letters");
-                }
-            }
-            tokio::time::sleep(COUNT_INTERVAL).await;
-        }
-    };
-    stop.run_until_cancelled(counting).await;
-}
-
-async fn count_on_pool(
-    connections: &ConnectionPool,
-    channels: &[Arc<Channel>],
-) -> Result<Vec<DeadLetters>, BrokerError> {
-    let Some(first) = channels.first() else {
-        return Ok(Vec::new());
-    };
-    let connection = connections.get(0, &first.name).await?;
-    let counted = count_dead_letters(&connection, channels.iter()).await;
-    release(connection).await;
-    counted
 }

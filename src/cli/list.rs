@@ -15,6 +15,7 @@ use crate::ledger::status::waiting::{WaitingCounts, capped};
 use crate::ops::json::RowJson;
 use crate::ops::list::{self, Listing, NOT_CONFIGURED, row_table};
 use crate::ops::status::StatusSnapshot;
+use crate::ops::status::findings::HealthFinding;
 use crate::ops::status::outages::{PauseJson, ProviderOutage};
 use crate::ops::status::queues::ChannelQueues;
 use crate::ops::workers::{CrashLoop, crash_loops};
@@ -26,7 +27,8 @@ use crate::output::{format, json};
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
     /// Only stuck notifications: parked, past their lease, or on a channel that is not configured. Lists the oldest
-    /// first and counts them by cause.
+    /// first and counts them by cause. Also reports delivery health: undelivered, refused and bounced messages, missing
+    /// receipts, backlogs that will expire, and the last reconciliation.
     #[arg(long, conflicts_with_all = ["phase", "delivery"])]
     pub stuck: bool,
     /// Show at most this many.
@@ -60,16 +62,17 @@ pub async fn run(
         warn_if_json(known, args.json)?;
     }
     terminal.print(&match args.json {
-        true => json::print(&ListJson::new(&listing, args.stuck)),
-        false => render(&listing, args.stuck),
+        true => json::print(&ListJson::new(&listing, names, args.stuck)),
+        false => render(&listing, names, args.stuck),
     })?;
     Ok(DONE)
 }
 
 /// Renders the list as paragraphs: system problems first, then the notifications.
-fn render(listing: &Listing, stuck: bool) -> String {
+fn render(listing: &Listing, names: &ConfiguredNames, stuck: bool) -> String {
     let Listing { rows, status, .. } = listing;
-    let mut out = render_outages(status);
+    let mut out = render_outages(status, names);
+    out.extend(listing.findings.iter().map(render_finding));
     let crash_loops = crash_loops(&status.processes);
     out.extend(crash_loops.iter().map(|host| format!("{host}\n")));
     out.extend(render_table(
@@ -147,7 +150,18 @@ fn render(listing: &Listing, stuck: bool) -> String {
     out.join("\n")
 }
 
-fn render_outages(status: &StatusSnapshot) -> Vec<String> {
+fn render_finding(finding: &HealthFinding) -> String {
+    format!(
+        "{}: {}\n  {}\n  Next: {}\n  See {}\n",
+        finding.level.as_str().to_uppercase(),
+        finding.headline,
+        finding.details,
+        finding.command,
+        finding.runbook
+    )
+}
+
+fn render_outages(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<String> {
     let (outages, queues) = (&status.outages, &status.queues);
     let mut out = Vec::new();
     out.extend(render_table(
@@ -194,7 +208,10 @@ fn render_outages(status: &StatusSnapshot) -> Vec<String> {
                 format::name(&one.channel),
                 capped(one.rows),
                 (one.oldest).map_or_else(String::new, |at| format::since(at, one.now)),
-                capped(one.expire),
+                match status.expiring_in_queue(names, &one.channel) {
+                    0 => capped(one.expire),
+                    in_queue => format!("up to {}", format::number(one.expire + in_queue)),
+                },
                 (queues.waiting(&one.channel)).map_or_else(|| "?".to_owned(), format::number),
             ]
         }),
@@ -286,6 +303,7 @@ struct StuckJson<'a> {
     orphaned: &'a [Orphans],
     dead_letters: Option<Vec<DeadLettersJson<'a>>>,
     restarting: Vec<CrashLoop<'a>>,
+    health: &'a [HealthFinding],
 }
 
 #[derive(Serialize)]
@@ -294,6 +312,8 @@ struct BlockedJson<'a> {
     rows: usize,
     oldest: Option<DateTime<Utc>>,
     expire_within_an_hour: usize,
+    /// The estimated part of `expire_within_an_hour` that waits in RabbitMQ.
+    expire_in_queue: usize,
     queue: Option<&'a str>,
     messages: Option<u32>,
     expires_after_seconds: Option<u64>,
@@ -307,7 +327,7 @@ struct DeadLettersJson<'a> {
 }
 
 impl<'a> ListJson<'a> {
-    fn new(listing: &'a Listing, stuck: bool) -> Self {
+    fn new(listing: &'a Listing, names: &ConfiguredNames, stuck: bool) -> Self {
         let status = &listing.status;
         let rows = listing.rows.iter().map(|row| {
             let mut json = RowJson::from(row);
@@ -316,11 +336,13 @@ impl<'a> ListJson<'a> {
         });
         let waiting = status.blocked.iter().map(|one| {
             let queue = status.queues.get(&one.channel);
+            let expire_in_queue = status.expiring_in_queue(names, &one.channel);
             BlockedJson {
                 channel: &one.channel,
                 rows: one.rows,
                 oldest: one.oldest,
-                expire_within_an_hour: one.expire,
+                expire_within_an_hour: one.expire + expire_in_queue,
+                expire_in_queue,
                 queue: queue.map(|queue| &*queue.own.queue),
                 messages: queue.map(|queue| queue.own.messages),
                 expires_after_seconds: queue.and_then(|queue| Some(queue.expires_after?.as_secs())),
@@ -347,6 +369,7 @@ impl<'a> ListJson<'a> {
                 orphaned: &status.orphans,
                 dead_letters,
                 restarting: crash_loops(&status.processes),
+                health: &listing.findings,
             }),
         }
     }

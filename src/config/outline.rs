@@ -33,6 +33,8 @@ pub struct Outline {
     pub providers: Vec<String>,
     /// Each provider's capability, where it is known.
     pub capabilities: HashMap<String, Capability>,
+    /// The providers that have `reconcile_every`.
+    pub reconciled: Vec<String>,
 }
 
 /// The names and the region of a channel.
@@ -56,6 +58,14 @@ pub(super) fn parse(name: &str, text: &str, env: Env<'_>) -> Result<Outline, Con
         let channels = entries(&file, "channels").map(named).collect();
         let providers = entries(&file, "providers").map(|(name, _)| name.to_owned());
         let providers = providers.collect();
+        let reconciled = entries(&file, "providers")
+            .filter_map(|(name, value)| {
+                value
+                    .as_table()?
+                    .get("reconcile_every")
+                    .map(|_| name.to_owned())
+            })
+            .collect();
         let outboxes = entries(&file, "outbox")
             .map(|(name, _)| name.to_owned())
             .collect();
@@ -74,6 +84,7 @@ pub(super) fn parse(name: &str, text: &str, env: Env<'_>) -> Result<Outline, Con
             events,
             outboxes,
             providers,
+            reconciled,
         })
     })
 }

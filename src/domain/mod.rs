@@ -13,6 +13,7 @@ pub mod event;
 pub mod failure;
 pub mod gap;
 pub mod gate;
+pub mod health;
 pub mod identity;
 pub mod limit;
 pub mod log_record;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use comfy_table::Table;
 
+use super::status::findings::HealthFinding;
 use super::status::queues::ChannelQueues;
 use super::status::{StatusSection, StatusSnapshot};
 use crate::broker::queue_depth::QueueDepth;
@@ -33,6 +34,8 @@ pub(crate) struct Listing {
     /// The default time range was applied.
     pub is_recent: bool,
     pub status: StatusSnapshot,
+    /// The health findings that match the filter. Only a list of stuck notifications has them.
+    pub findings: Vec<HealthFinding>,
     /// `None` if they belong on the list and the broker could not be queried.
     pub dead_letters: Option<Vec<QueueDepth>>,
 }
@@ -53,7 +56,7 @@ pub(crate) async fn read(
     if is_recent {
         filter.since = Some(Moment::Ago(DEFAULT_RANGE));
     }
-    // Orphans and dead letters have no cause of doubt, and dead letters have no provider.
+    // Orphans, findings and dead letters have no cause of doubt, and dead letters have no provider.
     let with_orphans = filter.stuck && filter.cause.is_none();
     let with_dead_letters = with_orphans && filter.provider.is_none();
 
@@ -61,7 +64,9 @@ pub(crate) async fn read(
     if filter.stuck {
         sections.extend([Stuck, Backlogs, Processes]);
     }
-    sections.extend(with_orphans.then_some(StatusSection::Orphans));
+    if with_orphans {
+        sections.extend([StatusSection::Orphans, StatusSection::Health]);
+    }
     let mut status = StatusSnapshot::read(ledger, names, &filter, &sections).await?;
     status.backlogs.retain(|backlog| {
         (status.stuck.iter()).any(|one| one.provider == backlog.provider && one.past_lease > 0)
@@ -87,13 +92,29 @@ pub(crate) async fn read(
     let dead = status.queues.dead_letters();
     let dead = dead.filter(|dead| lists_dead_letters_of(&dead.channel));
     let is_known = !with_dead_letters || status.queues.error.is_none();
+    let mut findings = status.findings(names);
+    findings.retain(|finding| concerns(finding, names, &filter));
     Ok(Listing {
+        findings,
         rows,
         more,
         is_recent,
         dead_letters: is_known.then_some(dead.cloned().collect()),
         status,
     })
+}
+
+/// Whether a finding concerns the filter's channel and provider, directly or because the channel uses the provider.
+fn concerns(finding: &HealthFinding, names: &ConfiguredNames, filter: &Filter) -> bool {
+    let matches = |own: &Option<String>, wanted: &Option<String>| {
+        own.is_none() || wanted.is_none() || own == wanted
+    };
+    let channel = finding.channel.as_ref().or(filter.channel.as_ref());
+    let provider = finding.provider.as_ref().or(filter.provider.as_ref());
+    matches(&finding.channel, &filter.channel)
+        && matches(&finding.provider, &filter.provider)
+        && (channel.zip(provider))
+            .is_none_or(|(channel, provider)| names.providers_of(channel).contains(provider))
 }
 
 /// Rows waiting on channels that are not configured. Parked rows and expired leases are stuck on any channel.

@@ -2,6 +2,8 @@
 
 pub mod backlog;
 pub mod channel_stats;
+pub mod cohorts;
+pub mod expiry;
 pub mod health;
 pub mod missing_template;
 pub mod orphans;

@@ -38,6 +38,8 @@ pub struct ConfiguredNames {
     pub regions: HashMap<String, Region>,
     /// Each provider's capabilities.
     pub capabilities: HashMap<String, Capability>,
+    /// The providers whose log is reconciled continuously.
+    pub reconciled: Vec<String>,
 }
 
 impl From<&Outline> for ConfiguredNames {
@@ -57,6 +59,7 @@ impl From<&Outline> for ConfiguredNames {
                 .filter_map(|of| Some((of.name.clone(), of.region?)))
                 .collect(),
             capabilities: outline.capabilities.clone(),
+            reconciled: outline.reconciled.clone(),
         }
     }
 }
@@ -99,6 +102,7 @@ impl ConfiguredNames {
             capabilities: (config.providers.iter())
                 .map(|of| (of.name.to_string(), of.adapter.capability()))
                 .collect(),
+            reconciled: Vec::new(),
         }
     }
 

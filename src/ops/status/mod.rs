@@ -2,6 +2,8 @@
 //!
 //! Each consumer names the sections it needs, and only their queries run.
 
+pub(crate) mod findings;
+pub(crate) mod health;
 pub(crate) mod outages;
 pub mod queues;
 
@@ -9,14 +11,17 @@ use std::time::Duration;
 
 use chrono::TimeDelta;
 
+use self::health::{HealthData, read_expiries};
 use self::outages::Outages;
 use self::queues::QueueDepths;
+pub(crate) use crate::domain::health::backlog::EXPIRY_HORIZON;
 use crate::ledger::event::EventBacklog as WaitingEvents;
 use crate::ledger::quarantine::review::QuarantinedRow;
 use crate::ledger::query::notifications::{Filter, Moment};
 use crate::ledger::query::stuck::StuckGroup;
 use crate::ledger::status::backlog::Backlog;
 use crate::ledger::status::channel_stats::ChannelCounts;
+use crate::ledger::status::expiry::ChannelExpiry;
 use crate::ledger::status::health::OpenRows;
 use crate::ledger::status::missing_template::MissingTemplate;
 use crate::ledger::status::orphans::{ConfiguredNames, Orphans};
@@ -26,9 +31,6 @@ use crate::ledger::{Ledger, LedgerError};
 
 /// Busy workers do not explain a notification that has been due for longer than this.
 pub(crate) const OVERDUE_AFTER: TimeDelta = TimeDelta::minutes(5);
-
-/// Waiting notifications that expire within this time are counted separately.
-pub(crate) const EXPIRY_HORIZON: TimeDelta = TimeDelta::hours(1);
 
 /// Quarantined messages are counted up to this number.
 pub(crate) const MAX_QUARANTINED: u32 = 1000;
@@ -51,6 +53,8 @@ pub(crate) enum StatusSection {
     Processes,
     Quarantined,
     Events,
+    /// The data for [`StatusSnapshot::findings`]. Depends on `Outages`, which must be loaded first.
+    Health,
 }
 
 /// The status at one moment. Sections that were not loaded are empty.
@@ -69,6 +73,9 @@ pub(crate) struct StatusSnapshot {
     /// Recently quarantined messages, newest first.
     pub quarantined: Vec<QuarantinedRow>,
     pub events: Vec<WaitingEvents>,
+    pub health: HealthData,
+    /// Loaded with `Health`, and with `Blocked` if a channel is stopped.
+    pub expiries: Vec<ChannelExpiry>,
     /// Set by the caller: commands query RabbitMQ on demand, and the console polls it.
     pub queues: QueueDepths,
 }
@@ -102,6 +109,7 @@ impl StatusSnapshot {
                 let channels = self.outages.stopped_channels(names);
                 if let Some(now) = self.outages.now().filter(|_| !channels.is_empty()) {
                     self.blocked = ledger.waiting(&channels, now + EXPIRY_HORIZON).await?;
+                    self.expiries = read_expiries(ledger, names, &self.outages).await?;
                 }
             }
             StatusSection::Channels => {
@@ -126,6 +134,12 @@ impl StatusSnapshot {
                 self.quarantined = ledger.quarantined(&recent, Some(MAX_QUARANTINED)).await?;
             }
             StatusSection::Events => self.events = ledger.event_backlog().await?,
+            StatusSection::Health => {
+                if self.expiries.is_empty() {
+                    self.expiries = read_expiries(ledger, names, &self.outages).await?;
+                }
+                self.health = HealthData::read(ledger, names).await?;
+            }
         }
         Ok(())
     }

@@ -22,6 +22,14 @@ pub(crate) struct Outages {
     pub pauses: Vec<Pause>,
 }
 
+/// Why a channel does not send, and for how long.
+pub(super) struct ChannelStop<'a> {
+    pub since: DateTime<Utc>,
+    pub until: Option<DateTime<Utc>>,
+    /// `None` if its providers are unavailable.
+    pub pause: Option<&'a Pause>,
+}
+
 impl Outages {
     pub(crate) async fn read(ledger: &Ledger) -> Result<Self, LedgerError> {
         let stored = ledger.availability_snapshot().await?;
@@ -47,6 +55,38 @@ impl Outages {
 
     pub(crate) fn pause(&self, part: PauseTarget, name: &str) -> Option<&Pause> {
         (self.pauses.iter()).find(|pause| pause.part == part && pause.name == name)
+    }
+
+    /// What stops a channel. Throttling does not: it only slows the channel down.
+    pub(super) fn stop_of(
+        &self,
+        names: &ConfiguredNames,
+        channel: &str,
+    ) -> Option<ChannelStop<'_>> {
+        let paused = |part, name: &str| {
+            self.pause(part, name).map(|pause| ChannelStop {
+                since: pause.since,
+                until: pause.until,
+                pause: Some(pause),
+            })
+        };
+        let unavailable = |name: &str| {
+            let provider = self.provider(name).filter(|one| one.trouble.needs_probe());
+            provider.map(|one| ChannelStop {
+                since: one.since,
+                until: None,
+                pause: None,
+            })
+        };
+        paused(PauseTarget::Channel, channel).or_else(|| {
+            let providers = names.providers_of(channel).iter();
+            let stops = providers
+                .map(|name| paused(PauseTarget::Provider, name).or_else(|| unavailable(name)));
+            let stops: Vec<ChannelStop<'_>> = stops.collect::<Option<_>>()?;
+            let until = stops.iter().filter_map(|stop| stop.until).min();
+            let latest = stops.into_iter().max_by_key(|stop| stop.since)?;
+            Some(ChannelStop { until, ..latest })
+        })
     }
 
     /// The channels that are paused or have no usable provider.

@@ -88,6 +88,10 @@ labels! {
     ByProviderReason { provider, reason }
     /// One channel's rows in one phase.
     ByOpen { channel, phase }
+    /// A channel, one of its providers, and a result.
+    ByRouteResult { channel, provider, result }
+    /// A health finding. Labels that do not apply are empty.
+    ByFinding { code, level, channel, provider, country }
     /// Rows in doubt.
     ByDoubt { channel, phase, cause }
 }

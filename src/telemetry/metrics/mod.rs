@@ -2,6 +2,7 @@
 //! or text from a provider.
 
 pub mod events;
+pub mod health;
 mod labels;
 mod observed;
 
@@ -16,8 +17,9 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
 pub use labels::{
-    ByApi, ByChannel, ByDestination, ByDoubt, ByOpen, ByPhase, ByProvider, ByProviderCause,
-    ByProviderReason, ByProviderResult, ByReason, ByResult, LabelValue, channel, result,
+    ByApi, ByChannel, ByDestination, ByDoubt, ByFinding, ByOpen, ByPhase, ByProvider,
+    ByProviderCause, ByProviderReason, ByProviderResult, ByReason, ByResult, ByRouteResult,
+    LabelValue, channel, result,
 };
 
 pub use observed::{NoLabels, SnapshotGauge};
@@ -40,6 +42,8 @@ macro_rules! metrics {
             registry: Registry,
             /// The metrics of outgoing events.
             pub events: events::EventMetrics,
+            /// The delivery health metrics.
+            pub health: health::HealthMetrics,
             $(#[doc = $help] $vis $field: $type,)*
         }
 
@@ -48,11 +52,13 @@ macro_rules! metrics {
                 let mut registry = Registry::with_prefix("nuncio");
                 let events = events::EventMetrics::default();
                 events.register(&mut registry);
+                let health = health::HealthMetrics::default();
+                health.register(&mut registry);
                 $(
                     let $field: $type = metrics!(@init $($init)?);
                     registry.register($name, $help, $field.clone());
                 )*
-                Self { registry, events, $($field,)* }
+                Self { registry, events, health, $($field,)* }
             }
         }
     };

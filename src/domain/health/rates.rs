@@ -1,0 +1,287 @@
+//! Rules about the share of messages that go wrong: [`RULES`].
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, TimeDelta, Utc};
+
+use super::FindingCode::{self, Bounces, Complaints, ReceiptsStopped, Refusals, Undelivered};
+use super::Level::{self, Critical, Warning};
+
+/// The longest window of any rule.
+pub const LONGEST_WINDOW: TimeDelta = TimeDelta::hours(24);
+
+/// A receipt is missing after this long. Most arrive within seconds, and providers retry callbacks for minutes.
+pub const RECEIPT_GRACE: TimeDelta = TimeDelta::minutes(10);
+
+/// A country is expected to have receipts once it has had this many.
+const MIN_RECEIPTS: u64 = 20;
+
+/// More affected countries than this have a common cause, and are one finding. This also bounds the metrics' labels.
+pub const MAX_COUNTRIES: usize = 5;
+
+/// A rule applies when at least `min_count` messages, and at least `share` of a sample within `window`, went wrong.
+#[derive(Clone, Copy, Debug)]
+pub struct RateRule {
+    /// What it measures.
+    pub code: FindingCode,
+    /// The level of its finding.
+    pub level: Level,
+    /// How far back it looks, by the time of sending.
+    pub window: TimeDelta,
+    /// Keeps chance on a quiet channel from raising a finding.
+    pub min_count: u64,
+    /// From 0 to 1.
+    pub share: f64,
+}
+
+/// For each code, the first rule that applies decides.
+///
+/// Bounces and complaints are reported at 80 % of the rates at which Amazon SES reviews an account (5 % and 0.1 %) and
+/// may pause it (10 % and 0.5 %).
+pub const RULES: [RateRule; 8] = [
+    rule(Undelivered, Critical, 1, 20, 0.5),
+    rule(Undelivered, Warning, 6, 20, 0.25),
+    rule(Refusals, Critical, 1, 20, 0.5),
+    rule(Bounces, Critical, 24, 50, 0.08),
+    rule(Bounces, Warning, 24, 10, 0.04),
+    rule(Complaints, Critical, 24, 10, 0.004),
+    rule(Complaints, Warning, 24, 5, 0.0008),
+    rule(ReceiptsStopped, Warning, 24, 20, 0.9),
+];
+
+const fn rule(code: FindingCode, level: Level, hours: i64, min_count: u64, share: f64) -> RateRule {
+    RateRule {
+        code,
+        level,
+        window: TimeDelta::hours(hours),
+        min_count,
+        share,
+    }
+}
+
+/// The messages that were sent or refused in one period, and what has become of them since.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Cohort {
+    /// The start of the period. Recent periods last a minute.
+    pub start: DateTime<Utc>,
+    /// Channel name.
+    pub channel: String,
+    /// Provider name.
+    pub provider: String,
+    /// The recipients' region, for SMS.
+    pub country: Option<String>,
+    /// Refused for good.
+    pub refused: u64,
+    /// Accepted by the provider. The counts below are parts of this one.
+    pub sent: u64,
+    /// Those with any delivery state.
+    pub reported: u64,
+    /// Those that arrived.
+    pub delivered: u64,
+    /// Those that the provider gave up on, without hard bounces.
+    pub undelivered: u64,
+    /// Hard bounces.
+    pub bounced: u64,
+    /// Spam complaints.
+    pub complained: u64,
+}
+
+/// The messages on which a finding rests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sample {
+    /// The level of the rule that applies.
+    pub level: Level,
+    /// Messages that went wrong.
+    pub count: u64,
+    /// All messages.
+    pub total: u64,
+    /// The start of the earliest period.
+    pub since: DateTime<Utc>,
+}
+
+/// A rule that applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RateFinding<'a> {
+    /// What was measured.
+    pub code: FindingCode,
+    /// `None` if it concerns the provider's whole account.
+    pub channel: Option<&'a str>,
+    /// Provider name.
+    pub provider: &'a str,
+    /// Set if the other countries are not affected.
+    pub country: Option<&'a str>,
+    /// The evidence.
+    pub sample: Sample,
+}
+
+/// Applies [`RULES`]. `posts_receipts` says whether a provider is configured to post receipts.
+pub fn evaluate(
+    cohorts: &[Cohort],
+    now: DateTime<Utc>,
+    posts_receipts: impl Fn(&str) -> bool,
+) -> Vec<RateFinding<'_>> {
+    let mut findings = Vec::new();
+    for (provider, account) in group(cohorts, |one| one.provider.as_str()) {
+        let mut add = |code, channel, country, sample| {
+            findings.push(RateFinding {
+                code,
+                channel,
+                provider,
+                country,
+                sample,
+            });
+        };
+        for (channel, route) in group(account.iter().copied(), |one| one.channel.as_str()) {
+            for code in [Undelivered, Refusals] {
+                for (country, sample) in judge_countries(code, &route, now) {
+                    add(code, Some(channel), country, sample);
+                }
+            }
+        }
+        let reporting = match posts_receipts(provider) {
+            true => with_receipts(&account),
+            false => Vec::new(),
+        };
+        for (code, cohorts) in [
+            (Bounces, &account),
+            (Complaints, &account),
+            (ReceiptsStopped, &reporting),
+        ] {
+            if let Some(sample) = judge(code, cohorts, now) {
+                add(code, None, None, sample);
+            }
+        }
+    }
+    findings
+}
+
+/// Blames single countries if the others are healthy, and otherwise the whole route.
+fn judge_countries<'a>(
+    code: FindingCode,
+    route: &[&'a Cohort],
+    now: DateTime<Utc>,
+) -> Vec<(Option<&'a str>, Sample)> {
+    let (mut affected, mut others) = (Vec::new(), Vec::new());
+    for (country, cohorts) in group(route.iter().copied(), |one| one.country.as_deref()) {
+        match country.and_then(|_| judge(code, &cohorts, now)) {
+            Some(sample) => affected.push((country, sample)),
+            None => others.extend(cohorts),
+        }
+    }
+    let others = judge(code, &others, now);
+    if others.is_none() && affected.len() <= MAX_COUNTRIES {
+        return affected;
+    }
+    let samples = affected.into_iter().map(|(_, sample)| sample).chain(others);
+    let merged = samples.reduce(|all, one| Sample {
+        level: all.level.min(one.level),
+        count: all.count + one.count,
+        total: all.total + one.total,
+        since: all.since.min(one.since),
+    });
+    merged.map(|sample| (None, sample)).into_iter().collect()
+}
+
+/// The cohorts of the countries that have receipts: for at least half of their messages, up to their latest receipt.
+fn with_receipts<'a>(account: &[&'a Cohort]) -> Vec<&'a Cohort> {
+    let countries = group(account.iter().copied(), |one| one.country.as_deref());
+    let reporting = countries.into_values().filter(|cohorts| {
+        let with_any = cohorts.iter().filter(|one| one.reported > 0);
+        let latest = with_any.map(|one| one.start).max();
+        let until_then = cohorts.iter().filter(|one| Some(one.start) <= latest);
+        let sent: u64 = until_then.map(|one| one.sent).sum();
+        let reported: u64 = cohorts.iter().map(|one| one.reported).sum();
+        reported >= MIN_RECEIPTS && reported * 2 >= sent
+    });
+    reporting.flatten().collect()
+}
+
+fn judge(code: FindingCode, cohorts: &[&Cohort], now: DateTime<Utc>) -> Option<Sample> {
+    let periods = group(cohorts.iter().copied(), |one| one.start);
+    let mut rules = RULES.iter().filter(|rule| rule.code == code);
+    rules.find_map(|rule| rule.apply(&periods, now))
+}
+
+impl RateRule {
+    /// Extends a sample from the newest period backwards, for as long as the rule applies or the sample is
+    /// inconclusive. So earlier healthy traffic cannot hide an outage, and newer healthy traffic ends a finding.
+    ///
+    /// Providers judge bounces and complaints over long periods, so their sample is always the whole window.
+    fn apply(
+        &self,
+        periods: &BTreeMap<DateTime<Utc>, Vec<&Cohort>>,
+        now: DateTime<Utc>,
+    ) -> Option<Sample> {
+        let is_cumulative = matches!(self.code, Bounces | Complaints);
+        let (mut bad, mut good, mut total) = (0, 0, 0);
+        let mut found = None;
+        for (&since, cohorts) in periods.range(now - self.window..).rev() {
+            let (bad_before, total_before) = (bad, total);
+            for cohort in cohorts {
+                let (more_bad, more_good, more) = self.measure(cohort, now);
+                (bad, good, total) = (bad + more_bad, good + more_good, total + more);
+            }
+            let reaches =
+                |count: u64, share: f64| count >= self.min_count && is_share(count, total, share);
+            let sample = reaches(bad, self.share).then_some(Sample {
+                level: self.level,
+                count: bad,
+                total,
+                since,
+            });
+            if is_cumulative {
+                found = sample;
+            } else if found.is_some() {
+                // The sample ends where the outage began.
+                if !is_share(bad - bad_before, total - total_before, self.share) {
+                    break;
+                }
+                found = sample;
+            } else if reaches(good, 1.0 - self.share / 2.0) {
+                break;
+            } else {
+                found = sample;
+            }
+        }
+        found
+    }
+
+    /// How many messages went wrong, how many went well, and how many there are. Messages without a receipt count in
+    /// the total, because some routes report only failures.
+    fn measure(&self, one: &Cohort, now: DateTime<Utc>) -> (u64, u64, u64) {
+        let is_recent = one.start + TimeDelta::minutes(1) + RECEIPT_GRACE > now;
+        match self.code {
+            Undelivered => (one.undelivered, one.delivered, one.sent),
+            Refusals => (one.refused, one.sent, one.sent + one.refused),
+            Bounces => (one.bounced, 0, one.sent),
+            Complaints => (one.complained, 0, one.sent),
+            ReceiptsStopped if is_recent => (0, one.reported, one.reported),
+            ReceiptsStopped => (
+                one.sent.saturating_sub(one.reported),
+                one.reported,
+                one.sent,
+            ),
+            FindingCode::BrokenGuarantee
+            | FindingCode::BacklogExpiring
+            | FindingCode::LogDiscrepancies
+            | FindingCode::ReconcileStale
+            | FindingCode::ReconcileIncomplete
+            | FindingCode::StatsStale => (0, 0, 0),
+        }
+    }
+}
+
+fn is_share(count: u64, total: u64, share: f64) -> bool {
+    total == 0 || count as f64 / total as f64 >= share
+}
+
+fn group<'a, K: Ord>(
+    cohorts: impl IntoIterator<Item = &'a Cohort>,
+    key: impl Fn(&'a Cohort) -> K,
+) -> BTreeMap<K, Vec<&'a Cohort>> {
+    let mut groups: BTreeMap<K, Vec<&Cohort>> = BTreeMap::new();
+    for cohort in cohorts {
+        groups.entry(key(cohort)).or_default().push(cohort);
+    }
+    groups
+}

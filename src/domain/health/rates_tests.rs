@@ -1,0 +1,162 @@
+use chrono::{DateTime, TimeDelta, Utc};
+
+use super::rates::{Cohort, LONGEST_WINDOW, MAX_COUNTRIES, RULES, evaluate};
+
+const NOW: DateTime<Utc> = DateTime::UNIX_EPOCH;
+
+/// Messages without receipts, sent `age` minutes ago.
+fn sent(age: i64, country: &str, sent: u64) -> Cohort {
+    Cohort {
+        start: NOW - TimeDelta::minutes(age),
+        channel: "sms".into(),
+        provider: "gateway".into(),
+        country: (!country.is_empty()).then(|| country.to_owned()),
+        sent,
+        ..Cohort::default()
+    }
+}
+
+fn reported(age: i64, country: &str, delivered: u64, undelivered: u64) -> Cohort {
+    Cohort {
+        reported: delivered + undelivered,
+        delivered,
+        undelivered,
+        ..sent(age, country, delivered + undelivered)
+    }
+}
+
+fn findings(cohorts: &[Cohort]) -> Vec<String> {
+    let found = evaluate(cohorts, NOW, |_| true).into_iter().map(|one| {
+        let (code, sample) = (one.code.as_str(), one.sample);
+        let (level, country) = (sample.level.as_str(), one.country.unwrap_or("all"));
+        format!("{level} {code} {country} {}/{}", sample.count, sample.total)
+    });
+    found.collect()
+}
+
+#[track_caller]
+fn assert_healthy(cohorts: &[Cohort]) {
+    assert_eq!(findings(cohorts), [""; 0]);
+}
+
+#[test]
+fn earlier_healthy_traffic_does_not_hide_an_outage() {
+    let cohorts = [
+        reported(3, "", 100_000, 900),
+        reported(2, "", 0, 150),
+        reported(1, "", 0, 50),
+    ];
+    assert_eq!(findings(&cohorts), ["critical undelivered all 200/200"]);
+}
+
+#[test]
+fn messages_that_await_their_receipts_do_not_end_a_finding() {
+    let cohorts = [reported(1, "", 0, 200), sent(0, "", 100)];
+    assert_eq!(findings(&cohorts), ["critical undelivered all 200/300"]);
+}
+
+#[test]
+fn a_finding_ends_when_newer_messages_arrive_or_its_window_has_passed() {
+    let outage = |age| reported(age, "FR", 0, 5000);
+    assert_healthy(&[outage(2), reported(0, "FR", 20, 1)]);
+    let too_few = [outage(2), reported(0, "FR", 19, 0)];
+    assert_eq!(findings(&too_few), ["critical undelivered FR 5000/5019"]);
+    assert_eq!(
+        findings(&[outage(61)]),
+        ["warning undelivered FR 5000/5000"]
+    );
+    assert_healthy(&[outage(361)]);
+}
+
+#[test]
+fn one_country_is_found_among_healthy_ones() {
+    let cohorts = [reported(1, "DE", 9000, 200), reported(1, "FR", 1, 29)];
+    assert_eq!(findings(&cohorts), ["critical undelivered FR 29/30"]);
+}
+
+#[test]
+fn a_common_cause_is_one_finding() {
+    let countries = ["FR", "DE", "IT", "ES", "PL", "NL"];
+    let all = |count| countries.map(|country| reported(1, country, 0, count));
+    assert_eq!(findings(&all(20)[..MAX_COUNTRIES]).len(), MAX_COUNTRIES);
+    assert_eq!(findings(&all(20)), ["critical undelivered all 120/120"]);
+    // No country has enough messages of its own.
+    assert_eq!(findings(&all(5)), ["critical undelivered all 30/30"]);
+}
+
+#[test]
+fn quiet_channels_and_routes_that_report_only_failures_are_healthy() {
+    assert_healthy(&[]);
+    assert_healthy(&[reported(1, "FR", 0, 19)]);
+    let failures = |age| [sent(age, "US", 1000), reported(age, "US", 0, 40)];
+    assert_healthy(&[failures(300), failures(30), failures(1)].concat());
+}
+
+#[test]
+fn a_run_of_refusals_ends_when_messages_are_accepted_again() {
+    let refused = Cohort {
+        refused: 25,
+        ..sent(2, "", 5)
+    };
+    let mut cohorts = vec![sent(3, "", 9000), refused];
+    assert_eq!(findings(&cohorts), ["critical refusals all 25/30"]);
+    cohorts.push(sent(0, "", 20));
+    assert_healthy(&cohorts);
+}
+
+#[test]
+fn bounces_and_complaints_are_judged_over_a_whole_day() {
+    for (bounced, complained, expected) in [
+        (399, 7, &[][..]),
+        (400, 0, &["warning bounces all 400/10000"]),
+        (800, 0, &["critical bounces all 800/10000"]),
+        (0, 8, &["warning complaints all 8/10000"]),
+        (0, 40, &["critical complaints all 40/10000"]),
+    ] {
+        let campaign = Cohort {
+            bounced,
+            complained,
+            ..reported(600, "", 1000, 0)
+        };
+        let cohorts = [
+            reported(900, "", 4000, 0),
+            campaign,
+            reported(1, "", 5000, 0),
+        ];
+        assert_eq!(findings(&cohorts), expected);
+    }
+    assert_healthy(&[Cohort {
+        bounced: 9,
+        complained: 4,
+        ..sent(1, "", 20)
+    }]);
+}
+
+#[test]
+fn receipts_are_missed_only_where_they_used_to_come() {
+    let before = reported(70, "DE", 100, 0);
+    let mut cohorts = vec![before.clone(), sent(30, "DE", 50), sent(30, "US", 900)];
+    assert_eq!(findings(&cohorts), ["warning receipts_stopped all 50/50"]);
+    assert!(evaluate(&cohorts, NOW, |_| false).is_empty());
+    cohorts.push(reported(0, "DE", 20, 0));
+    assert_healthy(&cohorts);
+    assert_healthy(&[before.clone(), sent(30, "US", 900)]);
+    assert_healthy(&[before, sent(10, "DE", 900)]);
+}
+
+#[test]
+fn the_manual_states_every_rule() {
+    let manual = include_str!("../../../docs/operations/health.md");
+    for rule in RULES {
+        assert!(rule.window <= LONGEST_WINDOW);
+        let row = format!(
+            "| `{}` | {} | {} % | {} | {} h |",
+            rule.code.as_str(),
+            rule.level.as_str(),
+            (rule.share * 10_000.0).round() / 100.0,
+            rule.min_count,
+            rule.window.num_hours()
+        );
+        assert!(manual.contains(&row), "{row}");
+    }
+}

@@ -1,0 +1,118 @@
+//! The data on which the delivery health rules decide.
+
+use chrono::{DateTime, TimeDelta, Utc};
+
+use super::StatusSnapshot;
+use super::outages::Outages;
+use crate::domain::health::backlog::{EXPIRY_HORIZON, Progress, WaitingMessages};
+use crate::domain::health::rates::Cohort;
+use crate::domain::health::runs::ReconciliationHistory;
+use crate::domain::reconciliation::Reconciliation;
+use crate::ledger::status::expiry::ChannelExpiry;
+use crate::ledger::status::orphans::ConfiguredNames;
+use crate::ledger::{Ledger, LedgerError};
+
+/// Recent outcomes and reconciliations of the configured channels and providers.
+#[derive(Default)]
+pub(crate) struct HealthData {
+    /// The database's clock; `None` if this section was not loaded.
+    pub now: Option<DateTime<Utc>>,
+    pub cohorts: Vec<Cohort>,
+    /// When the cohorts were last updated; `None` if never.
+    pub counted_until: Option<DateTime<Utc>>,
+    /// The last result of each provider.
+    pub reconciliations: Vec<Reconciliation>,
+    contradictions: Vec<Reconciliation>,
+}
+
+impl HealthData {
+    pub(super) async fn read(
+        ledger: &Ledger,
+        names: &ConfiguredNames,
+    ) -> Result<Self, LedgerError> {
+        let recent = ledger.cohorts(&names.channels, &names.providers).await?;
+        let mut reconciliations = ledger.last_reconciliations().await?;
+        reconciliations.retain(|run| names.providers.contains(&run.provider));
+        Ok(Self {
+            now: Some(recent.now),
+            cohorts: recent.cohorts,
+            counted_until: recent.counted_until,
+            reconciliations,
+            contradictions: ledger.recent_contradictions().await?,
+        })
+    }
+
+    pub(super) fn history_of(
+        &self,
+        names: &ConfiguredNames,
+        provider: &str,
+    ) -> ReconciliationHistory<'_> {
+        let is_its = |run: &&Reconciliation| run.provider == provider;
+        ReconciliationHistory {
+            is_continuous: names.reconciled.iter().any(|name| name == provider),
+            last: self.reconciliations.iter().find(is_its),
+            contradicted: self.contradictions.iter().find(is_its),
+        }
+    }
+}
+
+pub(super) async fn read_expiries(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    outages: &Outages,
+) -> Result<Vec<ChannelExpiry>, LedgerError> {
+    let channels = names.channels.iter().map(|channel| {
+        let stop = outages.stop_of(names, channel);
+        (channel.as_str(), stop.map(|stop| stop.since))
+    });
+    ledger.channel_expiries(&channels.collect::<Vec<_>>()).await
+}
+
+impl StatusSnapshot {
+    /// How a channel's backlog is being sent, if that is known.
+    pub(super) fn progress(
+        &self,
+        names: &ConfiguredNames,
+        channel: &str,
+        now: DateTime<Utc>,
+    ) -> Option<Progress> {
+        if let Some(stop) = self.outages.stop_of(names, channel) {
+            return Some(Progress::Stopped {
+                elapsed: now - stop.since,
+                remaining: stop.until.map(|until| until - now),
+                is_pause: stop.pause.is_some(),
+            });
+        }
+        let cohorts = self.health.cohorts.iter();
+        let measured = Progress::measure(cohorts.filter(|one| one.channel == channel), now);
+        let is_unread = (self.queues.get(channel)).is_some_and(|queue| queue.own.consumers == 0);
+        measured.or(is_unread.then_some(Progress::Stopped {
+            elapsed: TimeDelta::zero(),
+            remaining: None,
+            is_pause: false,
+        }))
+    }
+
+    pub(super) fn waiting_messages(&self, channel: &str) -> WaitingMessages {
+        let expiry = self.expiries.iter().find(|one| one.channel == channel);
+        let queue = self.queues.get(channel);
+        let configured = queue.and_then(|queue| queue.expires_after);
+        WaitingMessages {
+            in_ledger: expiry.map(|one| one.due.clone()).unwrap_or_default(),
+            in_queue: queue.map_or(0, |queue| queue.own.messages.into()),
+            configured_lifetime: configured.and_then(|after| TimeDelta::from_std(after).ok()),
+            observed_lifetime: expiry.and_then(|one| one.observed_lifetime),
+        }
+    }
+
+    /// How many messages in a stopped channel's queue may expire within an hour.
+    pub(crate) fn expiring_in_queue(&self, names: &ConfiguredNames, channel: &str) -> usize {
+        let now = self.outages.now();
+        let progress = now.and_then(|now| self.progress(names, channel, now));
+        let waiting = self.waiting_messages(channel);
+        match progress.and_then(|progress| waiting.queue_lifetime(progress)) {
+            Some(left) if left <= EXPIRY_HORIZON => waiting.in_queue as usize,
+            Some(_) | None => 0,
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Delivery health metrics. Every process reads them from the ledger.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use prometheus_client::registry::Registry;
+
+use super::{ByFinding, ByProvider, ByProviderResult, ByRouteResult, LabelValue, SnapshotGauge};
+use crate::domain::health::rates::Cohort;
+use crate::domain::health::{FindingCode, Level};
+use crate::domain::reconciliation::Reconciliation;
+
+/// The period that `recent_messages` covers.
+const RECENT: TimeDelta = TimeDelta::hours(1);
+
+/// A finding's code and level, and its channel, provider and country.
+pub type FindingLabels<'a> = (FindingCode, Level, [Option<&'a str>; 3]);
+
+/// Gauges for the findings of the health rules, and for the data behind them.
+#[derive(Debug, Default)]
+pub struct HealthMetrics {
+    findings: SnapshotGauge<ByFinding>,
+    recent: SnapshotGauge<ByRouteResult>,
+    reconciled: SnapshotGauge<ByProviderResult>,
+    reconciled_at: SnapshotGauge<ByProvider>,
+}
+
+impl HealthMetrics {
+    pub(super) fn register(&self, r: &mut Registry) {
+        r.register(
+            "health_finding",
+            "1 for each delivery health finding that nuncio list --stuck shows",
+            self.findings.clone(),
+        );
+        r.register(
+            "recent_messages",
+            "Messages sent or refused within the last hour, by current result; sent includes all but refused",
+            self.recent.clone(),
+        );
+        r.register(
+            "reconciled_messages",
+            "Counts of the last reconciliation of a provider's log",
+            self.reconciled.clone(),
+        );
+        r.register(
+            "reconciled_timestamp_seconds",
+            "Unix time at which the last reconciliation of a provider's log finished",
+            self.reconciled_at.clone(),
+        );
+    }
+
+    /// Removes all series, because the ledger cannot be read.
+    pub fn clear(&self) {
+        self.findings.clear();
+        self.recent.clear();
+        self.reconciled.clear();
+        self.reconciled_at.clear();
+    }
+
+    /// Replaces the findings. Each code and level also has a series without further labels, so that a healthy system
+    /// differs from one that is not evaluated.
+    pub fn set_findings<'a>(&self, findings: impl Iterator<Item = FindingLabels<'a>>) {
+        let mut series = BTreeMap::new();
+        for code in FindingCode::ALL {
+            for level in [Level::Critical, Level::Warning] {
+                series.insert((code, level, [None; 3]), 0);
+            }
+        }
+        series.extend(findings.map(|labels| (labels, 1)));
+        let series = series.into_iter().map(|((code, level, scope), value)| {
+            let [channel, provider, country] = scope.map(|name| label(name.unwrap_or_default()));
+            let labels = ByFinding {
+                code: code.as_str().into(),
+                level: level.as_str().into(),
+                channel,
+                provider,
+                country,
+            };
+            (labels, value)
+        });
+        self.findings.replace(series);
+    }
+
+    /// Replaces the recent counts. Countries are not a label, because there are over 200.
+    pub fn set_recent(&self, cohorts: &[Cohort], now: DateTime<Utc>) {
+        let mut totals: BTreeMap<(&str, &str, &'static str), u64> = BTreeMap::new();
+        for one in cohorts.iter().filter(|one| now - one.start <= RECENT) {
+            for (result, count) in [
+                ("sent", one.sent),
+                ("delivered", one.delivered),
+                ("undelivered", one.undelivered),
+                ("bounced", one.bounced),
+                ("complained", one.complained),
+                ("without_receipt", one.sent.saturating_sub(one.reported)),
+                ("refused", one.refused),
+            ] {
+                *totals
+                    .entry((&one.channel, &one.provider, result))
+                    .or_default() += count;
+            }
+        }
+        let series = totals
+            .into_iter()
+            .map(|((channel, provider, result), count)| {
+                let labels = ByRouteResult {
+                    channel: label(channel),
+                    provider: label(provider),
+                    result: result.into(),
+                };
+                (labels, count.cast_signed())
+            });
+        self.recent.replace(series);
+    }
+
+    /// Replaces the results of the last reconciliations.
+    pub fn set_reconciliations(&self, runs: &[Reconciliation]) {
+        self.reconciled_at.replace(runs.iter().map(|run| {
+            let provider = label(&run.provider);
+            (ByProvider { provider }, run.finished_at.timestamp())
+        }));
+        self.reconciled.replace(runs.iter().flat_map(|run| {
+            let counts = run.counts;
+            let not_compared = run.not_compared.iter().map(|one| one.messages).sum();
+            let results = [
+                ("matched", counts.matched),
+                ("settled", counts.settled),
+                ("missing", counts.missing),
+                ("contradicted", counts.contradicted),
+                ("uncounted_copies", counts.uncounted_copies),
+                ("only_in_log", counts.only_in_log),
+                ("not_compared", not_compared),
+            ];
+            results.map(|(result, count)| {
+                let (provider, result) = (label(&run.provider), result.into());
+                (ByProviderResult { provider, result }, count.cast_signed())
+            })
+        }));
+    }
+}
+
+fn label(name: &str) -> LabelValue {
+    LabelValue::Configured(name.into())
+}
