@@ -109,7 +109,7 @@ fn render(listing: &Listing, names: &ConfiguredNames, stuck: bool) -> String {
             "PROVIDER",
             "CAUSE",
             "PARKED",
-            "PAST LEASE",
+            "RESOLVING",
             "OLDEST (UTC)",
         ],
         groups(status).map(|group| {

@@ -25,7 +25,7 @@ pub struct StuckGroup {
     pub cause: String,
     /// Rows parked for an operator.
     pub parked: i64,
-    /// Rows past their lease, which wait for the resolver.
+    /// Rows that the resolver is responsible for: in doubt, or past their lease. The JSON field has this name.
     pub past_lease: i64,
     /// When the oldest doubt began.
     pub oldest: DateTime<Utc>,
