@@ -228,11 +228,23 @@ fn format_plan(plan: &ErasurePlan, to: &str) -> String {
 }
 
 fn format_counts(counts: &ErasureCounts, by: &str) -> String {
-    let mut text = format!(
-        "Erased {} notifications by {}",
-        counts.erased,
-        format::name(by)
-    );
+    let mut text = String::new();
+    if let cancelled @ 1.. = counts.cancelled {
+        let _ = writeln!(
+            text,
+            "Cancelled {}.",
+            plural(cancelled, "open notification")
+        );
+    }
+    if let skipped @ 1.. = counts.not_cancelled {
+        let skipped = plural(skipped, "open notification");
+        let _ = writeln!(
+            text,
+            "Could not cancel {skipped}: in flight, or changed in the meantime."
+        );
+    }
+    let erased = plural(counts.erased, "notification");
+    let _ = write!(text, "Erased {erased} by {}", format::name(by));
     if let dropped @ 1.. = counts.dropped_from_quarantine {
         let _ = write!(text, ", and dropped {dropped} from quarantine");
     }

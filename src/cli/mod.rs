@@ -252,10 +252,10 @@ async fn command(cli: Cli) -> ExitCode {
         }
         Command::Suppress(args) => on_ledger!(suppress::run, &args),
         Command::Redrive(args) => {
-            with_terminal(outline(), async |_, _, terminal| {
+            with_terminal(outline(), async |ledger, _, terminal| {
                 let config = for_queues()?;
                 let stop = stop_on_signal();
-                redrive::run(&config, &args, terminal, &stop).await
+                redrive::run(ledger, &config, &args, terminal, &stop).await
             })
             .await
         }

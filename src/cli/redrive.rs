@@ -7,11 +7,13 @@ use super::filter::FilterArgs;
 use crate::cli::exit::{COULD_NOT, DONE};
 use crate::cli::terminal::Terminal;
 use crate::config::Config;
+use crate::ledger::Ledger;
 use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::filter::QUEUE;
 use crate::ops::redrive::{self, RedriveReport, RedriveRequest};
-use crate::ops::{OpsError, names};
+use crate::ops::{OpsError, names, operator};
 use crate::output::progress::Progress;
+use crate::output::terminal::print_stderr;
 
 /// Move a channel's dead letters back to its queue. Safe to repeat and to interrupt.
 #[derive(Clone, Debug, Args)]
@@ -27,6 +29,9 @@ pub struct RedriveArgs {
     /// Count the messages without moving them.
     #[arg(long)]
     dry_run: bool,
+    /// Your name, for the audit log. [default: your login name]
+    #[arg(long, value_name = "NAME", value_parser = operator::name)]
+    by: Option<String>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -34,6 +39,7 @@ pub struct RedriveArgs {
 
 /// Exits with [`DONE`], or with [`COULD_NOT`] after a failure or a `stop`.
 pub(super) async fn run(
+    ledger: &Ledger,
     config: &Config,
     args: &RedriveArgs,
     terminal: &mut Terminal<'_>,
@@ -62,6 +68,12 @@ pub(super) async fn run(
     match args.json {
         true => terminal.print_json(&report)?,
         false => terminal.print(&render(&report))?,
+    }
+    let by = operator::name_or_unknown(args.by.as_deref());
+    if let Err(error) = redrive::audit(ledger, &report, &by).await {
+        print_stderr(&format_args!(
+            "nuncio: the redrive is not in the audit log: {error}"
+        ));
     }
     let is_complete = report.failed.is_none() && !report.stopped;
     Ok(if is_complete { DONE } else { COULD_NOT })

@@ -8,11 +8,12 @@ use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::domain::gap::GapSignal;
 use crate::ledger::Ledger;
+use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::query::notifications::Moment;
 use crate::ledger::restore::gaps::ByChannel;
 use crate::ledger::restore::report::RecordedGap;
 use crate::ops::restored::{GapPlan, plan_gap, plan_release};
-use crate::ops::{OpsError, time};
+use crate::ops::{OpsError, operator, time};
 use crate::output::progress::Progress;
 use crate::output::table::{indented, table};
 use crate::output::{format, json, plural};
@@ -42,6 +43,9 @@ pub struct RestoredArgs {
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
+    /// Your name, for the audit log. [default: your login name]
+    #[arg(long, value_name = "NAME", value_parser = operator::name)]
+    by: Option<String>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -140,6 +144,7 @@ pub async fn run(
         format!("Would mark {} as in doubt.", total(&counts))
     } else if args.confirm(&format!("\nMark {} as in doubt?", total(&counts)), terminal)? {
         counts = ledger.declare_gap(gap).await?;
+        args.audit(ledger, BulkKind::GapDeclare, &counts).await?;
         format!(
             "Marked {} as in doubt. `nuncio run` will resolve them.",
             total(&counts)
@@ -229,6 +234,8 @@ async fn release(
             })
             .await?;
         progress.finish();
+        args.audit(ledger, BulkKind::GapRelease, &plan.counts)
+            .await?;
         "Released"
     } else {
         return Ok(NOT_CHANGED);
@@ -241,6 +248,17 @@ async fn release(
 }
 
 impl RestoredArgs {
+    async fn audit(
+        &self,
+        ledger: &Ledger,
+        kind: BulkKind,
+        counts: &ByChannel,
+    ) -> Result<(), OpsError> {
+        let action = BulkAction::new(kind, &operator::name_or_unknown(self.by.as_deref()), "");
+        let total: usize = counts.values().sum();
+        Ok(ledger.record_bulk_action(&action, total as u64).await?)
+    }
+
     fn confirm(&self, question: &str, terminal: &mut Terminal<'_>) -> Result<bool, OpsError> {
         let confirmed = terminal.confirm(&Confirmation {
             yes: self.yes,

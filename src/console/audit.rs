@@ -39,7 +39,10 @@ pub(super) async fn list(
     Query(AuditQuery { by }): Query<AuditQuery>,
 ) -> Result<ConsolePage, ConsoleError> {
     let by = by.filter(|by| !by.trim().is_empty());
-    let entries = console.ledger.audit_log(by.as_deref(), MAX_ROWS).await?;
+    let entries = console
+        .ledger
+        .audit_log(by.as_deref(), None, MAX_ROWS)
+        .await?;
     let rows = entries.into_iter().map(|mut entry| {
         let href = format!("/decisions?{}", query(&[("by", &entry.actor)]));
         entry.actor = format::name(&entry.actor);

@@ -18,7 +18,7 @@ pub const WINDOW: Duration = Duration::from_secs(15 * 60);
 /// The longest pause after a run. The provider may well accept other messages, which wait this long.
 pub const MAX_RUN_PAUSE: Duration = Duration::from_secs(4);
 
-/// The detail of a provider that a run made unavailable.
+/// The stored detail of a provider that a run made unavailable. It is a code that processes match: do not reword it.
 pub const RUN_DETAIL: &str = "repeated refusals";
 
 /// Words of a response that count for its signature. Diagnostics that differ per request come later.

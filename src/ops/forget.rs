@@ -10,6 +10,7 @@ use crate::domain::recipient::parts;
 use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;
+use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::quarantine::StoredMessage;
 use crate::ledger::query::notifications::Filter;
 use crate::ledger::query::recipient::Erasure;
@@ -42,11 +43,12 @@ impl ErasurePlan {
 
 #[derive(Default, serde::Serialize)]
 pub(crate) struct ErasureCounts {
+    pub(crate) cancelled: u64,
     pub(crate) erased: u64,
     pub(crate) dropped_from_quarantine: u64,
     /// Open notifications, which keep their recipient.
     pub(crate) left: u64,
-    #[serde(skip)]
+    /// Open notifications that were in flight or had changed.
     pub(crate) not_cancelled: u64,
 }
 
@@ -101,10 +103,14 @@ pub(crate) async fn apply(
     progress: impl Fn(u64, u64),
 ) -> Result<ErasureCounts, OpsError> {
     let mut counts = ErasureCounts::default();
+    let action = BulkAction::new(BulkKind::Forget, request.by, request.reason);
     if cancel_open {
         require_recorded(ledger).await?;
         for row in &plan.open {
-            counts.not_cancelled += u64::from(!cancel(ledger, row, request).await?);
+            match cancel(ledger, row, &action).await? {
+                true => counts.cancelled += 1,
+                false => counts.not_cancelled += 1,
+            }
         }
     }
     // Read again, to include notifications that arrived or ended since the plan.
@@ -112,23 +118,28 @@ pub(crate) async fn apply(
         .sent_to(request.recipient, None, None, MAX_ROWS)
         .await?;
     for page in ids.chunks(PAGE) {
-        counts.erased += ledger.erase(page, request).await?;
+        counts.erased += ledger.erase(page, &action).await?;
         progress(counts.erased, ids.len() as u64);
     }
     for page in plan.quarantined.chunks(PAGE) {
-        counts.dropped_from_quarantine += ledger.erase_quarantined(page, request).await?;
+        counts.dropped_from_quarantine += ledger.erase_quarantined(page, &action).await?;
     }
     ledger.erase_receipts(&pattern(request.recipient)).await?;
     counts.left = (ids.len() as u64).saturating_sub(counts.erased);
     ledger
-        .record_erasure(request, counts.erased, counts.dropped_from_quarantine)
+        .record_erasure(
+            request,
+            &action,
+            counts.erased,
+            counts.dropped_from_quarantine,
+        )
         .await?;
     Ok(counts)
 }
 
 /// Cancels a notification unless it has changed or its request is in flight. Returns whether it did.
-async fn cancel(ledger: &Ledger, row: &Row, request: ErasureRequest<'_>) -> Result<bool, OpsError> {
-    let decided = |row: &Row| decide(row, &Decision::Cancel, request.by, request.reason);
+async fn cancel(ledger: &Ledger, row: &Row, action: &BulkAction) -> Result<bool, OpsError> {
+    let decided = |row: &Row| decide(row, &Decision::Cancel, &action.actor, &action.reason);
     let mut change = decided(row);
     if row.phase == Phase::Sending && change.is_ok() {
         let taken = ledger
@@ -145,7 +156,7 @@ async fn cancel(ledger: &Ledger, row: &Row, request: ErasureRequest<'_>) -> Resu
     let Ok(change) = change else {
         return Ok(false);
     };
-    let is_done = !ledger.apply(&[change]).await?.is_empty();
+    let is_done = !ledger.apply_as(&[change], Some(action)).await?.is_empty();
     if is_done && row.stream.is_some() {
         // Best effort: the stream continues anyway, a little later.
         let _ = ledger.wake_stream(row.id).await;

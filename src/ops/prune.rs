@@ -91,6 +91,7 @@ pub async fn run(
     ledger.prune_pauses(retention.keep).await?;
     ledger.prune_templates(retention.keep).await?;
     while ledger.prune_decisions(retention.keep, SCAN).await? {}
+    ledger.prune_bulk_actions(retention.keep).await?;
     report.receipts = drain(request.batch, async || {
         ledger
             .prune_unmatched_receipts(UNKNOWN_RECEIPTS, request.batch)

@@ -9,7 +9,9 @@ use crate::broker::topology::dead_queue;
 use crate::config::{Broker, Channel};
 use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
+use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::query::notifications::Filter;
+use crate::ledger::{Ledger, LedgerError};
 
 pub(crate) struct RedriveRequest<'a> {
     pub channel: &'a Channel,
@@ -77,4 +79,17 @@ pub(crate) async fn apply<'a>(
         stopped: stop.is_cancelled() && done.moved < limit.min(done.initial_depth - done.skipped),
         failed: done.failed.as_ref().map(ToString::to_string),
     })
+}
+
+/// Records a redrive that moved something. Separate from [`apply`], which also works while the ledger is unreachable.
+pub(crate) async fn audit(
+    ledger: &Ledger,
+    report: &RedriveReport<'_>,
+    by: &str,
+) -> Result<(), LedgerError> {
+    if report.moved == 0 {
+        return Ok(());
+    }
+    let action = BulkAction::new(BulkKind::Redrive, by, "").on_channel(report.channel);
+    ledger.record_bulk_action(&action, report.moved).await
 }

@@ -149,7 +149,7 @@ async fn write(
             provider: names.replacement_provider(row),
         }];
         let why = not_delivered(&request.reason);
-        let again = ledger.resend_undelivered(&again, &request.by, &why);
+        let again = ledger.resend_undelivered(&again, &request.by, &why, None);
         return Ok(!again.await.map_err(unsure)?.is_empty());
     }
     if row.phase == Phase::Sending {

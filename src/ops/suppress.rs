@@ -9,6 +9,7 @@ use super::OpsError;
 use crate::domain::notification::Kind;
 use crate::import::recipients::addresses::{AddressBatch, AddressParser, canonical};
 use crate::import::recipients::reader::RecipientFile;
+use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::suppression::{SuppressionCause, SuppressionEntry, SuppressionReason};
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;
@@ -37,6 +38,7 @@ pub(crate) struct SuppressRequest<'a> {
 pub(crate) struct ListUpdate<'a> {
     ledger: &'a Ledger,
     request: SuppressRequest<'a>,
+    action: BulkAction,
     /// False only in a dry run on a database without a schema.
     has_list: bool,
     pub(crate) parser: AddressParser,
@@ -48,8 +50,13 @@ impl<'a> ListUpdate<'a> {
     pub(crate) fn new(ledger: &'a Ledger, request: SuppressRequest<'a>) -> Self {
         let mut parser = AddressParser::new(request.region, request.list_refused);
         parser.allows_stray_text = request.change == ListChange::Remove;
+        let kind = match request.change {
+            ListChange::Add => BulkKind::SuppressAdd,
+            ListChange::Remove => BulkKind::SuppressRemove,
+        };
         Self {
             ledger,
+            action: BulkAction::new(kind, request.by, request.reason),
             request,
             has_list: true,
             parser,
@@ -122,13 +129,16 @@ impl<'a> ListUpdate<'a> {
                 ListChange::Remove if dry_run => ledger.count_suppressed(kind, &addresses).await?,
                 ListChange::Add => {
                     let added = ledger.suppress(kind, &addresses, cause).await?;
+                    if added > 0 {
+                        ledger.record_bulk_action(&self.action, added).await?;
+                    }
                     // Read back, so that the report matches what the next claim will find.
                     match all - ledger.count_suppressed(kind, &addresses).await? {
                         0 => added,
                         missing => return Err(OpsError::Unprotected(missing)),
                     }
                 }
-                ListChange::Remove => ledger.unsuppress(kind, &addresses, by, reason).await?,
+                ListChange::Remove => ledger.unsuppress(kind, &addresses, &self.action).await?,
             };
         }
         Ok(())

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
+use super::bulk_action::BulkAction;
 use crate::ledger::{Ledger, LedgerError, count, seconds};
 
 /// What an operator does with a notification.
@@ -137,8 +138,8 @@ impl BulkDecision {
 
     /// The reason followed by the decision's id. Every history line that the decision writes ends with this.
     ///
-    /// The format is a stored code and must never change: released programs write and read it, and so does
-    /// [`Ledger::audit_log`].
+    /// The format must never change: released programs find a decision's lines by it, and it is all that marks the
+    /// lines that they write. Other lines belong to a [`BulkAction`].
     #[must_use]
     pub fn tag(&self) -> String {
         format!("{} (decision {})", self.reason, self.id)
@@ -334,10 +335,14 @@ impl Ledger {
             let changed = sqlx::query_scalar!(
                 "select distinct notification_id from history
                  where notification_id = any($1) and event = 'person' and actor = $2
-                    and right(detail, length($3)) = $3",
+                    and (exists (select from bulk_action a
+                            where a.id = $4 and history.id <@ a.history_ids and at between a.first_at and a.last_at)
+                        -- Fallback for the lines of released programs.
+                        or right(detail, length($3)) = $3)",
                 ids,
                 decision.by,
                 decision.tag(),
+                BulkAction::from(decision).id,
             )
             .fetch_all(connection)
             .await?;

@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod breakers;
+pub mod bulk_action;
 pub mod decisions;
 pub mod lookup_failures;
 pub mod pace;

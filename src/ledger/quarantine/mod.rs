@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, Datelike as _, Utc};
 use sha2::{Digest, Sha256};
 
+use super::control::bulk_action::BulkAction;
 use super::{Ledger, LedgerError};
 use quota::QUOTA_BYTES;
 
@@ -194,8 +195,7 @@ impl Ledger {
     pub async fn quarantine_taken(
         &self,
         messages: &[Quarantined],
-        by: &str,
-        why: &str,
+        action: &BulkAction,
     ) -> Result<(), LedgerError> {
         if messages.is_empty() {
             return Ok(());
@@ -204,17 +204,22 @@ impl Ledger {
         self.keep(&rows).await?;
         self.run(async |connection| {
             sqlx::query!(
-                "insert into quarantine_history (quarantine_id, actor, event, detail)
-                 select q.id, $4, 'taken', $5
-                 from unnest($1::text[], $2::bytea[], $3::text[]) as came (queue, digest, reason)
-                 join quarantine q using (queue, digest, reason)",
+                "with noted as (
+                    insert into quarantine_history (quarantine_id, actor, event, detail)
+                    select q.id, $4, 'taken', $5
+                    from unnest($1::text[], $2::bytea[], $3::text[]) as came (queue, digest, reason)
+                    join quarantine q using (queue, digest, reason)
+                    returning id
+                 )
+                 select record_bulk_lines($6, 'quarantine_history', array(select id from noted))",
                 &rows.queues,
                 &rows.digests,
                 &rows.reasons,
-                by,
-                why,
+                action.actor,
+                action.reason,
+                action.param(),
             )
-            .execute(connection)
+            .fetch_one(connection)
             .await
         })
         .await?;

@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 
 use super::StoredMessage;
+use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::query::notifications::{Filter, moment_params};
 use crate::ledger::{Ledger, LedgerError};
 
@@ -209,26 +210,31 @@ impl Ledger {
         &self,
         id: i64,
         seen: i64,
-        by: &str,
+        action: &BulkAction,
         detail: &str,
     ) -> Result<bool, LedgerError> {
         self.run(async |connection| {
-            let done = sqlx::query!(
-                "with released as (
+            let done = sqlx::query_scalar!(
+                r#"with released as (
                     update quarantine set state = 'released', body = ''
                     where id = $1 and seen = $2 and state = 'held'
                     returning id
+                 ), noted as (
+                    insert into quarantine_history (quarantine_id, actor, event, detail)
+                    select id, $3, 'released', $4 from released
+                    returning id
                  )
-                 insert into quarantine_history (quarantine_id, actor, event, detail)
-                 select id, $3, 'released', $4 from released",
+                 select count(*) as "lines!"
+                 from noted, record_bulk_lines($5, 'quarantine_history', array(select id from noted))"#,
                 id,
                 seen,
-                by,
+                action.actor,
                 detail,
+                action.param(),
             )
-            .execute(connection)
+            .fetch_one(connection)
             .await?;
-            Ok(done.rows_affected() == 1)
+            Ok(done == 1)
         })
         .await
     }
@@ -238,25 +244,29 @@ impl Ledger {
     pub async fn drop_quarantined(
         &self,
         ids: &[i64],
-        by: &str,
-        reason: &str,
+        action: &BulkAction,
     ) -> Result<u64, LedgerError> {
         self.run(async |connection| {
-            let done = sqlx::query!(
-                "with dropped as (
+            let done = sqlx::query_scalar!(
+                r#"with dropped as (
                     update quarantine set state = 'dropped', body = ''
                     where id = any($1) and state = 'held'
                     returning id
+                 ), noted as (
+                    insert into quarantine_history (quarantine_id, actor, event, detail)
+                    select id, $2, 'dropped', $3 from dropped
+                    returning id
                  )
-                 insert into quarantine_history (quarantine_id, actor, event, detail)
-                 select id, $2, 'dropped', $3 from dropped",
+                 select count(*) as "lines!"
+                 from noted, record_bulk_lines($4, 'quarantine_history', array(select id from noted))"#,
                 ids,
-                by,
-                reason,
+                action.actor,
+                action.reason,
+                action.param(),
             )
-            .execute(connection)
+            .fetch_one(connection)
             .await?;
-            Ok(done.rows_affected())
+            Ok(done.unsigned_abs())
         })
         .await
     }

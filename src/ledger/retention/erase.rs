@@ -7,6 +7,7 @@ use super::tombstone::Tombstone;
 use crate::domain::notification::Kind;
 use crate::domain::sanitize::redact;
 use crate::ledger::claim::content::read_content;
+use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::{Ledger, LedgerError};
 
 /// Replaces history details: providers echo recipients and content, and operators write names into reasons. A stored
@@ -33,11 +34,7 @@ impl Ledger {
     ///
     /// # Errors
     /// When the database fails; the call may be repeated. Nothing changes if one of them is being resent concurrently.
-    pub async fn erase(
-        &self,
-        ids: &[Uuid],
-        request: ErasureRequest<'_>,
-    ) -> Result<u64, LedgerError> {
+    pub async fn erase(&self, ids: &[Uuid], action: &BulkAction) -> Result<u64, LedgerError> {
         let key = self.list_key().await?;
         let rows = self.run(async |connection| {
             sqlx::query!(
@@ -116,17 +113,19 @@ impl Ledger {
                     insert into history (notification_id, attempt, actor, event, detail)
                     select id, attempt, $5, 'person', 'recipient and content erased on request. Reason: ' || $6
                     from erased
+                    returning id
                 )
-                select count(*) as "done!" from erased
+                select count(*) as "done!" from noted, record_bulk_lines($9, 'history', array(select id from noted))
                 "#,
                 &ids,
                 &keys,
                 &marks,
                 ERASED_DETAIL,
-                request.by,
-                request.reason,
+                action.actor,
+                action.reason,
                 &streams as &[Option<String>],
                 &places,
+                action.param(),
             )
             .fetch_one(connection)
             .await
@@ -165,25 +164,30 @@ impl Ledger {
     pub async fn erase_quarantined(
         &self,
         ids: &[i64],
-        request: ErasureRequest<'_>,
+        action: &BulkAction,
     ) -> Result<u64, LedgerError> {
         let done = self.run(async |connection| {
-            sqlx::query!(
-                "with erased as (
+            sqlx::query_scalar!(
+                r#"with erased as (
                     update quarantine set state = case when state = 'held' then 'dropped' else state end,
                         body = '', message_id = null, event_source = null, event_id = null
                     where id = any($1) returning id
+                 ), noted as (
+                    insert into quarantine_history (quarantine_id, actor, event, detail)
+                    select id, $2, 'dropped', 'erased on request. Reason: ' || $3 from erased
+                    returning id
                  )
-                 insert into quarantine_history (quarantine_id, actor, event, detail)
-                 select id, $2, 'dropped', 'erased on request. Reason: ' || $3 from erased",
+                 select count(*) as "lines!"
+                 from noted, record_bulk_lines($4, 'quarantine_history', array(select id from noted))"#,
                 ids,
-                request.by,
-                request.reason,
+                action.actor,
+                action.reason,
+                action.param(),
             )
-            .execute(connection)
+            .fetch_one(connection)
             .await
         });
-        Ok(done.await?.rows_affected())
+        Ok(done.await?.unsigned_abs())
     }
 
     /// Erases the text of every pending receipt that matches the pattern.
@@ -201,6 +205,7 @@ impl Ledger {
     pub async fn record_erasure(
         &self,
         request: ErasureRequest<'_>,
+        action: &BulkAction,
         notifications: u64,
         quarantined: u64,
     ) -> Result<DateTime<Utc>, LedgerError> {
@@ -208,13 +213,15 @@ impl Ledger {
         self.run(async |connection| {
             sqlx::query_scalar!(
                 "insert into erasure (kind, recipient, actor, reason, notifications, quarantined)
-                 values ($1, $2, $3, $4, $5, $6) returning at",
+                 select $1, $2, $3, $4, $5, $6 from record_bulk_action($7, 0, null, null)
+                 returning at",
                 Kind::of(request.recipient).as_str(),
                 key.hash(request.recipient),
                 request.by,
                 request.reason,
                 i64::try_from(notifications).unwrap_or(i64::MAX),
                 i64::try_from(quarantined).unwrap_or(i64::MAX),
+                action.param(),
             )
             .fetch_one(connection)
             .await

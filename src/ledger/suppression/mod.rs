@@ -12,6 +12,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::control::bulk_action::BulkAction;
 use super::{Ledger, LedgerError};
 use crate::domain::notification::Kind;
 
@@ -198,33 +199,37 @@ impl Ledger {
         &self,
         kind: Kind,
         addresses: &[String],
-        by: &str,
-        why: &str,
+        action: &BulkAction,
     ) -> Result<u64, LedgerError> {
         let key = self.list_key().await?;
         self.run(async |connection| {
-            let removed = sqlx::query!(
-                "with asked as (
+            let removed = sqlx::query_scalar!(
+                r#"with asked as (
                     select suppression_hash(address, $3, $4) as hash
                     from unnest($2::text[]) as address
                  ), gone as (
                     delete from suppression s using asked
                     where s.kind = $1 and s.recipient = asked.hash
                     returning s.*
+                 ), noted as (
+                    insert into suppression_past
+                        (kind, recipient, reason, told_by, detail, since, removed_by, why)
+                    select kind, recipient, reason, told_by, detail, since, $5, $6 from gone
+                    returning id
                  )
-                 insert into suppression_past
-                    (kind, recipient, reason, told_by, detail, since, removed_by, why)
-                 select kind, recipient, reason, told_by, detail, since, $5, $6 from gone",
+                 select count(*) as "lines!"
+                 from noted, record_bulk_lines($7, 'suppression_past', array(select id from noted))"#,
                 kind.as_str(),
                 addresses,
                 key.inner(),
                 key.outer(),
-                by,
-                why,
+                action.actor,
+                action.reason,
+                action.param(),
             )
-            .execute(connection)
+            .fetch_one(connection)
             .await?;
-            Ok(removed.rows_affected())
+            Ok(removed.unsigned_abs())
         })
         .await
     }

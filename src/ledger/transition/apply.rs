@@ -7,6 +7,7 @@ use sqlx::Connection;
 use uuid::Uuid;
 
 use super::{Move, MoveRow};
+use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::{Ledger, LedgerError};
 
 impl Ledger {
@@ -18,6 +19,15 @@ impl Ledger {
     /// Retrying after an error is harmless, but moves that were already committed are then reported as lost, except
     /// plain acceptances.
     pub async fn apply(&self, moves: &[Move]) -> Result<HashSet<Uuid>, LedgerError> {
+        self.apply_as(moves, None).await
+    }
+
+    /// Like [`Ledger::apply`], and adds the history lines to a bulk action.
+    pub async fn apply_as(
+        &self,
+        moves: &[Move],
+        action: Option<&BulkAction>,
+    ) -> Result<HashSet<Uuid>, LedgerError> {
         let accepted: Vec<(Uuid, &Move)> = moves
             .iter()
             .filter_map(|m| Some((m.acceptance()?, m)))
@@ -35,7 +45,7 @@ impl Ledger {
         let mut applied: HashSet<Uuid> = written.into_iter().map(|m| m.id).collect();
         if !others.is_empty() {
             others.sort_by_key(|m| m.id);
-            applied.extend(self.change(&others).await?);
+            applied.extend(self.change(&others, action).await?);
         }
         let done = moves.iter().filter(|m| applied.contains(&m.id));
         done.filter_map(|m| m.record.as_deref())
@@ -45,7 +55,11 @@ impl Ledger {
 
     /// Applies any moves in one statement. A move to `sent` that is inferred from a similar provider record is
     /// skipped if another notification already owns that record.
-    async fn change(&self, moves: &[&Move]) -> Result<Vec<Uuid>, LedgerError> {
+    async fn change(
+        &self,
+        moves: &[&Move],
+        action: Option<&BulkAction>,
+    ) -> Result<Vec<Uuid>, LedgerError> {
         let rows: Vec<MoveRow<'_>> = moves.iter().map(|m| m.row()).collect();
         // Serializing strings and numbers cannot fail.
         let rows = serde_json::to_string(&rows).unwrap_or_default();
@@ -141,10 +155,12 @@ impl Ledger {
                     select id, attempt, actor, event,
                         case when is_erased and event = 'receipt' then 'erased' else detail end
                     from told where again is null
+                    returning id
                 )
-                select id from moved
+                select id as "id!" from moved, record_bulk_lines($2, 'history', array(select id from noted))
                 "#,
                 rows,
+                action.map(BulkAction::param),
             );
             if inferred.is_empty() {
                 return moved.fetch_all(connection).await;

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use uuid::Uuid;
 
 use crate::domain::phase::{Phase, transition};
+use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::{Ledger, LedgerError, count};
 
 /// A notification to resend.
@@ -28,6 +29,7 @@ impl Ledger {
         these: &[UndeliveredResend<'_>],
         by: &str,
         detail: &str,
+        action: Option<&BulkAction>,
     ) -> Result<HashSet<Uuid>, LedgerError> {
         let mut these = these.to_vec();
         these.sort_unstable_by_key(|one| one.id);
@@ -72,14 +74,16 @@ impl Ledger {
                  ), noted as (
                     insert into history (notification_id, attempt, actor, event, detail)
                     select id, attempt, $4, 'person', $5 from again
+                    returning id
                  )
-                 select id from again",
+                 select id from again, record_bulk_lines($7, 'history', array(select id from noted))",
                 &ids,
                 &attempts,
                 &providers as &[Option<&str>],
                 by,
                 detail,
                 transition!(Sent => Queued) as Phase,
+                action.map(BulkAction::param),
             )
             .fetch_all(connection)
             .await?;

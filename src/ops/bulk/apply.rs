@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::BulkPlan;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
+use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::control::decisions::{Action, BulkDecision, DecisionItem, ItemResult};
 use crate::ledger::query::row::Row;
 use crate::ledger::status::orphans::ConfiguredNames;
@@ -196,15 +197,16 @@ impl Applier<'_> {
         moves: &[Move],
         again: &[UndeliveredResend<'_>],
     ) -> Result<HashSet<Uuid>, OpsError> {
+        let action = BulkAction::from(self.decision);
         let mut changed = match moves.is_empty() {
             true => HashSet::new(),
-            false => self.ledger.apply(moves).await?,
+            false => self.ledger.apply_as(moves, Some(&action)).await?,
         };
         if !again.is_empty() {
             let why = not_delivered(&self.reason);
             changed.extend(
                 self.ledger
-                    .resend_undelivered(again, &self.decision.by, &why)
+                    .resend_undelivered(again, &self.decision.by, &why, Some(&action))
                     .await?,
             );
         }

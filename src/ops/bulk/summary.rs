@@ -175,6 +175,11 @@ impl BulkPlan {
 
     /// The confirmation question.
     pub(crate) fn question(&self) -> String {
+        self.action_label() + "?"
+    }
+
+    /// What confirming does, for a button.
+    pub(crate) fn action_label(&self) -> String {
         let count = |action| Some(self.count(action)).filter(|count| *count > 0);
         let parts = [
             count(Action::Sent).map(|count| format!("mark {count} notifications as sent")),
@@ -183,9 +188,11 @@ impl BulkPlan {
             count(Action::Cancel).map(|count| format!("cancel {count} notifications")),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
-        let mut question = parts.join(" and ") + "?";
-        question[..1].make_ascii_uppercase();
-        question
+        let mut label = parts.join(" and ");
+        if let Some(initial) = label.get_mut(..1) {
+            initial.make_ascii_uppercase();
+        }
+        label
     }
 }
 

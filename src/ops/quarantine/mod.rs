@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;
+use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
 use crate::ledger::query::notifications::Filter;
 use crate::output::format;
@@ -120,12 +121,13 @@ pub(crate) async fn drop(
     progress: impl Fn(u64, u64),
     stop: &CancellationToken,
 ) -> Result<u64, OpsError> {
+    let action = BulkAction::new(BulkKind::QuarantineDrop, by, reason);
     let mut dropped = 0;
     for batch in ids.chunks(DROP_BATCH) {
         if stop.is_cancelled() {
             break;
         }
-        dropped += ledger.drop_quarantined(batch, by, reason).await?;
+        dropped += ledger.drop_quarantined(batch, &action).await?;
         progress(dropped, ids.len() as u64);
     }
     // A failure only delays the recount, and must not cost the operator the report.

@@ -22,6 +22,7 @@ use crate::broker::publisher::{PublishError, Publisher};
 use crate::config::{Broker, Channel};
 use crate::intake::batch::TOO_OLD_TO_KNOW;
 use crate::intake::envelope::NEW_SINCE;
+use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::quarantine::review::QuarantinedRow;
 use crate::ledger::{Ledger, LedgerError, quarantine::StoredMessage};
 use crate::ops::OpsError;
@@ -114,6 +115,7 @@ pub(crate) async fn apply(
     let channels: BTreeMap<&str, &str> = (request.channels.iter())
         .map(|channel| (&*channel.queue, &*channel.name))
         .collect();
+    let action = BulkAction::new(BulkKind::QuarantineRelease, request.by, "");
     let mut waiting = held.iter();
     let mut in_flight = FuturesUnordered::new();
     let mut failed_queues = BTreeSet::new();
@@ -131,7 +133,7 @@ pub(crate) async fn apply(
                 done.not_tried += 1;
                 continue;
             }
-            let one = release_one(ledger, &publisher, row, channel, new_since, request.by);
+            let one = release_one(ledger, &publisher, row, channel, new_since, &action);
             in_flight.push(async move { (row, one.await) });
         }
         let Some((row, released)) = in_flight.next().await else {
@@ -169,7 +171,7 @@ async fn release_one(
     row: &QuarantinedRow,
     channel: &str,
     new_since: Option<DateTime<Utc>>,
-    by: &str,
+    action: &BulkAction,
 ) -> Result<(), ReleaseFailure> {
     let fatal = |error: LedgerError| ReleaseFailure::Fatal(error.to_string());
     let held = ledger.held_message(row.id).await.map_err(fatal)?;
@@ -191,7 +193,7 @@ async fn release_one(
     }
     let as_new = if new_since.is_some() { ", as new" } else { "" };
     let detail = format!("published again to channel {channel}{as_new}");
-    let marked = ledger.mark_released(row.id, seen, by, &detail).await;
+    let marked = ledger.mark_released(row.id, seen, action, &detail).await;
     match marked.map_err(fatal)? {
         true => Ok(()),
         false => Err(ReleaseFailure::Unchanged(

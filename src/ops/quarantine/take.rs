@@ -15,6 +15,7 @@ use crate::intake::prepare::quarantined;
 use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;
+use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::quarantine::{MAX_STORED_BODY, Quarantined};
 use crate::ledger::query::notifications::Filter;
 use crate::ops::{OpsError, filter};
@@ -55,6 +56,7 @@ pub(crate) async fn apply(
     progress: impl Fn(u64, u64),
     stop: &CancellationToken,
 ) -> TakeOutcome {
+    let action = BulkAction::new(BulkKind::QuarantineTake, by, reason).on_channel(&channel.name);
     let mut done = TakeOutcome::default();
     let matching = std::mem::take(&mut picked.matching);
     for page in matching.chunks(BATCH) {
@@ -69,7 +71,7 @@ pub(crate) async fn apply(
                 quarantined(&channel.queue, message, why)
             })
             .collect();
-        if let Err(error) = ledger.quarantine_taken(&kept, by, reason).await {
+        if let Err(error) = ledger.quarantine_taken(&kept, &action).await {
             done.failed = Some(error.to_string());
             break;
         }
