@@ -8,6 +8,7 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::sandbox::{Fault, Settings};
 use serde_json::{Value, json};
 
+use crate::harness::wording::stable;
 use crate::harness::{Channel, Flow, Gives, Proxy, World, body, wait_until};
 
 /// Long enough for a message to reach a worker that waits for it, on a busy machine; and shorter than the 10 s
@@ -69,7 +70,7 @@ async fn what_expires_between_its_claim_and_its_request_makes_none() {
     let rows = world.rest(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Expired, 0));
     let told = world.history("sms", "order-1").await;
-    assert!(told[0].detail.contains("too old"), "{told:?}");
+    insta::assert_snapshot!(stable(&told[0].detail), @"not sent, too old: it expired while waiting to be sent");
     assert_eq!(requests(&world, "sms", "order-1").await, 0);
     worker.stop().await;
     world.audit(&config).await;

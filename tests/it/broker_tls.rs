@@ -8,6 +8,7 @@ use url::Url;
 
 use super::harness::tls::{Authority, Clients, before};
 use super::harness::{Channel, Config, Gives, World};
+use crate::harness::wording::lines_with;
 
 /// The configuration, with the broker behind TLS, which lets only in whom the authority has certified.
 async fn behind_tls(world: &World, authority: &Authority) -> Config {
@@ -68,9 +69,5 @@ async fn a_file_of_certificates_that_cannot_be_read_is_named() {
     drop(pairs);
     let refused = world.nuncio(&config, &["check"]).await;
     assert!(refused.code != Some(0), "{refused:?}");
-    let named = "cacertfile in the broker's URL, /nowhere/ca.pem: No such file";
-    assert!(
-        (refused.stdout.clone() + &refused.stderr).contains(named),
-        "{refused:?}"
-    );
+    insta::assert_snapshot!(lines_with(&(refused.stdout + &refused.stderr), "/nowhere/ca.pem"), @"failed the broker: cacertfile in the broker's URL, /nowhere/ca.pem: No such file or directory (os error 2)");
 }

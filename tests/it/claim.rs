@@ -18,6 +18,7 @@ use sqlx::PgPool;
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
+use crate::harness::wording::stable;
 use crate::harness::{Channel, Cut, Flow, Gives, Proxy, World, body, wait_until};
 
 /// A provider that, for each request, looks for its claim in a session of its own before it
@@ -206,10 +207,7 @@ async fn a_claim_whose_answer_came_too_late_makes_no_request() {
         (2, 1),
         "the first made no request"
     );
-    assert!(
-        history[0].detail.contains("no request was made"),
-        "{history:?}"
-    );
+    insta::assert_snapshot!(stable(&history[0].detail), @"not sent, no request was made: the lease would have expired during the request");
     let arrived = world.sandbox.so_far(row.id).await;
     assert_eq!(arrived.requests.len(), 1);
     world.audit(&config).await;

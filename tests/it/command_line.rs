@@ -1,4 +1,4 @@
-//! What people type, and where what a command prints goes.
+//! Command-line errors, and where output goes.
 
 use std::io::{Write as _, pipe};
 use std::process::{Command, Stdio};
@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
+use crate::harness::wording::{last_line, lines_with, stable, transcript};
 use crate::harness::{Channel, Config, Ended, Gives, Row, World};
 
 fn channel(name: &str) -> Channel {
@@ -21,10 +22,11 @@ fn without_secrets(world: &World) -> Config {
     })
 }
 
-fn told(ended: &Ended, code: i32, part: &str) {
-    let said = format!("{}{}", ended.stdout, ended.stderr);
+/// Asserts the exit code, and that the output names `part`: a name, a flag or a command.
+fn assert_names(ended: &Ended, code: i32, part: &str) {
+    let output = format!("{}{}", ended.stdout, ended.stderr);
     assert!(
-        ended.code == Some(code) && said.contains(part),
+        ended.code == Some(code) && output.contains(part),
         "{part}: {ended:?}"
     );
 }
@@ -44,6 +46,7 @@ async fn a_name_that_nobody_has_is_an_error_that_says_what_there_is() {
     let reason = ["--by", "ann", "--reason", "typed"];
     let decide = ["resolve", "k", "--channel", "SMS-OTP", "--close"];
     let queue = config.queue("sms-otp");
+    let mut errors = String::new();
     for (line, meant) in [
         (&["list", "--stuck", "--channel", "sms-opt"][..], "sms-otp"),
         (&["list", "--provider", "sms-opt"], "sms-otp"),
@@ -66,26 +69,39 @@ async fn a_name_that_nobody_has_is_an_error_that_says_what_there_is() {
         ),
     ] {
         let ended = world.nuncio(&config, line).await;
-        told(&ended, 64, meant);
-        assert!(ended.stderr.contains("there is no "), "{ended:?}");
+        assert_names(&ended, 64, meant);
+        errors += &ended.stderr;
     }
-    told(
-        &world.nuncio(&config, &["list", "--phase", "Parked"]).await,
-        2,
-        "did you mean parked?",
-    );
+    insta::assert_snapshot!(stable(&errors), @r#"
+    nuncio: there is no channel "sms-opt": did you mean sms-otp? There are old and sms-otp
+    nuncio: there is no provider "sms-opt": did you mean sms-otp? There are old and sms-otp
+    nuncio: there is no channel "SMS-OTP": did you mean sms-otp? There are old and sms-otp
+    nuncio: there is no channel "SMS-OTP": did you mean sms-otp? There are old and sms-otp
+    nuncio: there is no channel "sms-opt": did you mean sms-otp? There is only sms-otp
+    nuncio: there is no reason "not-json": did you mean not_json? There are bad_content, bad_key, bad_recipient, bad_stream, bad_time, fault_of_nuncio, key_conflict, missing_key, no_form, not_json, nul_character, taken_out, too_large, too_many_segments, too_old_to_know, unknown_channel, unknown_version, unstorable and wrong_shape
+    nuncio: there is no reason "wrong-shape": did you mean wrong_shape? There are bad_content, bad_key, bad_recipient, bad_stream, bad_time, fault_of_nuncio, key_conflict, missing_key, no_form, not_json, nul_character, taken_out, too_large, too_many_segments, too_old_to_know, unknown_channel, unknown_version, unstorable and wrong_shape
+    nuncio: there is no queue "sms-otp": channel sms-otp reads WORLD.nuncio.sms-otp
+    nuncio: there is no reason "notjson": did you mean not_json? There are bad_content, bad_key, bad_recipient, bad_stream, bad_time, fault_of_nuncio, key_conflict, missing_key, no_form, not_json, nul_character, taken_out, too_large, too_many_segments, too_old_to_know, unknown_channel, unknown_version, unstorable and wrong_shape
+    "#);
+    let ended = world.nuncio(&config, &["list", "--phase", "Parked"]).await;
+    assert_eq!(ended.code, Some(2));
+    insta::assert_snapshot!(lines_with(&ended.stderr, "Parked"), @r#"error: invalid value 'Parked' for '--phase <PHASE>': there is no phase "Parked": did you mean parked? There are cancelled, expired, failed, parked, queued, sending, sent, superseded, suppressed and unconfirmed"#);
 
     // What the ledger still knows is there, also where nothing of it is on the list.
     for name in ["--channel", "--provider"] {
         let ended = world
             .nuncio(&config, &["list", "--stuck", name, "old"])
             .await;
-        told(&ended, 0, "Nothing is stuck.");
+        assert_eq!(ended.code, Some(0));
+        insta::allow_duplicates! {
+        insta::assert_snapshot!(last_line(&ended.stdout), @"Nothing is stuck.");
+        }
     }
     let ended = world
         .nuncio(&config, &["explain", "other", "--channel", "old"])
         .await;
-    told(&ended, 1, "No notification with the key or id other on old");
+    assert_eq!(ended.code, Some(1));
+    insta::assert_snapshot!(lines_with(&ended.stdout, "other on"), @"No notification with the key or id other on old. Keys must match byte for byte.");
 }
 
 #[tokio::test]
@@ -103,11 +119,8 @@ async fn what_works_on_the_ledger_alone_needs_no_secret_of_a_provider() {
         assert_eq!(world.nuncio(&config, line).await.code, Some(0), "{line:?}");
     }
     let explained = world.nuncio(&config, &["explain", "k"]).await;
-    told(
-        &explained,
-        1,
-        "No notification with the key or id k on sms-otp",
-    );
+    assert_eq!(explained.code, Some(1));
+    insta::assert_snapshot!(lines_with(&explained.stdout, "k on sms-otp"), @"No notification with the key or id k on sms-otp. Keys must match byte for byte.");
     // Queues neither: they are there once somebody has declared them.
     let declared = world.config().channel(channel("sms-otp"));
     world.publisher(&declared).await;
@@ -121,7 +134,7 @@ async fn what_works_on_the_ledger_alone_needs_no_secret_of_a_provider() {
         assert_eq!(ended.code, Some(0), "{ended:?}");
     }
     for line in [&["run"][..], &["check", "--offline"], &["reconcile"]] {
-        told(
+        assert_names(
             &world.nuncio(&config, line).await,
             64,
             "NUNCIO_TEST_NOT_SET is not set",
@@ -151,9 +164,9 @@ async fn a_ledger_that_was_never_started_is_named_as_that() {
         &["suppress", "list"],
     ] {
         let ended = world.nuncio(&config, line).await;
-        told(&ended, 2, "`nuncio run` or `nuncio migrate`");
+        assert_names(&ended, 2, "`nuncio run` or `nuncio migrate`");
     }
-    told(
+    assert_names(
         &world.nuncio(&config, &["check"]).await,
         0,
         "`nuncio run` or `nuncio migrate`",
@@ -165,7 +178,8 @@ async fn check_names_what_it_cannot_try_without_sending_something() {
     let world = World::new().await;
     let config = world.config().channel(channel("sms"));
     let checked = world.nuncio(&config, &["check"]).await;
-    told(&checked, 0, "not tested: the credentials for sms");
+    assert_eq!(checked.code, Some(0));
+    insta::assert_snapshot!(lines_with(&checked.stdout, "credentials for sms"), @"not tested: the credentials for sms, since only sending a message would verify them");
     let checked = world.nuncio(&config, &["check", "--json"]).await;
     let found: serde_json::Value = serde_json::from_str(&checked.stdout).expect("JSON");
     assert_eq!(found["not_tested"][0]["what"], "the credentials for sms");
@@ -188,7 +202,7 @@ async fn a_command_names_the_address_where_no_database_is() {
         (&["reconcile"], 2),
         (&["check"], 1),
     ] {
-        told(&world.nuncio(&config, line).await, code, &words);
+        assert_names(&world.nuncio(&config, line).await, code, &words);
     }
 }
 
@@ -201,8 +215,8 @@ async fn who_decides_need_not_be_named_where_the_system_knows() {
     command.args(["suppress", "add", "+442079460018", "--reason", "asked"]);
     let added = command.stdin(Stdio::null()).output();
     let added = added.expect("it can be started");
-    let said = String::from_utf8_lossy(&added.stderr);
-    assert_eq!(added.status.code(), Some(0), "{said}");
+    let output = String::from_utf8_lossy(&added.stderr);
+    assert_eq!(added.status.code(), Some(0), "{output}");
     let actor: String = sqlx::query_scalar("select told_by from suppression")
         .fetch_one(&world.database.pool)
         .await
@@ -224,13 +238,20 @@ async fn a_whole_message_is_published_from_a_file() {
     let published = world
         .nuncio(&config, &[&publish[..], &[&file]].concat())
         .await;
-    told(&published, 0, "Published");
+    insta::assert_snapshot!(transcript(&published), @r"
+    exit 0
+    Published ID to queue WORLD.nuncio.sms.
+    See it with: nuncio explain --channel sms k
+    ");
     let sent = |row: &Row| row.phase == Sent;
     world.row_when("is sent", "sms", "k", sent).await;
     let missing = world
         .nuncio(&config, &[&publish[..], &["/nowhere"]].concat())
         .await;
-    told(&missing, 1, "/nowhere cannot be read");
+    insta::assert_snapshot!(transcript(&missing), @r"
+    exit 1
+    nuncio: /nowhere cannot be read: No such file or directory (os error 2)
+    ");
     worker.stop().await;
 }
 
@@ -271,8 +292,8 @@ async fn a_command_whose_reader_is_gone_ends_as_if_somebody_read() {
         command.args(line).env("NUNCIO_CONFIG", &config);
         let ended = command.stdin(Stdio::null()).stdout(gone).output();
         let ended = ended.expect("it can be started");
-        let said = String::from_utf8_lossy(&ended.stderr);
-        assert_eq!((ended.status.code(), &*said), (Some(0), ""), "{line:?}");
+        let output = String::from_utf8_lossy(&ended.stderr);
+        assert_eq!((ended.status.code(), &*output), (Some(0), ""), "{line:?}");
 
         // Nobody reads what it says of a mistake either.
         let (reader, gone) = pipe().expect("a pipe");
@@ -308,12 +329,12 @@ fn a_preview_needs_no_server_and_no_secret_and_its_exit_code_says_whether_a_rule
             .expect("a pipe has room");
         drop(writer);
         let ended = command.stdin(reader).output().expect("it can be started");
-        let said = String::from_utf8(ended.stdout).expect("text");
-        assert_eq!(ended.status.code(), Some(code), "{said}");
+        let output = String::from_utf8(ended.stdout).expect("text");
+        assert_eq!(ended.status.code(), Some(code), "{output}");
         for part in ["POST http", "env:GATEWAY_TOKEN", expected] {
-            assert!(said.contains(part), "{part}: {said}");
+            assert!(output.contains(part), "{part}: {output}");
         }
-        assert!(!said.contains('\u{1b}'), "{said:?}");
+        assert!(!output.contains('\u{1b}'), "{output:?}");
     }
 }
 
@@ -335,10 +356,10 @@ fn no_argument_reaches_the_terminal_as_it_is() {
         command.args(line).env("CLICOLOR_FORCE", "1");
         let ended = command.output().expect("it can be started");
         assert_ne!(ended.status.code(), Some(0), "{line:?}");
-        let said = String::from_utf8_lossy(&ended.stderr);
-        assert!(said.contains('x'), "{said:?}");
+        let output = String::from_utf8_lossy(&ended.stderr);
+        assert!(output.contains('x'), "{output:?}");
         for part in ["\u{1b}]", "\u{1b}[2J", "\u{7}", "\u{9b}", "\u{202e}"] {
-            assert!(!said.contains(part), "{line:?}: {said:?}");
+            assert!(!output.contains(part), "{line:?}: {output:?}");
         }
     }
 }

@@ -9,10 +9,12 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel as AmqpChannel};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::harness::wording::{last_line, stable, stdout_json, transcript};
 use crate::harness::{Channel, Config, Ended, Gives, Proxy, World, body, wait_until};
 use crate::intake::unreadable;
+use crate::ops::audit::audit_entries;
 
 fn sms(world: &World) -> Config {
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
@@ -22,6 +24,12 @@ fn sms(world: &World) -> Config {
 async fn redrive(world: &World, config: &Config, more: &[&str]) -> Ended {
     let line = [&["redrive", "--channel", "sms"], more].concat();
     world.nuncio(config, &line).await
+}
+
+/// The counts of a redrive with `--json`.
+fn counts(ended: &Ended) -> Value {
+    let report = stdout_json(ended);
+    json!({ "there": report["there"], "moved": report["moved"], "others": report["others"] })
 }
 
 /// Publishes messages, and has the broker give them up as it does at the delivery limit.
@@ -118,12 +126,11 @@ async fn a_dead_letter_goes_back_as_it_was_and_carries_nothing_of_its_deaths_how
     world.was_published("sms", &bytes);
     for _ in 0..3 {
         give_up(&world, &config, 1).await;
-        let done = redrive(&world, &config, &[]).await;
+        let done = redrive(&world, &config, &["--json"]).await;
         assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
-        assert!(
-            done.stdout.starts_with("Moved 1 of 1 from "),
-            "{}",
-            done.stdout
+        assert_eq!(
+            counts(&done),
+            json!({ "there": 1, "moved": 1, "others": 0 })
         );
         assert_eq!(waiting(&world, &config).await, (1, 0));
         let message = take(&amqp, &config.queue("sms")).await;
@@ -200,18 +207,15 @@ async fn a_connection_that_is_lost_in_the_middle_loses_nothing_and_a_repeat_move
     let proxy = Proxy::before_url(&world.broker.url).await;
     let through = config.clone().broker_through(proxy.address);
     proxy.cut_after("content of order-07");
-    let cut = redrive(&world, &through, &[]).await;
+    let cut = redrive(&world, &through, &["--json"]).await;
     proxy.has_caught().await;
     assert_eq!(cut.code, Some(2), "{} {}", cut.stdout, cut.stderr);
-    assert!(
-        cut.stdout.contains("The rest is still in"),
-        "{}",
-        cut.stdout
-    );
+    let cut = stdout_json(&cut);
+    assert!(cut["failed"].is_string(), "{cut}");
     // What was taken and not acked comes back a moment after the connection has ended. The command has said
     // how many do not.
-    let moved = cut.stdout.split(' ').nth(1);
-    let moved: u32 = moved.and_then(|n| n.parse().ok()).expect("a number");
+    let moved = cut["moved"].as_u64().expect("a number");
+    let moved = u32::try_from(moved).expect("at most 20");
     wait_until("what was not acked is a dead letter again", async || {
         (waiting(&world, &config).await.1 >= 20 - moved).then_some(())
     })
@@ -248,11 +252,10 @@ async fn what_reaches_no_queue_or_is_refused_by_it_stays_a_dead_letter() {
     world.broker.delete_queue(&queue).await;
     let done = redrive(&world, &config, &[]).await;
     assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
-    assert!(
-        done.stdout.contains("there is no queue for channel"),
-        "{}",
-        done.stdout
-    );
+    insta::assert_snapshot!(stable(&done.stdout), @r#"
+    Moved 0 of 3 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
+    The rest is still in WORLD.nuncio.sms.dead: there is no queue for channel "sms": start a worker with this channel first
+    "#);
     dead_when(&world, &config, 3).await;
 
     // A full queue that says so.
@@ -278,11 +281,10 @@ async fn what_reaches_no_queue_or_is_refused_by_it_stays_a_dead_letter() {
     .expect("bound");
     let done = redrive(&world, &config, &[]).await;
     assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
-    assert!(
-        done.stdout.contains("refused the message"),
-        "{}",
-        done.stdout
-    );
+    insta::assert_snapshot!(stable(&done.stdout), @r#"
+    Moved 0 of 3 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
+    The rest is still in WORLD.nuncio.sms.dead: the queue of channel "sms" refused the message; it may be full
+    "#);
     dead_when(&world, &config, 3).await;
 
     world.broker.delete_queue(&queue).await;
@@ -349,7 +351,7 @@ async fn it_ends_with_what_was_there_when_it_began_though_each_comes_back_at_onc
         .nuncio(&config, &["redrive", "--channel", "mail"])
         .await;
     assert_eq!(stranger.code, Some(64), "{}", stranger.stderr);
-    assert!(stranger.stderr.contains("no channel \"mail\""));
+    insta::assert_snapshot!(stable(&stranger.stderr), @r#"nuncio: there is no channel "mail". There is only sms"#);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -361,18 +363,27 @@ async fn only_what_fits_leaves_the_dead_letters_and_the_others_stay_in_their_ord
     dead(&world, &config, &keys).await;
     let line = ["--key-prefix", "1/"];
     let dry = redrive(&world, &config, &[&line[..], &["--dry-run"]].concat()).await;
-    assert!(dry.stdout.contains("would move 40 to"), "{dry:?}");
+    insta::assert_snapshot!(stable(&dry.stdout), @"120 in WORLD.nuncio.sms.dead; would move 40 to WORLD.nuncio.sms.");
     dead_when(&world, &config, 120).await;
-    let some = redrive(&world, &config, &[&line[..], &["--limit", "3"]].concat()).await;
-    assert!(some.stdout.starts_with("Moved 3 of 120 from"), "{some:?}");
+    let some = redrive(
+        &world,
+        &config,
+        &[&line[..], &["--limit", "3", "--by", "anna", "--json"]].concat(),
+    )
+    .await;
+    let some = counts(&some);
+    assert_eq!((&some["moved"], &some["there"]), (&json!(3), &json!(120)));
+    assert_eq!(
+        audit_entries(&world.database.url).await,
+        [json!(["redrive", "anna", 3])]
+    );
     dead_when(&world, &config, 117).await;
     let done = redrive(&world, &config, &line).await;
     assert_eq!(done.code, Some(0), "{done:?}");
-    assert!(
-        done.stdout
-            .contains("80 do not match the filters and stay in"),
-        "{done:?}"
-    );
+    insta::assert_snapshot!(stable(&done.stdout), @r"
+    Moved 37 of 117 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
+    80 do not match the filters and stay in WORLD.nuncio.sms.dead.
+    ");
     dead_when(&world, &config, 80).await;
     let (_connection, amqp) = world.broker.channel().await;
     let dead = format!("{}.dead", config.queue("sms"));
@@ -384,6 +395,22 @@ async fn only_what_fits_leaves_the_dead_letters_and_the_others_stay_in_their_ord
     }
     let others = keys.iter().filter(|key| !key.starts_with("1/"));
     assert!(others.eq(left.iter()), "{left:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_works_without_the_ledger_and_warns_that_it_is_not_audited() {
+    let world = World::new().await;
+    let config = sms(&world);
+    dead(&world, &config, &["order-1"]).await;
+    let mut without = config.clone();
+    without.database_url().set_path("nuncio_missing");
+    let done = redrive(&world, &without, &[]).await;
+    insta::assert_snapshot!(transcript(&done), @r#"
+    exit 0
+    Moved 1 of 1 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
+    nuncio: the redrive is not in the audit log: database error: error returned from database: database "nuncio_missing" does not exist
+    "#);
+    assert_eq!(waiting(&world, &config).await, (1, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -399,12 +426,9 @@ async fn one_that_cannot_be_read_is_named_and_stays() {
     for _ in 0..4 {
         let done = redrive(&world, &config, &[]).await;
         assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
-        assert!(
-            done.stdout.contains("cannot be read"),
-            "{} {}",
-            done.stdout,
-            done.stderr
-        );
+        insta::allow_duplicates! {
+        insta::assert_snapshot!(last_line(&done.stdout), @"The rest is still in WORLD.nuncio.sms.dead: the next message in WORLD.nuncio.sms.dead cannot be read because its properties are not UTF-8, and blocks that queue. Move or delete it with RabbitMQ's tools first: each run counts towards its delivery limit");
+        }
         // What was taken and not acked comes back a moment after the connection has ended.
         let both = wait_until("none is lost", async || {
             let both = waiting(&world, &config).await;
@@ -435,7 +459,7 @@ async fn what_the_broker_gave_up_is_on_the_list_of_what_is_stuck_and_in_the_metr
     let line = listed.lines().find(|line| line.contains(&queue));
     let words = line.map(|line| line.split_whitespace().collect::<Vec<_>>());
     assert_eq!(words, Some(vec!["2", "sms", &*queue]), "{listed}");
-    assert!(listed.ends_with("Nothing else is stuck.\n"), "{listed}");
+    insta::assert_snapshot!(last_line(&listed), @"Nothing else is stuck.");
     let listed = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
     let listed: Value = serde_json::from_str(&listed.stdout).expect("JSON");
     assert_eq!(listed["dead_letters"][0]["messages"], 2, "{listed}");
@@ -462,7 +486,9 @@ async fn dry_runs_and_refused_runs_never_use_up_the_delivery_limit_of_dead_lette
     // RabbitMQ 4 deletes a message that is returned for the 21st time.
     for _ in 0..22 {
         let dry = redrive(&world, &config, &["--key-prefix", "a/", "--dry-run"]).await;
-        assert!(dry.stdout.contains("would move 2 to"), "{dry:?}");
+        insta::allow_duplicates! {
+        insta::assert_snapshot!(stable(dry.stdout.split_once("; ").expect("a plan").1), @"would move 2 to WORLD.nuncio.sms.");
+        }
     }
     assert_eq!(
         redrive(&world, &config, &["--limit", "1"]).await.code,

@@ -9,6 +9,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
+use crate::harness::wording::{last_line, lines_with};
 use crate::harness::{Channel, Config, Flow, Gives, Proxy, World, recipient, wait_until};
 use listener::Listener;
 
@@ -208,7 +209,7 @@ async fn without_the_section_nothing_is_noted_and_a_command_ends_what_was() {
     world.start_as(&without, roles).await.stop().await;
     assert_eq!(triggers().await, 0);
     let ended = world.spawn(&without, &["--role", "events"]).ended().await;
-    assert!(ended.stderr.contains("nothing to do"), "{ended:?}");
+    insta::assert_snapshot!(last_line(&ended.stderr), @"nuncio: nothing to do: the roles `receipts`, `intake`, `outbox`, `events` and `console` each need a configuration section of the same name");
 
     let migrated = world.nuncio(&with, &["migrate"]).await;
     assert_eq!(migrated.code, Some(0), "{migrated:?}");
@@ -221,7 +222,7 @@ async fn without_the_section_nothing_is_noted_and_a_command_ends_what_was() {
     let dropped = world
         .nuncio(&without, &["migrate", "--drop-unused-events"])
         .await;
-    assert!(dropped.stdout.contains("for the exchange"), "{dropped:?}");
+    insta::assert_snapshot!(lines_with(&dropped.stdout, "exchange"), @"Stopped recording events for the exchange.");
     assert_eq!(triggers().await, 0);
     all_sent(&world).await;
 }

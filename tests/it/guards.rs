@@ -9,6 +9,7 @@ use nuncio::sandbox::Fault;
 use serde_json::json;
 
 use super::harness::{Channel, Config, Gives, Publisher, Row, World, body};
+use crate::harness::wording::lines_with;
 
 const ANN: &str = "+442079460018";
 const BOB: &str = "+442079460019";
@@ -75,10 +76,7 @@ async fn a_copy_of_production_writes_to_nobody_but_those_in_only_to() {
         assert_eq!((row.phase, row.sends), (phase, sends), "{key}");
     }
     let told = world.nuncio(&staging, &["explain", "new"]).await.stdout;
-    assert!(
-        told.contains("`only_to` of this channel does not name"),
-        "{told}"
-    );
+    insta::assert_snapshot!(lines_with(&told, "outcome:"), @"TIME attempt 1 worker outcome: not sent: `only_to` of this channel does not name the recipient");
     worker.stop().await;
     for key in ["later", "new"] {
         let arrived = world.sandbox.so_far(World::reference("sms", key)).await;

@@ -7,6 +7,7 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::sandbox::Fault;
 use sqlx::{Connection, Postgres, Transaction};
 
+use crate::harness::wording::stable;
 use crate::harness::{Channel, Config, Flow, Gives, Proxy, Row, Worker, World, wait_until};
 
 /// About the shortest that the configuration takes: these tests wait for a real lease to end.
@@ -207,10 +208,7 @@ async fn what_nothing_can_settle_is_sent_again_so_often_and_no_more() {
     assert_eq!((row.sends, row.possible_duplicates), (3, 2));
     let told = world.history("sms", "order-1").await;
     let why = &told.last().expect("a history").detail;
-    assert!(
-        why.contains("sent again 2 times (max_possible_duplicates = 2)"),
-        "{why}"
-    );
+    insta::assert_snapshot!(stable(why), @"in doubt, the connection was lost after the request had begun: cannot be settled, and it was sent again 2 times (max_possible_duplicates = 2): parked for an operator");
     assert_eq!(worker.stop().await.code, Some(0));
     world.audit(&config).await;
 }

@@ -7,6 +7,7 @@ use nuncio::sandbox::Fault;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
+use crate::harness::wording::{lines_with, stable};
 use crate::harness::{Channel, Gives, Row, World, body, recipient, wait_until};
 
 #[tokio::test]
@@ -35,7 +36,7 @@ async fn what_a_removed_channel_leaves_is_named_at_the_start_counted_listed_and_
     let without = world.config().channel(sms());
     let mut worker = world.start(&without).await;
     let told = worker.says("Channel old is not configured here").await;
-    assert!(told.contains("1 queued, 1 sending."), "{told}");
+    insta::assert_snapshot!(stable(&told), @"WARN nuncio::app::start: Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 1 sending. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio list --stuck --channel old");
     world.let_pass(std::time::Duration::from_secs(60)).await;
     wait_until("a metric counts them", async || {
         let metrics = worker.metrics().await;
@@ -51,11 +52,7 @@ async fn what_a_removed_channel_leaves_is_named_at_the_start_counted_listed_and_
     let report: Value = serde_json::from_str(&pass.stdout).expect("JSON");
     assert_eq!(report["orphaned"][0]["channel"], "old");
     let pass = world.reconcile(&without, &[]).await;
-    assert!(
-        pass.stdout.contains("Channel old is not configured here"),
-        "{}",
-        pass.stdout
-    );
+    insta::assert_snapshot!(lines_with(&pass.stdout, "Channel old"), @"Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 1 sending. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio list --stuck --channel old");
     worker.stop().await;
     assert_eq!(world.row("old", "later").await.phase, Queued);
     let row = world.row("old", "hangs").await;

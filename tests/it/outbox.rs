@@ -4,6 +4,7 @@ use nuncio::domain::phase::Phase::{Queued, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection};
 
+use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Config, Gives, World, body, wait_until};
 
 const ROLES: &str = "worker,resolver,outbox";
@@ -186,7 +187,7 @@ async fn a_bulk_cancel_names_the_outbox_that_it_does_not_stop() {
         "--dry-run",
     ];
     let ended = world.nuncio(&config, &cancel).await;
-    assert!(ended.stdout.contains("in the outbox shop"), "{ended:?}");
+    insta::assert_snapshot!(lines_with(&ended.stdout, "shop"), @"Not counted or stopped: rows that are still in the outbox shop. Pause the channel, delete them in the application's database, and repeat this cancel.");
 }
 
 #[tokio::test(flavor = "multi_thread")]

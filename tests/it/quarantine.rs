@@ -9,7 +9,9 @@ use nuncio::ledger::Ledger;
 use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
 use serde_json::{Value, json};
 
+use crate::harness::wording::{last_line, lines_with, stable, stdout_json};
 use crate::harness::{Channel, Config, Cut, Ended, Gives, Proxy, World, body, wait_until};
+use crate::ops::audit::audit_entries;
 
 fn sms(world: &World) -> Config {
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
@@ -48,7 +50,7 @@ async fn kept(world: &World, config: &Config, messages: Vec<StoredMessage>) {
     ledger.close().await;
 }
 
-fn right(key: &str) -> StoredMessage {
+fn valid(key: &str) -> StoredMessage {
     StoredMessage {
         body: body("sms", key).to_string().into_bytes(),
         content_type: Some("application/json".to_owned()),
@@ -57,7 +59,7 @@ fn right(key: &str) -> StoredMessage {
 }
 
 /// Number, state, how often it came, and whether its bytes are there.
-async fn standing(world: &World) -> Vec<(i64, String, i64, bool)> {
+async fn states(world: &World) -> Vec<(i64, String, i64, bool)> {
     let kept = world.quarantine().await.into_iter();
     kept.map(|m| (m.id, m.state, m.seen, !m.body.is_empty()))
         .collect()
@@ -101,7 +103,7 @@ async fn a_released_message_is_sent_once_however_often_it_is_released() {
     };
     // Equal bytes, and different messages: their keys stand beside the body.
     let messages = vec![
-        right("order-1"),
+        valid("order-1"),
         named("m-1"),
         named("m-2"),
         event,
@@ -109,14 +111,10 @@ async fn a_released_message_is_sent_once_however_often_it_is_released() {
     ];
     kept(&world, &config, messages).await;
     let dry = release(&world, &config, &["--all", "--dry-run"]).await;
-    assert!(
-        dry.stdout.ends_with("Would release 5 messages.\n"),
-        "{}",
-        dry.stdout
-    );
+    insta::assert_snapshot!(last_line(&dry.stdout), @"Would release 5 messages.");
     let nobody = release(&world, &config, &["--all"]).await;
     assert_eq!(nobody.code, Some(64), "{}", nobody.stderr);
-    assert_eq!(standing(&world).await[0], (1, "held".to_owned(), 1, true));
+    assert_eq!(states(&world).await[0], (1, "held".to_owned(), 1, true));
 
     let done = release(&world, &config, &["1"]).await;
     assert_eq!(
@@ -124,7 +122,7 @@ async fn a_released_message_is_sent_once_however_often_it_is_released() {
         (Some(0), "Released 1 message.\n")
     );
     assert_eq!(
-        standing(&world).await[0],
+        states(&world).await[0],
         (1, "released".to_owned(), 1, false)
     );
     assert_eq!(
@@ -133,12 +131,11 @@ async fn a_released_message_is_sent_once_however_often_it_is_released() {
     );
     let again = release(&world, &config, &["1", "99"]).await;
     assert_eq!(again.code, Some(1));
-    assert!(
-        again.stdout.contains("it is already released"),
-        "{}",
-        again.stdout
-    );
-    assert!(again.stdout.contains("There is no quarantined message 99"));
+    insta::assert_snapshot!(stable(&again.stdout), @r"
+    1 was not released: it is already released.
+    There is no quarantined message 99.
+    Released 0 messages.
+    ");
     let rest = release(&world, &config, &["--all", "--yes", "--json"]).await;
     assert_eq!(rest.code, Some(0), "{} {}", rest.stdout, rest.stderr);
     let rest: Value = serde_json::from_str(&rest.stdout).expect("JSON");
@@ -159,16 +156,21 @@ async fn a_released_message_is_sent_once_however_often_it_is_released() {
 async fn killed_after_the_confirm_and_before_the_mark_it_is_still_held_and_sent_once() {
     let world = World::new().await;
     let config = sms(&world);
-    kept(&world, &config, vec![right("order-1")]).await;
+    kept(&world, &config, vec![valid("order-1")]).await;
     let proxy = Proxy::before_postgres(&world.database.url).await;
     let through = config.clone().database_through(proxy.address);
     // Confirmed, and the ledger never hears of it.
     proxy.cut_around(Cut::Before, "state = 'released'");
-    let cut = release(&world, &through, &["1"]).await;
+    let cut = release(&world, &through, &["1", "--json"]).await;
     assert_eq!(proxy.caught(), 1);
     assert_eq!(cut.code, Some(2), "{} {}", cut.stdout, cut.stderr);
-    assert!(cut.stdout.contains("not released yet"), "{}", cut.stdout);
-    assert_eq!(standing(&world).await, [(1, "held".to_owned(), 1, true)]);
+    let cut = stdout_json(&cut);
+    assert_eq!(
+        (&cut["released"], &cut["not_tried"]),
+        (&json!(0), &json!(1))
+    );
+    assert!(cut["failed"].is_string(), "{cut}");
+    assert_eq!(states(&world).await, [(1, "held".to_owned(), 1, true)]);
     assert_eq!(world.broker.ready(&config.queue("sms")).await.0, 1);
 
     // Killed before it hears of the confirm.
@@ -182,7 +184,7 @@ async fn killed_after_the_confirm_and_before_the_mark_it_is_still_held_and_sent_
     })
     .await;
     killed.kill().await;
-    assert_eq!(standing(&world).await, [(1, "held".to_owned(), 1, true)]);
+    assert_eq!(states(&world).await, [(1, "held".to_owned(), 1, true)]);
 
     let done = release(&world, &config, &["1"]).await;
     assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
@@ -206,21 +208,16 @@ async fn killed_after_the_confirm_and_before_the_mark_it_is_still_held_and_sent_
 async fn what_reaches_no_queue_stays_held_with_its_bytes() {
     let world = World::new().await;
     let config = sms(&world);
-    kept(&world, &config, vec![right("order-1"), right("order-2")]).await;
+    kept(&world, &config, vec![valid("order-1"), valid("order-2")]).await;
     world.broker.delete_queue(&config.queue("sms")).await;
     let done = release(&world, &config, &["--all", "--yes"]).await;
     assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
-    assert!(
-        done.stdout.contains("there is no queue for channel"),
-        "{}",
-        done.stdout
-    );
-    assert!(
-        done.stdout
-            .starts_with("Released 0 messages.\n2 messages not released yet")
-    );
+    insta::assert_snapshot!(stable(&done.stdout), @r#"
+    Released 0 messages.
+    2 messages not released yet: there is no queue for channel "sms": start a worker with this channel first. Run this again.
+    "#);
     let held = |id| (id, "held".to_owned(), 1, true);
-    assert_eq!(standing(&world).await, [held(1), held(2)]);
+    assert_eq!(states(&world).await, [held(1), held(2)]);
 
     let worker = world.start(&config).await; // declares it
     let done = release(&world, &config, &["--all", "--yes"]).await;
@@ -249,24 +246,21 @@ async fn a_released_message_that_is_still_bad_returns_to_its_record() {
     let mut released = world.begin(&through, &["quarantine", "release", "1", "--by", "anna"]);
     proxy.has_caught().await;
     wait_until("it is kept again", async || {
-        (standing(&world).await == [held(2)]).then_some(())
+        (states(&world).await == [held(2)]).then_some(())
     })
     .await;
     proxy.let_go();
     assert_eq!(released.ended().await.code, Some(3));
-    assert_eq!(standing(&world).await, [held(2)], "a mark would hide it");
+    assert_eq!(states(&world).await, [held(2)], "a mark would hide it");
 
     // The mark is there first.
     worker.stop().await;
     let done = release(&world, &config, &["1"]).await;
     assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
-    assert_eq!(
-        standing(&world).await,
-        [(1, "released".to_owned(), 2, false)]
-    );
+    assert_eq!(states(&world).await, [(1, "released".to_owned(), 2, false)]);
     let worker = world.start(&config).await;
     wait_until("it is held again", async || {
-        (standing(&world).await == [held(3)]).then_some(())
+        (states(&world).await == [held(3)]).then_some(())
     })
     .await;
     worker.stop().await;
@@ -285,19 +279,17 @@ async fn one_that_kept_no_bytes_cannot_be_released() {
     kept(&world, &config, vec![large]).await;
     let one = release(&world, &config, &["1"]).await;
     assert_eq!(one.code, Some(3), "{} {}", one.stdout, one.stderr);
-    assert!(
-        one.stdout.contains("its body was not stored"),
-        "{}",
-        one.stdout
-    );
+    insta::assert_snapshot!(stable(&one.stdout), @r"
+    1 was not released: its body was not stored, because it exceeded the size limit or the quota. Its producer must publish it again.
+    Released 0 messages.
+    ");
     let all = release(&world, &config, &["--all", "--yes"]).await;
     assert_eq!(all.code, Some(0), "{} {}", all.stdout, all.stderr);
-    assert!(
-        all.stdout.contains("1 message cannot be released"),
-        "{}",
-        all.stdout
-    );
-    assert_eq!(standing(&world).await[0].1, "held");
+    insta::assert_snapshot!(stable(&all.stdout), @r"
+    Released 0 messages.
+    1 message cannot be released: body not stored. See `nuncio quarantine list`.
+    ");
+    assert_eq!(states(&world).await[0].1, "held");
     assert_eq!(world.broker.ready(&config.queue("sms")).await.0, 0);
 }
 
@@ -305,7 +297,7 @@ async fn one_that_kept_no_bytes_cannot_be_released() {
 async fn a_drop_is_recorded_with_who_and_why_and_one_that_comes_again_is_held_again() {
     let world = World::new().await;
     let config = sms(&world);
-    kept(&world, &config, vec![right("a"), right("b")]).await;
+    kept(&world, &config, vec![valid("a"), valid("b")]).await;
     let silent = quarantine(&world, &config, &["drop", "1", "--by", "anna"]).await;
     assert_eq!(silent.code, Some(2), "clap's: {}", silent.stderr);
     let drop = ["drop", "--by", "anna", "--reason", "ticket 7"];
@@ -323,21 +315,25 @@ async fn a_drop_is_recorded_with_who_and_why_and_one_that_comes_again_is_held_ag
     let all = quarantine(&world, &config, &[&drop[..], &all].concat()).await;
     assert_eq!((all.code, &*all.stdout), (Some(0), "Dropped 1 message.\n"));
     let dropped = |id| (id, "dropped".to_owned(), 1, false);
-    assert_eq!(standing(&world).await, [dropped(1), dropped(2)]);
+    assert_eq!(states(&world).await, [dropped(1), dropped(2)]);
     assert_eq!(
         history(&world).await,
         ["1 anna dropped: ticket 7", "2 anna dropped: ticket 7"]
     );
+    let entry = json!(["quarantine_drop", "anna", 1]);
+    assert_eq!(
+        audit_entries(&world.database.url).await,
+        [entry.clone(), entry]
+    );
     let late = release(&world, &config, &["1"]).await;
     assert_eq!(late.code, Some(3));
-    assert!(
-        late.stdout.contains("it is already dropped"),
-        "{}",
-        late.stdout
-    );
+    insta::assert_snapshot!(stable(&late.stdout), @r"
+    1 was not released: it is already dropped.
+    Released 0 messages.
+    ");
 
-    kept(&world, &config, vec![right("a")]).await;
-    assert_eq!(standing(&world).await[0], (1, "held".to_owned(), 2, true));
+    kept(&world, &config, vec![valid("a")]).await;
+    assert_eq!(states(&world).await[0], (1, "held".to_owned(), 2, true));
     assert_eq!(history(&world).await.len(), 2, "and what was done stays");
 }
 
@@ -345,7 +341,7 @@ async fn a_drop_is_recorded_with_who_and_why_and_one_that_comes_again_is_held_ag
 async fn the_list_is_newest_first_and_only_who_asks_for_a_body_sees_it_and_is_named() {
     let world = World::new().await;
     let config = sms(&world);
-    kept(&world, &config, vec![right("a"), right("b"), right("a")]).await;
+    kept(&world, &config, vec![valid("a"), valid("b"), valid("a")]).await;
     let publisher = world.publisher(&config).await;
     publisher.raw("sms", b"content of \x1b[2J\xff", None).await;
     let worker = world.start(&config).await;
@@ -355,15 +351,15 @@ async fn the_list_is_newest_first_and_only_who_asks_for_a_body_sees_it_and_is_na
     .await;
     worker.stop().await;
     let ids = async |line: &[&str]| {
-        let said = quarantine(&world, &config, &[&["list", "--json"], line].concat()).await;
-        assert_eq!(said.code, Some(0), "{}", said.stderr);
-        assert!(!said.stdout.contains("content of"), "{}", said.stdout);
-        let said: Value = serde_json::from_str(&said.stdout).expect("JSON");
-        let rows = said["rows"].as_array().expect("rows").iter();
+        let listed = quarantine(&world, &config, &[&["list", "--json"], line].concat()).await;
+        assert_eq!(listed.code, Some(0), "{}", listed.stderr);
+        assert!(!listed.stdout.contains("content of"), "{}", listed.stdout);
+        let listed: Value = serde_json::from_str(&listed.stdout).expect("JSON");
+        let rows = listed["rows"].as_array().expect("rows").iter();
         let ids: Vec<i64> = rows
             .map(|row| row["id"].as_i64().expect("a number"))
             .collect();
-        (ids, said["more"].as_bool().expect("a truth"))
+        (ids, listed["more"].as_bool().expect("a truth"))
     };
     let newest = world.quarantine().await.last().expect("one").id;
     assert_eq!(
@@ -382,26 +378,21 @@ async fn the_list_is_newest_first_and_only_who_asks_for_a_body_sees_it_and_is_na
     );
     assert_eq!(ids(&["--until", "1h"]).await.0, [0; 0]);
     let table = quarantine(&world, &config, &["list"]).await.stdout;
-    assert!(
-        table.ends_with("3 messages.\nFor details: nuncio quarantine show ID\n"),
-        "{table}"
-    );
+    insta::assert_snapshot!(stable(table.rsplit("\n\n").next().expect("a footer")), @r"
+    3 messages.
+    For details: nuncio quarantine show ID
+    ");
     assert!(!table.contains("content of"), "{table}");
 
     let shown = newest.to_string();
     let facts = quarantine(&world, &config, &["show", &shown]).await.stdout;
-    assert!(
-        facts.contains("kept; use --body to show it") && !facts.contains("content of"),
-        "{facts}"
-    );
+    insta::assert_snapshot!(lines_with(&facts, "--body"), @"body kept; use --body to show it");
+    assert!(!facts.contains("content of"), "{facts}");
     assert_eq!(history(&world).await, [""; 0]);
     let line = ["show", &shown, "--body", "--by", "anna"];
     let facts = quarantine(&world, &config, &line).await.stdout;
     assert!(facts.contains(r#""content of \x1b[2J\xff""#), "{facts}");
-    assert!(
-        facts.contains("anna  shown: content shown to anna"),
-        "{facts}"
-    );
+    insta::assert_snapshot!(lines_with(&facts, "anna"), @"TIME anna shown: content shown to anna");
     assert_eq!(history(&world).await.len(), 1);
     let missing = quarantine(&world, &config, &["show", "99"]).await;
     assert_eq!(missing.code, Some(1));

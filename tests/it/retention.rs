@@ -5,6 +5,7 @@ use nuncio::domain::phase::Phase::{Expired, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
+use crate::harness::wording::stable;
 use crate::harness::{Audit, Channel, Config, Gives, World, body, wait_until};
 
 /// Moves the clock of the database, and no other, so many days ahead; for sessions that begin now.
@@ -53,18 +54,10 @@ async fn a_replay_from_before_the_retention_is_quarantined_and_one_within_it_is_
     days_pass(&world, 50).await;
     sends(&world, &config, &young, 2).await;
     let early = world.prune(&config, &[]).await;
-    assert!(
-        early.stdout.starts_with("deleted 0 notifications"),
-        "{}",
-        early.stdout
-    );
+    insta::assert_snapshot!(early.stdout, @"deleted 0 notifications, 0 quarantined messages and 0 unknown receipts");
     days_pass(&world, 95).await;
     let pruned = world.prune(&config, &[]).await;
-    assert!(
-        pruned.stdout.starts_with("deleted 1 notification (1 sent)"),
-        "{}",
-        pruned.stdout
-    );
+    insta::assert_snapshot!(pruned.stdout, @"deleted 1 notification (1 sent), 0 quarantined messages and 0 unknown receipts");
 
     let accepted: i64 = sqlx::query_scalar("select count(*) from acceptance")
         .fetch_one(&world.database.pool)
@@ -124,15 +117,16 @@ async fn what_is_too_old_to_know_is_released_only_by_a_person_who_calls_it_new()
     .await;
     let not = release(&["1"]).await;
     assert_eq!(not.code, Some(3), "{}", not.stderr);
-    assert!(not.stdout.contains("use --as-new"), "{}", not.stdout);
+    insta::assert_snapshot!(stable(&not.stdout), @r"
+    1 was not released: it is so old that nuncio cannot know whether it was already sent. If you know that it was not, use --as-new.
+    Released 0 messages.
+    ");
     let none = release(&["--all", "--yes"]).await;
     assert_eq!(none.code, Some(0), "{}", none.stderr);
-    assert!(
-        none.stdout
-            .contains("3 messages not released: too old to know"),
-        "{}",
-        none.stdout
-    );
+    insta::assert_snapshot!(stable(&none.stdout), @r"
+    Released 0 messages.
+    3 messages not released: too old to know whether already sent. See --as-new.
+    ");
     assert_eq!(world.rows().await, []);
 
     let one = release(&["1", "--as-new"]).await;

@@ -7,6 +7,7 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::sandbox::Fault;
 use rustix::process::Signal;
 
+use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Flow, Gives, Proxy, Row, World, wait_until};
 
 const MESSAGES: usize = 60;
@@ -190,6 +191,5 @@ async fn a_grace_shorter_than_a_request_may_take_is_refused_at_the_start() {
     let config = world.config().channel(channel).grace("20s");
     let ended = world.spawn(&config, &[]).ended().await;
     assert_eq!(ended.code, Some(64), "{}", ended.stderr);
-    let why = "shutdown_grace: 20s must be longer than the request timeout of provider sms, 20s";
-    assert!(ended.stderr.contains(why), "{}", ended.stderr);
+    insta::assert_snapshot!(lines_with(&ended.stderr, "shutdown_grace"), @"nuncio: FILE:1:19: shutdown_grace: 20s must be longer than the request timeout of provider sms, 20s");
 }

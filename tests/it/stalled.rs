@@ -6,6 +6,7 @@ use nuncio::domain::phase::Phase::{Parked, Sending, Sent};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::sandbox::Fault;
 
+use crate::harness::wording::stable;
 use crate::harness::{Channel, Gives, Proxy, Row, Worker, World, wait_until};
 
 /// Longer than a lease here. It ends for the ledger only, which is what fences a late write; the worker, whose
@@ -110,11 +111,7 @@ async fn a_worker_that_stood_still_between_claim_and_request_makes_none_after_it
     let row = &world.rest(1).await[0];
     assert_eq!((row.phase, row.attempt, row.sends), (Sent, 2, 1));
     let told = &world.history("sms", "order-1").await[0];
-    assert!(
-        told.detail
-            .contains("the lease would have expired during the request"),
-        "{told:?}"
-    );
+    insta::assert_snapshot!(stable(&told.detail), @"not sent, no request was made: the lease would have expired during the request");
     assert_eq!(worker.stop().await.code, Some(0));
     world.audit(&config).await;
 }

@@ -6,6 +6,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
 use super::{Alone, ctl, delete_user, rabbitmqctl, sms};
+use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Config, Gives, Proxy, World};
 
 /// Declares the channel's queue with these arguments.
@@ -82,8 +83,7 @@ async fn check_ends_though_the_broker_falls_silent() {
     let checked = world.nuncio(&through, &["check"]).await;
     proxy.has_caught().await;
     assert_eq!(checked.code, Some(1), "{}", checked.stdout);
-    let words = "failed   the broker: it accepts connections, but did not respond";
-    assert!(checked.stdout.contains(words), "{}", checked.stdout);
+    insta::assert_snapshot!(lines_with(&checked.stdout, "the broker"), @"failed the broker: it accepts connections, but did not respond within 15 s");
 }
 
 #[tokio::test(flavor = "multi_thread")]

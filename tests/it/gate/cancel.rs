@@ -7,6 +7,7 @@ use nuncio::sandbox::Fault;
 use serde_json::{Value, json};
 
 use super::{count, delivered, lose_requests, message, run};
+use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Gives, World, wait_until};
 
 const CANCEL: &str = "cancel --channel sms --metadata campaign=spring";
@@ -29,15 +30,13 @@ async fn a_cancel_stops_rows_in_doubt_and_its_commands_stop_the_rest_in_the_queu
     publisher.send("sms", "login code").await;
 
     let report = run(&world, &config, &format!("{CANCEL} --yes --expect 2")).await;
-    assert!(
-        report.contains("4 on sms are still in RabbitMQ"),
-        "{report}"
-    );
+    insta::assert_snapshot!(lines_with(&report, "RabbitMQ"), @"Not stopped: 4 on sms are still in RabbitMQ, and any of them may match.");
     let again = run(&world, &config, &format!("{CANCEL} --dry-run")).await;
-    assert!(
-        again.contains("still in RabbitMQ") && !again.contains("No notifications to change"),
-        "{again}"
+    assert_eq!(
+        lines_with(&again, "RabbitMQ"),
+        lines_with(&report, "RabbitMQ")
     );
+    assert!(!again.contains("No notifications to change"), "{again}");
     let commands = report
         .lines()
         .filter_map(|line| line.strip_prefix("  nuncio "));

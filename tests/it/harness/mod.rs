@@ -41,6 +41,7 @@ mod sandbox;
 mod smtp;
 pub mod tls;
 mod wait;
+pub mod wording;
 mod world;
 
 pub use audit::Audit;

@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::super::harness::{Channel, Gives, World, wait_until};
+use crate::harness::wording::stable;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_to_this_machine_never_go_through_a_proxy() {
@@ -50,7 +51,7 @@ async fn a_start_without_ca_certificates_says_what_is_missing() {
     let ended = world.spawn_with(&config, &[], &none).ended().await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     let said = ended.stderr.lines().last().unwrap_or_default();
-    assert!(said.contains("install CA certificates"), "{ended:?}");
+    insta::assert_snapshot!(stable(said), @"nuncio: TLS cannot be set up (unexpected error: No CA certificates were loaded from the system): install CA certificates (the package ca-certificates), or set SSL_CERT_FILE to a CA bundle");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::super::harness::{Depth, Row, Worker, World, body, wait_until};
 use super::{depth, sms};
+use crate::harness::wording::lines_with;
 
 fn at(key: &str, send_at: DateTime<Utc>) -> Value {
     let mut message = body("sms", key);
@@ -63,13 +64,11 @@ async fn a_reminder_moves_when_its_message_says_so_and_a_counter_tells_of_the_ot
     })
     .await;
     let told = world.nuncio(&config, &["explain", "visit"]).await.stdout;
-    for said in [
-        "does not set \"reschedule\"",
-        "moved from ",
-        "was no longer waiting to be sent",
-    ] {
-        assert!(told.contains(said), "{said}: {told}");
-    }
+    insta::assert_snapshot!(lines_with(&told, "moved"), @r#"
+    TIME worker repeat: received again with send_at TIME: not moved, because the message does not set "reschedule"
+    TIME worker repeat: received again with send_at TIME and "reschedule": moved from TIME
+    TIME attempt 1 worker repeat: received again with send_at TIME: not moved, because it was no longer waiting to be sent
+    "#);
     worker.stop().await;
     assert_eq!(world.sandbox.so_far(row.id).await.accepted, 1);
     world.audit(&config).await;

@@ -37,10 +37,9 @@ async fn before_the_first_start_the_commands_say_what_sets_the_ledger_up() {
     ] {
         let ended = world.nuncio(&config, command).await;
         assert_eq!(ended.code, Some(2), "{ended:?}");
-        assert!(
-            ended.stderr.contains("`nuncio migrate` sets it up"),
-            "{ended:?}"
-        );
+        insta::allow_duplicates! {
+        insta::assert_snapshot!(ended.stderr.split(" (").next().expect("a message"), @"nuncio: the database has no ledger for this version of nuncio yet: `nuncio run` or `nuncio migrate` sets it up");
+        }
     }
     let ended = world.nuncio(&config, &["migrate"]).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");

@@ -122,9 +122,6 @@ async fn attempts_end_at_the_cap_and_age_ends_them_earlier() {
     assert_eq!(row.phase, Phase::Unconfirmed);
     assert!(row.doubt_since.is_some(), "the doubt is kept");
     let told = world.history("sms", "in doubt").await;
-    assert!(
-        told.last().expect("told").detail.contains("it has expired"),
-        "{told:#?}"
-    );
+    insta::assert_snapshot!(told.last().expect("a history").detail, @"in doubt, the connection was lost after the request had begun: not sent again, since it has expired; the first request may have sent it");
     world.audit(&config).await;
 }

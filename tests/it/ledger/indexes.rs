@@ -5,6 +5,7 @@ use sqlx::PgConnection;
 
 use super::super::harness::{Channel, Config, Gives, World, wait_until};
 use super::{execute, open};
+use crate::harness::wording::stable;
 
 /// More than a start builds an index for. No tuple is long enough to be compressed.
 const LARGE: &str = "
@@ -104,7 +105,7 @@ async fn the_index_of_a_large_ledger_is_built_by_migrate_while_a_worker_sends() 
     assert_eq!(is_valid(&world).await, Some(true));
     assert!(!mentions().await);
     let again = world.nuncio(&config, &["migrate"]).await;
-    assert!(again.stdout.contains("no index is missing"), "{again:?}");
+    insta::assert_snapshot!(stable(&again.stdout), @"The schema is up to date, and no index is missing.");
     worker.stop().await;
 }
 

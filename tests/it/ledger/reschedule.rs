@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::super::harness::World;
 use super::{claim, execute, open, terms};
+use crate::harness::wording::stable;
 
 /// So many hours after noon of a day to come.
 fn at(hours: i64) -> DateTime<Utc> {
@@ -252,7 +253,7 @@ async fn what_is_claimed_at_the_same_moment_has_begun_and_stays() {
     let [send_at, ..] = times(&world, id).await;
     assert_eq!(send_at, Some(at(1)));
     let told = world.history("sms", "order-1").await;
-    assert!(told[0].detail.contains("not moved"), "{told:?}");
+    insta::assert_snapshot!(stable(&told[0].detail), @"received again with send_at TIME: not moved, because it was no longer waiting to be sent");
 }
 
 #[tokio::test]

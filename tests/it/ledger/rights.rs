@@ -7,6 +7,7 @@ use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::super::harness::{Channel, Config, Gives, World, wait_until};
 use super::execute;
+use crate::harness::wording::{last_line, lines_with};
 
 const MANUAL: &str = include_str!("../../../docs/reference/configuration.md");
 
@@ -64,19 +65,9 @@ async fn who_may_only_write_rows_does_all_but_setting_up_the_schema() {
 
     let ended = world.spawn(&worker, &[]).ended().await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
-    assert!(
-        ended
-            .stderr
-            .contains("run `nuncio migrate` as the schema's owner"),
-        "{ended:?}"
-    );
+    insta::assert_snapshot!(last_line(&ended.stderr), @"nuncio: this database user is not permitted to create or update the schema: run `nuncio migrate` as the schema's owner, see docs/reference/configuration.md (database error: error returned from database: permission denied for schema public)");
     let ended = world.nuncio(&worker, &["check"]).await;
-    assert!(
-        ended
-            .stdout
-            .contains("run `nuncio migrate` as the schema's owner"),
-        "{ended:?}"
-    );
+    insta::assert_snapshot!(lines_with(&ended.stdout, "nuncio migrate"), @"failed the database: this database user is not permitted to create or update the schema: run `nuncio migrate` as the schema's owner, see docs/reference/configuration.md (it cannot create tables, or does not own them)");
     let ended = world.nuncio(&owner, &["migrate"]).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
 
@@ -135,7 +126,7 @@ async fn no_ledger_is_made_in_a_database_that_cannot_store_every_text() {
     config.database_url().set_path(&name);
     let ended = world.spawn(&config, &[]).ended().await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
-    assert!(ended.stderr.contains("encoding is LATIN1"), "{ended:?}");
+    insta::assert_snapshot!(last_line(&ended.stderr), @r#"nuncio: the database's encoding is LATIN1, which cannot store all of Unicode: create one with "create database NAME encoding 'UTF8' template template0""#);
     let drop = format!("drop database {name} with (force)");
     let dropped = sqlx::raw_sql(AssertSqlSafe(drop)).execute(&mut session);
     dropped.await.expect("dropped");

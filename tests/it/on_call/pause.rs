@@ -7,6 +7,7 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::sandbox::{Fault, Settings};
 use serde_json::{Value, json};
 
+use crate::harness::wording::{lines_with, stable};
 use crate::harness::{
     Audit, Channel, Config, Ended, Gives, Row, Sandbox, Worker, World, body, wait_until,
 };
@@ -59,10 +60,7 @@ async fn a_paused_channel_sends_nothing_by_any_worker_until_it_is_resumed() {
     world.sandbox.sent(under_way, 1).await;
 
     let said = pause(&world, &config, &["--channel", "sms", "--for", "2h"]).await;
-    assert!(
-        said.stdout.contains("sms: nothing waiting in the ledger"),
-        "{said:?}"
-    );
+    insta::assert_snapshot!(lines_with(&said.stdout, "sms: "), @"sms: nothing waiting in the ledger.");
     for worker in &mut workers {
         knows(worker, "nuncio_channel_paused_by_hand").await;
         wait_until("its readiness names the channel", async || {
@@ -132,7 +130,11 @@ async fn while_a_provider_is_paused_the_next_one_gets_all_and_then_none() {
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
     let said = pause(&world, &config, &["--provider", "sms"]).await;
-    assert!(said.stdout.contains("No channel stops"), "{said:?}");
+    insta::assert_snapshot!(stable(&said.stdout), @r"
+    Provider sms will receive no requests until it is resumed. No channel stops: none depends on it alone.
+    Paused by ann. Workers stop within 2 seconds and complete requests in flight.
+    To resume: nuncio resume --provider sms
+    ");
     knows(&mut worker, "nuncio_provider_paused_by_hand").await;
     publisher.send("sms", "a").await;
     world.rest(1).await;
@@ -225,25 +227,27 @@ async fn a_pause_tells_what_expires_and_refuses_what_it_cannot_mean() {
         let list = world.nuncio(&config, &["list", "--since", time]).await;
         assert_eq!((plan.code, list.code), (Some(0), Some(0)), "{time}");
     }
-    for (line, code, says) in [
-        (&["--channel", "smss"][..], 64, "did you mean sms?"),
-        (&["--channel", "sms"], 64, "use --yes"),
-        (
-            &["--channel", "sms", "--until", "2001-01-01 06:00"],
-            64,
-            "is in the past",
-        ),
-        (
-            &["--channel", "sms", "--until", "tomorrow"],
-            2,
-            "or a time in UTC",
-        ),
-        (&[], 2, "--channel <NAME>|--provider <NAME>"),
+    let mut errors = Vec::new();
+    for (line, code) in [
+        (&["--channel", "smss"][..], 64),
+        (&["--channel", "sms"], 64),
+        (&["--channel", "sms", "--until", "2001-01-01 06:00"], 64),
+        (&["--channel", "sms", "--until", "tomorrow"], 2),
+        (&[], 2),
     ] {
         let ended = run(line).await;
         assert_eq!(ended.code, Some(code), "{ended:?}");
-        assert!(ended.stderr.contains(says), "{ended:?}");
+        // Without clap's usage and hint, which follow a blank line.
+        errors.extend(ended.stderr.split("\n\n").next().map(stable));
     }
+    insta::assert_snapshot!(errors.join("\n"), @r#"
+    nuncio: there is no channel "smss": did you mean sms? There is only sms
+    nuncio: cannot ask for confirmation here: use --yes
+    nuncio: that time is in the past: it is now TIME (UTC)
+    error: invalid value 'tomorrow' for '--until <TIME>': expected a duration with a unit, such as 500ms, 10s, 5m, 24h or 30d; or a time in UTC, such as 06:00 or "2026-02-11 06:00"
+    error: the following required arguments were not provided:
+      <--channel <NAME>|--provider <NAME>>
+    "#);
     let ended = world.nuncio(&config, &["resume", "--by", "ann"]).await;
     assert_eq!(
         (ended.code, &*ended.stdout),

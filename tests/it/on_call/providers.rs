@@ -4,6 +4,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::sandbox::{Fault, FaultPlan};
 use serde_json::Value;
 
+use crate::harness::wording::last_line;
 use crate::harness::{Channel, Gives, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -45,7 +46,9 @@ async fn a_mended_provider_is_tested_at_once_and_one_that_is_not_says_so() {
 
     let failed = run(&["providers", "try", "sms"]).await;
     assert_eq!(failed.code, Some(1), "{failed:?}");
-    assert!(failed.stdout.contains("The test failed"), "{failed:?}");
+    // The next step depends on how much of the pause is left.
+    let result = last_line(&failed.stdout);
+    insta::assert_snapshot!(result.split(" Next:").next().expect("a result"), @"The test failed. Provider sms has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL.");
     put_off().await;
     world.sandbox.plan(FaultPlan::default()).await;
     let opened = run(&["providers", "try", "sms"]).await;

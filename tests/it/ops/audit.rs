@@ -1,9 +1,40 @@
-//! The audit log does not depend on what operators type.
+//! The audit log: one entry for each action, whatever operators type.
+
+use std::time::Duration;
 
 use nuncio::domain::outcome::Doubt;
+use nuncio::ledger::Ledger;
+use nuncio::ledger::control::bulk_action::{BulkAction, BulkKind};
 use nuncio::ledger::control::pauses::PauseTarget;
+use serde_json::{Value, json};
 
 use super::harness::{Harness, on_a_fresh_ledger};
+
+/// The kind, actor and count of each audit entry of the ledger at `url`, newest first.
+pub async fn audit_entries(url: &impl ToString) -> Vec<Value> {
+    let ledger = Ledger::open(&url.to_string().into(), 1, false).unwrap();
+    let log = ledger.audit_log(None, None, 1000).await.unwrap();
+    ledger.close().await;
+    let entries = log.into_iter();
+    entries
+        .map(|entry| json!([entry.kind, entry.actor, entry.count]))
+        .collect()
+}
+
+async fn execute(h: &Harness, statements: &'static str) {
+    sqlx::raw_sql(statements).execute(&h.pool).await.unwrap();
+}
+
+/// Closes two parked notifications as decision 1.
+async fn close_two(h: &Harness) -> [uuid::Uuid; 2] {
+    let ids = [
+        h.parked("a", Doubt::Timeout).await,
+        h.parked("b", Doubt::Timeout).await,
+    ];
+    let (code, output) = h.resolve(&["--close", "--yes", "--expect", "2"]).await;
+    assert_eq!(code, 0, "{output}");
+    ids
+}
 
 /// A history line as the released programs write it.
 async fn write_line(h: &Harness, key: &str, actor: &str, reason: &str) -> uuid::Uuid {
@@ -41,7 +72,7 @@ fn a_reason_that_cites_a_bulk_decision_is_not_part_of_it() {
         ] {
             ids.push(write_line(&h, key, actor, reason).await);
         }
-        let log = h.ledger.audit_log(None, 10).await.unwrap();
+        let log = h.ledger.audit_log(None, None, 10).await.unwrap();
         let log = serde_json::to_value(log).unwrap();
         let entries = log.as_array().unwrap().iter();
         let keys: Vec<_> = entries
@@ -75,8 +106,128 @@ fn a_replaced_pause_is_no_resume_and_a_resume_is_one_whatever_its_reason() {
             .ledger
             .resume(PauseTarget::Channel, "sms", "cleo", Some("paused anew"));
         assert!(resumed.await.unwrap());
-        let log = h.ledger.audit_log(None, 10).await.unwrap();
+        let log = h.ledger.audit_log(None, None, 10).await.unwrap();
         let actors: Vec<&str> = log.iter().map(|entry| &*entry.actor).collect();
         assert_eq!(actors, ["cleo", "ben", "anna"]);
+    });
+}
+
+#[test]
+fn a_decision_stays_one_entry_after_its_lines_are_reworded_and_it_is_pruned() {
+    on_a_fresh_ledger(async |h| {
+        let ids = close_two(&h).await;
+        execute(&h, "update history set detail = 'erased'").await;
+        let decision = h.ledger.decisions(Some(1), 1).await.unwrap().remove(0);
+        assert_eq!(
+            h.ledger.changed_by(&decision, &ids).await.unwrap(),
+            ids.into()
+        );
+
+        while h.ledger.prune_decisions(Duration::ZERO, 10).await.unwrap() {}
+        h.ledger.prune_bulk_actions(Duration::ZERO).await.unwrap();
+        assert_eq!(h.ledger.decisions(Some(1), 1).await.unwrap(), []);
+        assert_eq!(
+            audit_entries(&h.url).await,
+            [json!(["decision", "anna", 2])]
+        );
+        let log = h.ledger.audit_log(None, None, 10).await.unwrap();
+        assert_eq!(log[0].decision, None);
+
+        execute(&h, "delete from history").await;
+        h.ledger
+            .prune_bulk_actions(Duration::from_secs(3600))
+            .await
+            .unwrap();
+        assert_eq!(audit_entries(&h.url).await.len(), 1);
+        h.ledger.prune_bulk_actions(Duration::ZERO).await.unwrap();
+        assert_eq!(audit_entries(&h.url).await.len(), 0);
+    });
+}
+
+#[test]
+fn a_line_that_reuses_the_id_of_a_bulk_line_after_a_restore_is_listed() {
+    on_a_fresh_ledger(async |h| {
+        close_two(&h).await;
+        execute(&h, "truncate history restart identity").await;
+        for key in ["c", "d"] {
+            write_line(&h, key, "ben", "ticket 8").await;
+        }
+        let single = json!(["notification", "ben", null]);
+        let expected = [single.clone(), single, json!(["decision", "anna", 2])];
+        assert_eq!(audit_entries(&h.url).await, expected);
+    });
+}
+
+#[test]
+fn pages_of_any_size_list_every_entry_once_even_with_equal_times() {
+    on_a_fresh_ledger(async |h| {
+        close_two(&h).await;
+        // As released programs write them. All have the same time.
+        execute(
+            &h,
+            "insert into history (notification_id, at, attempt, actor, event, detail)
+             select id, now(), 1, 'ben', 'person', 'shown' from entry, generate_series(1, 60);
+             insert into suppression_past (kind, recipient, reason, told_by, detail, since, removed_by, why)
+             select 'sms', '', 'by_hand', 'ben', '', now(), 'ben', 'asked' from generate_series(1, 9);
+             insert into erasure (kind, recipient, actor, reason, notifications, quarantined)
+             values ('sms', '', 'cleo', 'asked', 0, 0);
+             insert into pause (part, name, paused_by, reason)
+             values ('channel', 'sms', 'ben', 'test'), ('channel', 'mail', 'ben', 'test')",
+        )
+        .await;
+        for (by, total) in [(None, 133), (Some("ben"), 131)] {
+            let all = h.ledger.audit_log(by, None, 1000).await.unwrap();
+            assert_eq!(all.len(), total);
+            for size in [3, 50] {
+                let (mut paged, mut before) = (Vec::new(), None);
+                loop {
+                    let page = h.ledger.audit_log(by, before, size).await.unwrap();
+                    let Some(last) = page.last() else { break };
+                    before = Some(last.cursor.to_string().parse().unwrap());
+                    paged.extend(page);
+                    assert!(paged.len() <= total);
+                }
+                assert_eq!(paged, all);
+            }
+        }
+    });
+}
+
+#[test]
+fn each_kind_of_bulk_action_has_a_description() {
+    on_a_fresh_ledger(async |h| {
+        use BulkKind::*;
+        for kind in [
+            QuarantineTake,
+            QuarantineRelease,
+            QuarantineDrop,
+            Redrive,
+            SuppressAdd,
+            SuppressRemove,
+            Forget,
+            GapDeclare,
+            GapRelease,
+        ] {
+            let action = BulkAction::new(kind, "anna", "ticket 7").on_channel("sms");
+            for changed in [500, 2] {
+                h.ledger.record_bulk_action(&action, changed).await.unwrap();
+            }
+        }
+        let log = h.ledger.audit_log(None, None, 10).await.unwrap();
+        let lines = log
+            .iter()
+            .rev()
+            .map(|entry| format!("{}: {}\n", entry.kind, entry.detail));
+        insta::assert_snapshot!(lines.collect::<String>(), @r"
+        quarantine_take: took 502 messages from the queue of sms: ticket 7
+        quarantine_release: released 502 quarantined messages: ticket 7
+        quarantine_drop: dropped 502 quarantined messages: ticket 7
+        redrive: redrove 502 dead letters of sms: ticket 7
+        suppress_add: added 502 recipients to the suppression list: ticket 7
+        suppress_remove: removed 502 recipients from the suppression list: ticket 7
+        forget: erased a recipient's data: ticket 7
+        gap_declare: marked 502 notifications as in doubt after a restore: ticket 7
+        gap_release: released 502 notifications after a restore: ticket 7
+        ");
     });
 }

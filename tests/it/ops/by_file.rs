@@ -12,7 +12,9 @@ use nuncio::ledger::claim::NewClaim;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use uuid::Uuid;
 
+use super::audit::audit_entries;
 use super::harness::{notification, terms};
+use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Config, Ended, Gives, Row, World, wait_until};
 
 /// In doubt since the same few minutes.
@@ -147,26 +149,30 @@ impl Night {
     }
 }
 
-fn says(ended: &Ended, code: i32, parts: &[&str]) {
-    for part in parts {
-        assert!(
-            ended.code == Some(code) && format!("{}{}", ended.stdout, ended.stderr).contains(part),
-            "{part}: {ended:?}"
-        );
-    }
+/// The lines of a command's output that mention `subject`, if it exited with `code`.
+#[track_caller]
+fn output_on(ended: &Ended, code: i32, subject: &str) -> String {
+    assert_eq!(ended.code, Some(code), "{ended:?}");
+    lines_with(&format!("{}{}", ended.stdout, ended.stderr), subject)
 }
 
 #[tokio::test]
 async fn what_a_file_has_is_sent_and_only_the_rest_of_its_time_goes_out_again() {
     let night = Night::new().await;
     let file = night.file(0);
-    let plan = "639 sent, 160 to resend, 1 newer than the file: untouched, 0 unmatched";
     let shown = night.resolve(&file, &["--dry-run"]).await;
-    says(&shown, 0, &[plan, "up to 160 recipients get a duplicate"]);
+    insta::assert_snapshot!(output_on(&shown, 0, "160"), @r"
+    639 sent, 160 to resend, 1 newer than the file: untouched, 0 unmatched
+    160 of these are missing from the file, although it covers their period: if it is wrong, up to 160 recipients get a duplicate.
+    ");
     night.nobody_gets_two(0).await;
 
     let done = night.resolve(&file, &["--yes", "--expect", "799"]).await;
-    says(&done, 0, &[plan, "799 notifications changed by ann."]);
+    insta::assert_snapshot!(output_on(&done, 0, "639"), @r#"
+    The file has 639 message records, from TIME to TIME (UTC). Read: column 1, "Referenz" as the send key; column 2, "An" as the recipient; column 3, "Status" as the status; column 4, "Gesendet" as the time.
+    639 sent, 160 to resend, 1 newer than the file: untouched, 0 unmatched
+    "#);
+    insta::assert_snapshot!(output_on(&done, 0, "by ann"), @"799 notifications changed by ann.");
     night.nobody_gets_two(160).await;
     let rows = night.world.rows().await;
     let sent = rows.iter().filter(|row| row.phase == Phase::Sent);
@@ -176,24 +182,14 @@ async fn what_a_file_has_is_sent_and_only_the_rest_of_its_time_goes_out_again() 
         Phase::Parked
     );
     let proof = night.world.history("sms", &key(0)).await.pop().unwrap();
-    assert!(
-        proof.detail.contains(".csv, line 4: delivered"),
-        "{proof:?}"
-    );
+    insta::assert_snapshot!(regex::Regex::new(r"\S+\.csv").unwrap().replace(&proof.detail, "FILE"), @"marked as sent. Proof: FILE, line 4: delivered. Reason: page 4711 (decision 1)");
 
     let audit = night.world.nuncio(&night.config, &["decisions"]).await;
-    says(
-        &audit,
-        0,
-        &["by ann, 799 of 799 changed", "Reason: page 4711"],
-    );
+    insta::assert_snapshot!(output_on(&audit, 0, "799"), @"1: TIME by ann, 799 of 799 changed");
+    insta::assert_snapshot!(output_on(&audit, 0, "page 4711"), @"Reason: page 4711");
     // Once more, nothing is left to do.
     let again = night.resolve(&file, &["--yes", "--expect", "0"]).await;
-    says(
-        &again,
-        3,
-        &["0 sent, 0 to resend, 1 newer than the file: untouched"],
-    );
+    insta::assert_snapshot!(output_on(&again, 3, "0 sent"), @"0 sent, 0 to resend, 1 newer than the file: untouched, 0 unmatched");
 }
 
 #[tokio::test]
@@ -212,12 +208,16 @@ async fn half_a_file_does_not_send_the_other_half_again() {
     let done = night
         .resolve(&file, &["--yes", "--expect", &expected])
         .await;
-    says(&done, 0, &["newer than the file: untouched"]);
+    insta::assert_snapshot!(output_on(&done, 0, "319 sent"), @"319 sent, 80 to resend, 401 newer than the file: untouched, 0 unmatched");
     night.nobody_gets_two(80).await;
 
     // The provider says how many it has sent.
     let refused = night.resolve(&file, &["--proof-lines", "639"]).await;
-    says(&refused, 64, &["it has 319 message records, and not 639"]);
+    insta::assert_snapshot!(output_on(&refused, 64, "319"), @r#"
+    The file has 319 message records, from TIME to TIME (UTC). Read: column 1, "Referenz" as the send key; column 2, "An" as the recipient; column 3, "Status" as the status; column 4, "Gesendet" as the time.
+    It also lists notifications outside this decision: 319 sent.
+    nuncio: nothing was changed, because the file is not sufficient evidence for the rest: it has 319 message records, and not 639
+    "#);
 }
 
 #[tokio::test]
@@ -247,16 +247,14 @@ async fn a_decision_whose_process_was_killed_is_continued_and_does_nothing_twice
     .await;
 
     let left = night.world.nuncio(&night.config, &["decisions"]).await;
-    says(
-        &left,
-        0,
-        &["pending. Resume with: nuncio decisions --continue 1"],
-    );
+    insta::assert_snapshot!(output_on(&left, 0, "--continue").rsplit_once(" pending").expect("a count").1, @". Resume with: nuncio decisions --continue 1");
     let done = night
         .world
         .nuncio(&night.config, &["decisions", "--continue", "1"])
         .await;
-    says(&done, 0, &["799 of 799 changed"]);
+    insta::assert_snapshot!(output_on(&done, 0, "799 of"), @"1: TIME by ann, 799 of 799 changed");
+    let entries = audit_entries(&night.world.database.url).await;
+    assert_eq!(entries, [serde_json::json!(["decision", "ann", 799])]);
     night.nobody_gets_two(160).await;
     let lines = night.world.history("sms", &key(10)).await;
     assert_eq!(
@@ -281,21 +279,23 @@ async fn a_file_without_ids_can_be_given_again_and_says_what_it_lacks() {
     std::fs::write(&path, text).unwrap();
 
     let refused = night.resolve(&path, &["--dry-run"]).await;
-    says(
-        &refused,
-        64,
-        &["can only be matched by recipient and time", "--proof-zone"],
-    );
+    insta::assert_snapshot!(output_on(&refused, 64, "--proof-zone"), @r#"
+    639 are unclear: a line may be about them, or about another message to the same recipient. If the file's times are off, use --proof-zone or --proof-tolerance; to ignore its text, subject or sender, use an option such as --proof-column text=none.
+    Some lines can only be matched by recipient and time, which is not possible: column 2, "Gesendet" has times with a missing or ambiguous zone: give --proof-zone, such as UTC, +01:00 or Europe/Berlin.
+    nuncio: nothing was changed, because the file is not sufficient evidence for the rest: 639 lines can only be matched by recipient and time (lines 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, …): column 2, "Gesendet" has times with a missing or ambiguous zone: give --proof-zone, such as UTC, +01:00 or Europe/Berlin
+    "#);
     let line = ["--proof-zone", "UTC", "--proof-made", "30m", "--yes"];
-    let plan = "639 sent, 160 to resend, 1 newer than the file: untouched, 0 unmatched";
     let done = night
         .resolve(&path, &[&line[..], &["--expect", "799"]].concat())
         .await;
-    says(&done, 0, &[plan, "count as newer"]);
+    insta::assert_snapshot!(output_on(&done, 0, "newer"), @r"
+    Requests after TIME (UTC) count as newer: the provider may not have logged them yet when the file was created.
+    639 sent, 160 to resend, 1 newer than the file: untouched, 0 unmatched
+    ");
     // The lines are about what was decided before.
     let again = night
         .resolve(&path, &[&line[..], &["--expect", "0"]].concat())
         .await;
-    says(&again, 3, &["0 sent, 0 to resend", "0 unmatched"]);
+    insta::assert_snapshot!(output_on(&again, 3, "0 sent"), @"0 sent, 0 to resend, 1 newer than the file: untouched, 0 unmatched");
     night.nobody_gets_two(160).await;
 }

@@ -5,6 +5,7 @@ use nuncio::ledger::transition::{DoubtAfter, Move};
 use std::time::Duration;
 
 use super::harness::{SECRET, TO, notification, on_a_fresh_ledger, timeless};
+use crate::harness::wording::{lines_with, status_section};
 
 #[test]
 fn explain_tells_a_parked_row_and_the_three_ways_out() {
@@ -78,10 +79,10 @@ fn explain_tells_doubt_from_a_request_that_is_under_way() {
     on_a_fresh_ledger(async |h| {
         let id = h.sending("k").await;
         let (_, text) = h.explain(&["k"]).await;
-        assert!(
-            text.contains("Being sent: a worker has claimed it"),
-            "{text}"
-        );
+        insta::assert_snapshot!(status_section(&text), @r"
+        Being sent: a worker has claimed it, and its request may be in flight.
+        The lease of attempt 1 ends in SPAN.
+        ");
 
         let doubt = Move::new(id, 1, Phase::Sending, Phase::Sending).unwrap();
         let doubt = doubt
@@ -91,36 +92,24 @@ fn explain_tells_doubt_from_a_request_that_is_under_way() {
             .text("\u{1b}[2Jdear +49171234567");
         h.apply(doubt).await;
         let (_, text) = h.explain(&["k"]).await;
-        assert!(
-            text.contains("last response \"\u{FFFD}[2Jdear [recipient]\""),
-            "{text}"
-        );
-        assert!(
-            timeless(&text).contains(
-                "  In doubt since TIME (SPAN): no complete response within the request timeout.\n  \
-                 The resolver checks it again in SPAN.\n"
-            ),
-            "{text}"
-        );
+        insta::assert_snapshot!(lines_with(&text, "[2J"), @r#"last response "�[2Jdear [recipient]""#);
+        insta::assert_snapshot!(status_section(&text), @r"
+        In doubt since TIME (SPAN): no complete response within the request timeout.
+        The resolver checks it again in SPAN.
+        ");
 
         h.set(id, "due_at = now() - interval '10 min', doubt_since = null, doubt_cause = null, doubt_generation = null").await;
         let (_, text) = h.explain(&["k"]).await;
-        assert!(
-            timeless(&text).contains(
-                "  In doubt since TIME (SPAN): the worker that was sending it did not report a result.\n  \
-                 It has been due for SPAN and is waiting for the resolver.\n"
-            ),
-            "{text}"
-        );
-        assert!(
-            text.contains("\nIs a resolver running for this channel?\n"),
-            "{text}"
-        );
+        insta::assert_snapshot!(status_section(&text), @r"
+        In doubt since TIME (SPAN): the worker that was sending it did not report a result.
+        It has been due for SPAN and is waiting for the resolver.
+        ");
+        insta::assert_snapshot!(lines_with(&text, "resolver running"), @"Is a resolver running for this channel?");
 
         let progress = "insert into resolver_progress select provider, 10, 1 from entry";
         sqlx::query(progress).execute(&h.pool).await.unwrap();
         let (_, text) = h.explain(&["k"]).await;
-        assert!(text.contains("1 to check. About"), "{text}");
+        insta::assert_snapshot!(lines_with(&text, "1 to check"), @"Resolver backlog at gateway: 1 to check. About SPAN left at 600 a minute.");
         assert!(!text.contains("Is a resolver running"), "{text}");
     });
 }
@@ -219,13 +208,11 @@ fn explain_lists_the_send_key_of_each_generation() {
                 "{text}"
             );
         }
-        assert!(
-            text.contains("1 possible: sent again while in doubt"),
-            "{text}"
-        );
-        assert!(
-            text.contains("Queued to be sent again. It has been in doubt since"),
-            "{text}"
-        );
+        insta::assert_snapshot!(lines_with(&text, "1 possible"), @"duplicates 1 possible: sent again while in doubt");
+        insta::assert_snapshot!(status_section(&text), @r"
+        Queued to be sent again. It has been in doubt since TIME (SPAN): the provider repeats a stored failure for this send key.
+        It may arrive twice, and is counted as a possible duplicate.
+        It has been due for SPAN and is waiting for a free send slot.
+        ");
     });
 }

@@ -8,6 +8,7 @@ use serde_json::Value;
 use sqlx::PgPool;
 
 use super::harness::{Harness, nobody_at, on_a_fresh_ledger};
+use crate::harness::wording::stable;
 use crate::harness::{Channel, Gives, World};
 
 /// Order N is requested N seconds after this.
@@ -245,7 +246,7 @@ fn a_line_with_a_masked_recipient_could_be_about_any_notification() {
         stage(&h.pool, EMAIL, "parked", [200]).await;
         stage(&h.pool, EMAIL, "sent", [0, 800]).await;
         let file = export([0, 200, 800].into_iter(), 0).replace("+44", "p***@x");
-        assert_refused(&h, &file, RESEND, "line 3 could be about any").await;
+        insta::assert_snapshot!(stable(&resolve(&h, &file, RESEND).await.unwrap_err()), @"nothing was changed, because the file is not sufficient evidence for the rest: line 3 could be about any notification, for lack of a known id or a readable recipient. Use --region or --proof-column to=COLUMN, or --rest leave. Do not delete lines: their messages would be sent again");
     });
 }
 
@@ -276,29 +277,40 @@ async fn suppress_uses_the_default_region_and_adds_neither_opt_ins_nor_decorated
         env!("CARGO_MANIFEST_DIR"),
         "/tests/it/ops/exports/consent-with-opt-in.csv"
     );
-    for (line, code, output) in [
-        (
-            &["add", "--file", file][..],
-            0,
-            "Skipped 1 recipient marked as opt-in",
-        ),
-        (&["add", "07700 900001"], 0, "Added 0 recipients; 1 already"),
-        (
-            &["add", "--file", file, "--where", "status=opt-in"],
-            0,
-            "Added 1 recipient; 0 already",
-        ),
-        (&["remove", "--file", file], 0, "Removed 1 recipient"),
-        (&["remove", "07700 900002"], 0, "Removed 0 recipients"),
-        (&["add", "•ann@example.org"], 3, "a bullet"),
+    let mut output = Vec::new();
+    for (line, code) in [
+        (&["add", "--file", file][..], 0),
+        (&["add", "07700 900001"], 0),
+        (&["add", "--file", file, "--where", "status=opt-in"], 0),
+        (&["remove", "--file", file], 0),
+        (&["remove", "07700 900002"], 0),
+        (&["add", "•ann@example.org"], 3),
     ] {
         let line = [&["suppress"], line, &["--by", "ann", "--reason", "import"]].concat();
         let ended = world.nuncio(&config, &line).await;
-        assert!(
-            ended.code == Some(code) && ended.stdout.contains(output),
-            "{ended:?}"
-        );
+        assert_eq!(ended.code, Some(code), "{ended:?}");
+        output.push(ended.stdout);
     }
+    insta::assert_snapshot!(output.join("\n"), @r#"
+    Read column 1, "contact_id": +4477******01.
+    Skipped 1 recipient marked as opt-in (--all-rows includes them).
+    Added 1 recipient; 0 already on the list.
+
+    Added 0 recipients; 1 already on the list.
+
+    Read column 1, "contact_id": +4477******02.
+    Skipped 1 recipient not matching --where.
+    Added 1 recipient; 0 already on the list.
+
+    Read column 1, "contact_id": +4477******02.
+    Skipped 1 recipient marked as opt-out (--all-rows includes them).
+    Removed 1 recipient; 0 not on the list.
+
+    Removed 0 recipients; 1 not on the list.
+
+    address 1 seems to include a bullet, a label or a trailing id: remove that, or put the address in <angle brackets> if it is right.
+    Added 0 recipients; 0 already on the list.
+    "#);
 }
 
 #[test]

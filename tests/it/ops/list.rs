@@ -6,6 +6,7 @@ use nuncio::domain::outcome::Doubt;
 use serde_json::Value;
 
 use super::harness::{SECRET, TO, notification, on_a_fresh_ledger, timeless, try_args};
+use crate::harness::wording::lines_with;
 
 /// Removes times, table rules and column padding, whose widths depend on the times.
 fn squeezed(text: &str) -> String {
@@ -27,7 +28,7 @@ fn the_stuck_list_counts_by_cause_and_begins_with_the_oldest() {
         h.sending("under-way").await;
         h.sent("sent").await;
         insta::assert_snapshot!(squeezed(&h.list(&["--stuck"]).await), @r"
-        CHANNEL PROVIDER CAUSE PARKED PAST LEASE OLDEST (UTC)
+        CHANNEL PROVIDER CAUSE PARKED RESOLVING OLDEST (UTC)
         sms gateway timeout 2 0 TIME (SPAN)
         sms gateway worker_lost 0 1 TIME (SPAN)
 
@@ -77,10 +78,7 @@ fn unavailable_providers_are_listed_first_with_cause_and_next_step() {
         let json: Value = serde_json::from_str(&h.list(&["--json"]).await).unwrap();
         assert_eq!(json["closed_providers"][0]["cause"], "account_refused");
         let (_, story) = h.explain(&["waits"]).await;
-        assert!(
-            story.contains("Provider gateway has been unavailable since"),
-            "{story}"
-        );
+        insta::assert_snapshot!(lines_with(&story, "Provider gateway"), @"Provider gateway has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL. Next: test with one message in SPAN.");
     });
 }
 
@@ -162,7 +160,7 @@ fn filters_and_the_limit_narrow_the_list() {
         h.set(old, "provider = 'spare'").await;
         let through = ids(&["--provider", "spare", "--since", "2d"]).await;
         assert_eq!(through.0, "yesterday");
-        assert!(h.list(&[]).await.contains("Accepted within the last hour"));
+        insta::assert_snapshot!(lines_with(&h.list(&[]).await, "--since"), @"4 notifications. Accepted within the last hour; use --since to go further back.");
     });
 }
 
@@ -174,14 +172,15 @@ fn a_filter_that_means_nothing_is_refused_with_what_would() {
         &["--since", "soon"],
         &["--limit", "0"],
     ] {
-        let error = try_args::<ListArgs>(line).unwrap_err().to_string();
-        assert!(error.contains("invalid value"), "{error}");
+        let error = try_args::<ListArgs>(line).unwrap_err();
+        assert_eq!(
+            error.kind(),
+            clap::error::ErrorKind::ValueValidation,
+            "{error}"
+        );
     }
     let error = try_args::<ListArgs>(&["--phase", "lost"])
         .unwrap_err()
         .to_string();
-    assert!(
-        error.contains("There are cancelled, expired, failed, parked"),
-        "{error}"
-    );
+    insta::assert_snapshot!(lines_with(&error, "lost"), @r#"error: invalid value 'lost' for '--phase <PHASE>': there is no phase "lost". There are cancelled, expired, failed, parked, queued, sending, sent, superseded, suppressed and unconfirmed"#);
 }

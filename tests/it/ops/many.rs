@@ -1,4 +1,4 @@
-//! One decision about all notifications that fit a filter.
+//! Bulk decisions.
 
 use std::io::{BufRead, Cursor, Read};
 
@@ -8,7 +8,9 @@ use nuncio::domain::phase::Phase;
 use nuncio::ops::OpsError;
 use uuid::Uuid;
 
+use super::audit::audit_entries;
 use super::harness::{Harness, nobody_at, on_a_fresh_ledger};
+use crate::harness::wording::lines_with;
 
 /// More than one page.
 const MANY: usize = 230;
@@ -29,7 +31,7 @@ async fn phases(h: &Harness, ids: &[Uuid]) -> Vec<Phase> {
     phases
 }
 
-/// A person who says yes after something has happened.
+/// An operator who confirms after something has changed.
 struct Slow<F: FnMut()> {
     meanwhile: F,
     yes: Cursor<&'static [u8]>,
@@ -96,16 +98,13 @@ fn what_was_shown_is_sent_again_and_what_has_moved_since_is_left_alone() {
         };
         let line = ["--cause", "timeout", "--resend"];
         let code = h.try_resolve(&line, &mut terminal).await.unwrap();
-        let told = String::from_utf8(out).unwrap();
-        assert_eq!(code, 3, "{told}");
-        for expected in [
-            "up to 230 recipients get a duplicate",
-            "Send 230 notifications again?",
-            "229 notifications changed by anna.",
-            "1 skipped, changed in the meantime: timeout-7",
-        ] {
-            assert!(told.contains(expected), "{expected}: {told}");
-        }
+        let output = String::from_utf8(out).unwrap();
+        assert_eq!(code, 3, "{output}");
+        insta::assert_snapshot!(lines_with(&output, "230 recipients"), @"These may have been sent: up to 230 recipients get a duplicate.");
+        insta::assert_snapshot!(lines_with(&output, "changed"), @r"
+        Send 230 notifications again? [y/N] 229 notifications changed by anna.
+        1 skipped, changed in the meantime: timeout-7
+        ");
         let phases = phases(&h, &ids).await;
         assert_eq!(
             phases
@@ -117,8 +116,13 @@ fn what_was_shown_is_sent_again_and_what_has_moved_since_is_left_alone() {
         assert_eq!(phases[7], Phase::Unconfirmed);
         assert_eq!(h.row(other).await.phase, Phase::Parked);
         let (by, _, detail) = h.last_line(ids[0]).await;
-        let told = detail.ends_with("Reason: ticket 7 (decision 1)");
-        assert_eq!((&*by, told), ("anna", true), "{detail}");
+        assert_eq!(by, "anna");
+        // Released programs match the end of this line.
+        insta::assert_snapshot!(detail, @"sent again while in doubt: a possible duplicate. Reason: ticket 7 (decision 1)");
+        assert_eq!(
+            audit_entries(&h.url).await,
+            [serde_json::json!(["decision", "anna", 229])]
+        );
     });
 }
 
@@ -126,29 +130,33 @@ fn what_was_shown_is_sent_again_and_what_has_moved_since_is_left_alone() {
 fn without_a_person_the_number_must_be_named() {
     on_a_fresh_ledger(async |h| {
         let ids = parked(&h, 3, Doubt::Timeout).await;
-        for (line, why) in [
-            (&["--close", "--yes"][..], "with --expect 3"),
-            (
-                &["--close", "--yes", "--expect", "4"],
-                "3 notifications match, not 4",
-            ),
-            (&["--close"], "give --yes --expect 3"),
-            (&["--close", "--attempt", "1"], "name its key"),
+        let mut errors = Vec::new();
+        for line in [
+            &["--close", "--yes"][..],
+            &["--close", "--yes", "--expect", "4"],
+            &["--close"],
+            &["--close", "--attempt", "1"],
         ] {
             let mut out = Vec::new();
             match h.try_resolve(line, &mut nobody_at(&mut out)).await {
-                Err(OpsError::Usage(said)) => assert!(said.contains(why), "{said}"),
+                Err(OpsError::Usage(error)) => errors.push(error),
                 other => panic!("{line:?}: {other:?}"),
             }
         }
-        let (code, told) = h.resolve(&["--close", "--dry-run"]).await;
-        assert_eq!(code, 0, "{told}");
+        insta::assert_snapshot!(errors.join("\n"), @r"
+        3 notifications match: confirm that number with --expect 3
+        3 notifications match, not 4: nothing was changed
+        cannot ask for confirmation here: check with --dry-run, then give --yes --expect 3
+        --provider-id, --attempt and --sends apply to one notification: name its key
+        ");
+        let (code, output) = h.resolve(&["--close", "--dry-run"]).await;
+        assert_eq!(code, 0, "{output}");
         assert_eq!(phases(&h, &ids).await, [Phase::Parked; 3]);
-        let (code, told) = h
+        let (code, output) = h
             .resolve(&["--close", "--yes", "--expect", "3", "--json"])
             .await;
-        let told: serde_json::Value = serde_json::from_str(&told).unwrap();
-        assert_eq!((code, &told["changed"]), (0, &serde_json::json!(3)));
+        let output: serde_json::Value = serde_json::from_str(&output).unwrap();
+        assert_eq!((code, &output["changed"]), (0, &serde_json::json!(3)));
         assert_eq!(phases(&h, &ids).await, [Phase::Unconfirmed; 3]);
     });
 }
@@ -163,8 +171,8 @@ fn a_campaign_is_cancelled_and_what_is_under_way_goes_on() {
             waiting.push(h.accept(later).await);
         }
         let sending = h.sending("now").await;
-        let (code, told) = h.resolve(&["--cancel", "--yes", "--expect", "3"]).await;
-        assert_eq!(code, 0, "{told}");
+        let (code, output) = h.resolve(&["--cancel", "--yes", "--expect", "3"]).await;
+        assert_eq!(code, 0, "{output}");
         assert_eq!(phases(&h, &waiting).await, [Phase::Cancelled; 3]);
         assert_eq!(h.row(sending).await.phase, Phase::Sending);
     });
@@ -176,15 +184,12 @@ fn what_was_sent_again_before_is_left_out_unless_it_is_asked_for() {
         let ids = parked(&h, 2, Doubt::Timeout).await;
         h.set(ids[0], "possible_duplicates = 1").await;
         let line = ["--resend", "--yes", "--expect", "1"];
-        let (code, told) = h.resolve(&line).await;
-        assert_eq!(code, 0, "{told}");
-        assert!(
-            told.contains("Skipping 1") && told.contains("--again"),
-            "{told}"
-        );
+        let (code, output) = h.resolve(&line).await;
+        assert_eq!(code, 0, "{output}");
+        insta::assert_snapshot!(lines_with(&output, "--again"), @"Skipping 1: They may have been sent more than once already. To include them, use --again.");
         assert_eq!(phases(&h, &ids).await, [Phase::Parked, Phase::Queued]);
-        let (code, told) = h.resolve(&[&line[..], &["--again"]].concat()).await;
-        assert_eq!(code, 0, "{told}");
+        let (code, output) = h.resolve(&[&line[..], &["--again"]].concat()).await;
+        assert_eq!(code, 0, "{output}");
         assert_eq!(phases(&h, &ids).await, [Phase::Queued; 2]);
     });
 }

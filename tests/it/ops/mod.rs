@@ -8,7 +8,7 @@
     reason = "a test that cannot go on should stop at that line"
 )]
 
-mod audit;
+pub(crate) mod audit;
 mod by_file;
 mod explain;
 pub(crate) mod exports;

@@ -1,4 +1,4 @@
-//! What a configuration has left behind: seen, and decided by people.
+//! Notifications whose channel or provider is no longer configured.
 
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::notification::Notification;
@@ -7,6 +7,7 @@ use nuncio::domain::phase::Phase;
 use serde_json::Value;
 
 use super::harness::{Harness, notification, on_a_fresh_ledger};
+use crate::harness::wording::{lines_with, stable};
 
 /// One notification in each state in which it can be left, on a channel that is not configured.
 async fn left_behind(h: &Harness) {
@@ -38,11 +39,10 @@ fn what_nobody_sends_is_on_the_stuck_list_with_its_cause() {
     on_a_fresh_ledger(async |h| {
         left_behind(&h).await;
         let text = h.list(&["--stuck"]).await;
-        assert!(text.contains("not_configured (1 queued)"), "{text}");
-        assert!(
-            text.contains("Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 2 sending, 1 parked."),
-            "{text}"
-        );
+        insta::assert_snapshot!(lines_with(&text, "1 queued"), @r"
+        old gateway not_configured (1 queued) 0 0 TIME (SPAN)
+        Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 2 sending, 1 parked. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio list --stuck --channel old
+        ");
         assert!(!text.contains("ours"), "{text}");
         let json: Value = serde_json::from_str(&h.list(&["--stuck", "--json"]).await).unwrap();
         let rows = json["rows"].as_array().unwrap();
@@ -71,15 +71,10 @@ fn people_decide_about_it_and_only_who_has_the_channel_sends_it_again() {
         let old = async |line: &[&str]| h.resolve_on("old", line).await;
         let (code, text) = old(&["parked", "--yes", "--resend"]).await;
         assert_eq!(code, 3);
-        assert!(
-            text.contains("Channel old is not configured here"),
-            "{text}"
-        );
+        insta::assert_snapshot!(stable(&text), @"parked on old: Nothing was changed. Channel old is not configured here, so it cannot be sent again. Use a configuration that has this channel. To close it, use --close. If you have proof that it was sent, use --sent.");
         let (_, story) = h.explain(&["parked"]).await;
-        assert!(
-            story.contains("Channel old is not configured here") && !story.contains("--resend"),
-            "{story}"
-        );
+        insta::assert_snapshot!(lines_with(&story, "Channel old"), @"Channel old is not configured here. Unless another process serves it, this notification is neither sent nor settled.");
+        assert!(!story.contains("--resend"), "{story}");
         for (key, decision, phase) in [
             ("parked", "--close", Phase::Unconfirmed),
             ("lost", "--cancel", Phase::Unconfirmed),
@@ -99,22 +94,13 @@ fn people_decide_about_it_and_only_who_has_the_channel_sends_it_again() {
 fn what_is_parked_about_a_provider_that_is_gone_is_named() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
-        assert!(
-            !h.list(&["--stuck"])
-                .await
-                .contains("gateway is not configured here")
-        );
+        let json: Value = serde_json::from_str(&h.list(&["--stuck", "--json"]).await).unwrap();
+        assert_eq!(json["orphaned"], serde_json::json!([]));
         h.set(id, "provider = 'gone'").await;
         let text = h.list(&["--stuck"]).await;
-        assert!(
-            text.contains("notifications that are in doubt on channel sms: 1 parked."),
-            "{text}"
-        );
+        insta::assert_snapshot!(lines_with(&text, "Provider gone"), @"Provider gone is not configured here, so nuncio cannot ask it about notifications that are in doubt on channel sms: 1 parked. Resolve them manually: nuncio list --stuck --provider gone");
         let (_, story) = h.explain(&["k"]).await;
-        assert!(
-            story.contains("Provider gone is not configured here"),
-            "{story}"
-        );
+        insta::assert_snapshot!(lines_with(&story, "Provider gone"), @"Provider gone is not configured here, so nuncio cannot ask it whether this was sent.");
         // The channel's own providers can send it.
         assert!(story.contains("--resend"), "{story}");
     });

@@ -1,4 +1,4 @@
-//! What one person was sent, and what is left of them when they want to be forgotten.
+//! `nuncio find` and `nuncio forget`.
 
 use std::io::Read as _;
 
@@ -13,9 +13,11 @@ use nuncio::ops::OpsError;
 use sqlx::AssertSqlSafe;
 use uuid::Uuid;
 
+use super::audit::audit_entries;
 use super::harness::{
     Harness, SECRET, TO, args, nobody_at, notification, on_a_fresh_ledger, terms,
 };
+use crate::harness::wording::{lines_with, stable};
 
 async fn find(h: &Harness, line: &[&str]) -> (u8, String) {
     let mut out = Vec::new();
@@ -73,11 +75,8 @@ fn three_equal_texts_are_found_from_the_number_alone() {
 
         let (code, text) = find(&h, &["+49", "171 / 23", "45-67", "--since", "7d"]).await;
         assert_eq!(code, 0);
-        assert!(
-            text.starts_with("+49171234567: 4 notifications.\n"),
-            "{text}"
-        );
-        assert!(text.contains("Text A was sent under 3 keys"), "{text}");
+        insta::assert_snapshot!(lines_with(&text, TO), @"+49171234567: 4 notifications.");
+        insta::assert_snapshot!(lines_with(&text, "3 keys"), @"Text A was sent under 3 keys: it was published 3 times. Check the producer; `same_text_within` (docs/reference/configuration.md) holds back such repeats.");
         assert!(
             !text.contains("stranger") && !text.contains(SECRET),
             "{text}"
@@ -95,15 +94,13 @@ fn three_equal_texts_are_found_from_the_number_alone() {
         assert!(!sheet.contains(SECRET));
 
         let (code, text) = find(&h, &["nobody@example.org"]).await;
-        assert_eq!(
-            (code, text.starts_with("Nothing for nobody@example.org")),
-            (1, true)
-        );
+        assert_eq!(code, 1);
+        insta::assert_snapshot!(lines_with(&text, "nobody@example.org"), @"Nothing for nobody@example.org in this period. Check for another number or address, or another sending system.");
     });
 }
 
 /// Every row of every table.
-async fn everything(h: &Harness) -> String {
+async fn dump(h: &Harness) -> String {
     let tables = "select tablename::text from pg_tables where schemaname = current_schema()";
     let tables: Vec<String> = sqlx::query_scalar(tables).fetch_all(&h.pool).await.unwrap();
     let mut all = String::new();
@@ -119,7 +116,7 @@ async fn everything(h: &Harness) -> String {
     all
 }
 
-async fn comes(h: &Harness, notification: Notification) -> Claim {
+async fn claim(h: &Harness, notification: Notification) -> Claim {
     let claim = NewClaim {
         request_hash: [7; 32],
         redelivered: false,
@@ -131,7 +128,7 @@ async fn comes(h: &Harness, notification: Notification) -> Claim {
 }
 
 #[test]
-fn of_somebody_who_is_forgotten_hashes_stay_by_which_a_repeat_is_known() {
+fn forget_leaves_only_hashes_that_recognize_a_duplicate() {
     on_a_fresh_ledger(async |h| {
         let sent = h.sent("login/49171234567").await;
         // A stream may be named after somebody, too.
@@ -172,23 +169,27 @@ fn of_somebody_who_is_forgotten_hashes_stay_by_which_a_repeat_is_known() {
             .unwrap();
 
         let refused = forget(&h, &[TO, "--yes"]).await.unwrap_err().to_string();
-        assert!(
-            refused.contains("--open cancel or --open leave"),
-            "{refused}"
-        );
-        let before = everything(&h).await;
+        insta::assert_snapshot!(refused, @"the recipient has 2 open notifications: give --open cancel or --open leave");
+        let before = dump(&h).await;
         let (code, text) = forget(&h, &[TO, "--dry-run"]).await.unwrap();
         assert_eq!(code, 0);
-        assert!(text.contains("Still open: 2."), "{text}");
-        assert_eq!(everything(&h).await, before);
+        insta::assert_snapshot!(lines_with(&text, "open"), @r"
+        Still open: 2.
+        With --yes, also give --open cancel or --open leave for the open notifications.
+        ");
+        assert_eq!(dump(&h).await, before);
 
         let (code, text) = forget(&h, &[TO, "--yes", "--open", "cancel"])
             .await
             .unwrap();
         assert_eq!(code, 0, "{text}");
-        assert!(
-            text.ends_with("Erased 3 notifications by anna, and dropped 1 from quarantine.\n"),
-            "{text}"
+        insta::assert_snapshot!(stable(&text[text.rfind("Cancelled").expect("the result")..]), @r"
+        Cancelled 2 open notifications.
+        Erased 3 notifications by anna, and dropped 1 from quarantine.
+        ");
+        assert_eq!(
+            audit_entries(&h.url).await,
+            [serde_json::json!(["forget", "anna", null])]
         );
         let phases = [sent, parked, later];
         let mut now = Vec::new();
@@ -196,7 +197,7 @@ fn of_somebody_who_is_forgotten_hashes_stay_by_which_a_repeat_is_known() {
             now.push(h.row(id).await.phase);
         }
         assert_eq!(now, [Phase::Sent, Phase::Unconfirmed, Phase::Cancelled]);
-        let left = everything(&h).await;
+        let left = dump(&h).await;
         // Bytes stand there in hexadecimal.
         for gone in [
             "171234567",
@@ -209,12 +210,12 @@ fn of_somebody_who_is_forgotten_hashes_stay_by_which_a_repeat_is_known() {
 
         let repeat = notification("sms", "login/49171234567");
         assert_eq!(
-            comes(&h, repeat.clone()).await,
+            claim(&h, repeat.clone()).await,
             Claim::Duplicate(Phase::Sent)
         );
         let mut other = repeat;
         other.content.text = Some("another text".to_owned());
-        assert!(matches!(comes(&h, other).await, Claim::Conflict { .. }));
+        assert!(matches!(claim(&h, other).await, Claim::Conflict { .. }));
 
         // Nobody sends it again, whatever program they have.
         h.set(sent, "delivery = 'undelivered', delivery_at = now()")
@@ -230,9 +231,20 @@ fn of_somebody_who_is_forgotten_hashes_stay_by_which_a_repeat_is_known() {
         assert!(again.contains("nobody_is_written_to"), "{again}");
 
         let (_, text) = find(&h, &[TO]).await;
-        assert!(
-            text.contains("was erased by anna (3 notifications): ticket 7"),
-            "{text}"
-        );
+        insta::assert_snapshot!(lines_with(&text, "ticket 7"), @"Data up to TIME UTC was erased by anna (3 notifications): ticket 7.");
+    });
+}
+
+#[test]
+fn forget_reports_what_it_cancelled_and_what_is_in_flight() {
+    on_a_fresh_ledger(async |h| {
+        h.parked("parked", Doubt::Timeout).await;
+        h.sending("in flight").await;
+        let line = [TO, "--yes", "--open", "cancel", "--json"];
+        let (code, text) = forget(&h, &line).await.unwrap();
+        let report: serde_json::Value = serde_json::from_str(&text).unwrap();
+        let counts =
+            ["cancelled", "not_cancelled", "erased", "left"].map(|name| report[name].as_u64());
+        assert_eq!((code, counts), (3, [Some(1); 4]), "{report}");
     });
 }

@@ -8,6 +8,7 @@ use nuncio::ops::OpsError;
 use std::time::Duration;
 
 use super::harness::{Harness, due, nobody_at, notification, on_a_fresh_ledger, terms, try_args};
+use crate::harness::wording::{lines_with, stable};
 
 #[test]
 fn sent_needs_proof_and_keeps_it_in_the_history() {
@@ -124,10 +125,7 @@ fn a_decision_about_an_attempt_that_is_past_changes_nothing() {
 
         let (code, text) = h.resolve(&["k", "--attempt", "1", "--close"]).await;
         assert_eq!(code, 3);
-        assert!(
-            text.contains("It has changed in the meantime: it is now parked, with attempt 2"),
-            "{text}"
-        );
+        insta::assert_snapshot!(stable(&text), @"k on sms: Nothing was changed. It has changed in the meantime: it is now parked, with attempt 2 and sends 2. See `nuncio explain`.");
         assert_eq!(h.row(id).await.phase, Phase::Parked);
         assert_eq!(h.last_line(id).await.0, "resolver");
     });
@@ -161,15 +159,10 @@ fn a_row_that_has_expired_is_not_sent_again() {
         h.set(id, "expires_at = now() - interval '1 s'").await;
         let (code, text) = h.resolve(&["k", "--attempt", "1", "--resend"]).await;
         assert_eq!(code, 3);
-        assert!(
-            text.contains("Nothing was changed. It expired at "),
-            "{text}"
-        );
+        insta::assert_snapshot!(stable(&text), @"k on sms: Nothing was changed. It expired at TIME, SPAN ago, so it cannot be sent again. To close it, use --close. If you have proof that it was sent, use --sent.");
         let (_, story) = h.explain(&["k"]).await;
-        assert!(
-            story.contains("it cannot be sent again") && !story.contains("--resend"),
-            "{story}"
-        );
+        insta::assert_snapshot!(lines_with(&story, "expired"), @"It expired at TIME, SPAN ago, so it cannot be sent again.");
+        assert!(!story.contains("--resend"), "{story}");
         let (code, _) = h.resolve(&["k", "--attempt", "1", "--close"]).await;
         assert_eq!(code, 0);
     });
@@ -205,15 +198,17 @@ fn rows_that_no_person_has_to_decide_about_are_left_alone() {
         let stale = h.sending("stale").await;
         h.set(stale, "due_at = now()").await;
         h.sent("sent").await;
-        for (key, why) in [
-            ("sending", "A worker is sending it right now"),
-            ("stale", "The resolver is still working on it"),
-            ("sent", "It is already sent"),
-        ] {
+        let mut output = String::new();
+        for key in ["sending", "stale", "sent"] {
             let (code, text) = h.resolve(&[key, "--attempt", "1", "--resend"]).await;
             assert_eq!(code, 3, "{key}");
-            assert!(text.contains(why), "{text}");
+            output += &text;
         }
+        insta::assert_snapshot!(stable(&output), @r"
+        sending on sms: Nothing was changed. A worker is sending it right now. `nuncio explain` will show the result.
+        stale on sms: Nothing was changed. The resolver is still working on it. It can be sent again once it is parked. To close it, use --close. If you have proof that it was sent, use --sent.
+        sent on sms: Nothing was changed. It is already sent.
+        ");
         let (code, _) = h.resolve(&["nowhere", "--attempt", "1", "--close"]).await;
         assert_eq!(code, 1);
     });
@@ -244,10 +239,9 @@ fn without_an_attempt_the_row_is_shown_and_a_person_asked() {
             );
             let text = String::from_utf8(out).unwrap();
             assert!(text.contains("Status"), "{text}");
-            assert!(
-                text.contains("Change attempt 1 from parked to unconfirmed? [y/N]"),
-                "{text}"
-            );
+            insta::allow_duplicates! {
+            insta::assert_snapshot!(text.lines().find_map(|line| line.split_once("[y/N]")).expect("a question").0.trim_end(), @"Change attempt 1 from parked to unconfirmed?");
+            }
             assert_eq!(h.row(id).await.phase, phase);
         }
     });

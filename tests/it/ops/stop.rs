@@ -1,4 +1,4 @@
-//! What a person may decide while the resolver still works on it, and what they learn later.
+//! Operators' decisions about rows that the resolver still holds, and late proof.
 
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
@@ -7,6 +7,7 @@ use nuncio::ledger::transition::Move;
 use uuid::Uuid;
 
 use super::harness::{Harness, notification, on_a_fresh_ledger};
+use crate::harness::wording::stable;
 use crate::ledger::first;
 
 const PROOF: [&str; 3] = ["--sent", "--proof", "seen in the log"];
@@ -71,7 +72,9 @@ fn nobody_decides_over_a_request_that_is_under_way() {
                 .resolve(&[&["k", "--sends", "1"], decision].concat())
                 .await;
             assert_eq!(code, 3);
-            assert!(text.contains("A request may be in flight"), "{text}");
+            insta::allow_duplicates! {
+            insta::assert_snapshot!(stable(&text), @"k on sms: Nothing was changed. A request may be in flight, and may settle it. If not, you can decide in SPAN.");
+            }
         }
         // Also not when it began after the row was read.
         assert!(
@@ -93,7 +96,7 @@ fn a_decision_about_fewer_requests_than_were_made_changes_nothing() {
         h.set(id, "sends = 2").await;
         let (code, text) = h.resolve(&["k", "--sends", "1", "--close"]).await;
         assert_eq!(code, 3);
-        assert!(text.contains("with attempt 1 and sends 2"), "{text}");
+        insta::assert_snapshot!(stable(&text), @"k on sms: Nothing was changed. It has changed in the meantime: it is now sending, with attempt 1 and sends 2. See `nuncio explain`.");
         assert!(
             h.ledger
                 .take_over_for_operator(&[(id, 1)])
@@ -138,10 +141,9 @@ fn a_closed_one_takes_the_proof_that_comes_in_the_morning() {
         for decision in ["--close", "--cancel", "--resend"] {
             let (code, text) = h.resolve(&["k", "--attempt", "1", decision]).await;
             assert_eq!(code, 3);
-            assert!(
-                text.contains("If you have proof that it was sent, use --sent"),
-                "{text}"
-            );
+            insta::allow_duplicates! {
+            insta::assert_snapshot!(stable(&text), @"k on sms: Nothing was changed. It is closed as unconfirmed. To send it after all, publish it under a new key. If you have proof that it was sent, use --sent.");
+            }
         }
         let (code, _) = h
             .resolve(&[&["k", "--attempt", "1"], &PROOF[..]].concat())
@@ -173,9 +175,9 @@ fn one_message_of_a_provider_proves_one_notification() {
         ] {
             let (code, text) = sent("k", theirs).await;
             assert_eq!(code, 3, "{text}");
-            let other = format!("belongs to another notification: {whose} on sms, which is sent");
-            assert!(text.contains(&other), "{text}");
-            assert!(text.contains("omit the provider id"), "{text}");
+            insta::allow_duplicates! {
+            insta::assert_snapshot!(text.replace(theirs, "THEIR-ID").replace(&format!(" {whose} "), " THEIR-KEY "), @"k on sms: Nothing was changed. The id THEIR-ID of gateway already belongs to another notification: THEIR-KEY on sms, which is sent. Find out which of the two it is for. If both were sent, omit the provider id.");
+            }
         }
         assert_eq!(h.row(id).await.phase, Phase::Parked);
         // Another account may well use the same ids.

@@ -8,7 +8,9 @@ use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
 use nuncio::ops::OpsError;
 use serde_json::{Value, json};
 
+use super::audit::audit_entries;
 use super::harness::{Harness, TO, args, due, nobody_at, on_a_fresh_ledger, terms};
+use crate::harness::wording::{last_line, lines_with, stable};
 
 const WHY: [&str; 4] = ["--by", "anna", "--reason", "ticket 7"];
 
@@ -24,45 +26,41 @@ async fn run(h: &Harness, line: &[&str], piped: &[u8]) -> (u8, String) {
 }
 
 #[test]
-fn a_list_from_standard_input_is_taken_but_for_the_lines_that_are_no_address_and_may_be_repeated() {
+fn a_list_from_stdin_is_imported_except_for_invalid_lines_and_can_be_repeated() {
     on_a_fresh_ledger(async |h| {
         let list = "phone\n020 7946 0018\n+44 20 7946 0018\nann@example.org\n112\n".as_bytes();
         let line = [&["add", "--file", "-", "--region", "GB"], &WHY[..]].concat();
         let (code, text) = run(&h, &line, list).await;
         assert_eq!(code, 3);
-        let lines: Vec<&str> = text.lines().collect();
-        assert_eq!(
-            lines[0],
-            "Read column 1, \"phone\": +4420******18, a***@example.org."
-        );
-        assert!(
-            lines[1].starts_with("line 5 is not a single phone number"),
-            "{text}"
-        );
-        assert_eq!(lines[2], "Added 2 recipients; 0 already on the list.");
+        insta::assert_snapshot!(text, @r#"
+        Read column 1, "phone": +4420******18, a***@example.org.
+        line 5 is not a single phone number in international form, such as +442079460018, without extension or letters.
+        Added 2 recipients; 0 already on the list.
+        "#);
 
         let (_, text) = run(&h, &[&line[..], &["--json"]].concat(), list).await;
-        let told: Value = serde_json::from_str(&text).unwrap();
-        assert_eq!((&told["added"], &told["unchanged"]), (&json!(0), &json!(2)));
-        assert_eq!(told["refused"][0]["line"], 5);
-        assert_eq!(told["columns"][0]["name"], "phone");
+        let report: Value = serde_json::from_str(&text).unwrap();
+        assert_eq!(
+            (&report["added"], &report["unchanged"]),
+            (&json!(0), &json!(2))
+        );
+        assert_eq!(report["refused"][0]["line"], 5);
+        assert_eq!(report["columns"][0]["name"], "phone");
 
         let line = [&["remove", "--file", "-", "--region", "GB"], &WHY[..]].concat();
         let (_, text) = run(&h, &line, list).await;
-        assert!(
-            text.ends_with("Removed 2 recipients; 0 not on the list.\n"),
-            "{text}"
-        );
-        let (_, text) = run(&h, &line, list).await;
-        assert!(
-            text.ends_with("Removed 0 recipients; 2 not on the list.\n"),
-            "{text}"
+        insta::assert_snapshot!(last_line(&text), @"Removed 2 recipients; 0 not on the list.");
+        let (_, text) = run(&h, &[&line[..], &["--json"]].concat(), list).await;
+        let report: Value = serde_json::from_str(&text).unwrap();
+        assert_eq!(
+            (&report["removed"], &report["unchanged"]),
+            (&json!(0), &json!(2))
         );
     });
 }
 
 #[test]
-fn more_addresses_than_fit_a_statement_are_all_taken() {
+fn an_import_of_several_batches_is_complete_and_one_audit_entry() {
     on_a_fresh_ledger(async |h| {
         let list: String = (0..2500).map(|n| format!("+4420{n:08}\n")).collect();
         let line = [&["add", "--file", "-"], &WHY[..]].concat();
@@ -71,17 +69,26 @@ fn more_addresses_than_fit_a_statement_are_all_taken() {
         let last = text.lines().last();
         assert_eq!(last, Some("Added 2500 recipients; 0 already on the list."));
         let (_, text) = run(&h, &["list", "--json"], b"").await;
-        let told: Value = serde_json::from_str(&text).unwrap();
-        assert_eq!(told[0]["people"], 2500);
+        let report: Value = serde_json::from_str(&text).unwrap();
+        assert_eq!(report[0]["people"], 2500);
         assert_eq!(
-            (&told[0]["kind"], &told[0]["told_by"]),
+            (&report[0]["kind"], &report[0]["told_by"]),
             (&json!("sms"), &json!("anna"))
+        );
+        let line = [&["remove", "--file", "-"], &WHY[..]].concat();
+        assert_eq!(run(&h, &line, list.as_bytes()).await.0, 0);
+        assert_eq!(
+            audit_entries(&h.url).await,
+            [
+                json!(["suppress_remove", "anna", 2500]),
+                json!(["suppress_add", "anna", 2500])
+            ]
         );
     });
 }
 
 #[test]
-fn whoever_is_added_from_a_table_is_on_the_list_and_a_dry_run_only_tells_of_them() {
+fn a_csv_import_adds_every_recipient_and_a_dry_run_only_counts_them() {
     on_a_fresh_ledger(async |h| {
         let table = "\u{feff}E-Mail;Telefon;Abgemeldet am\r\n\
             ann@example.org;491711234567;10.02.2026\r\n\
@@ -91,15 +98,15 @@ fn whoever_is_added_from_a_table_is_on_the_list_and_a_dry_run_only_tells_of_them
         let line = [&["add", "--file", "-", "--region", "DE"], &WHY[..]].concat();
         let dry = [&line[..], &["--dry-run"]].concat();
         let (code, text) = run(&h, &dry, table).await;
-        let told = "Read column 1, \"E-Mail\": a***@example.org, b***@example.org, c***@example.org.\n\
+        let report = "Read column 1, \"E-Mail\": a***@example.org, b***@example.org, c***@example.org.\n\
             Read column 2, \"Telefon\": +4917******67, +4420******18.\n";
         let would = "Would add 5 recipients; 0 already on the list.\n";
-        assert_eq!((code, text), (0, format!("{told}{would}")));
+        assert_eq!((code, text), (0, format!("{report}{would}")));
         assert_eq!(h.ledger.suppressions().await.unwrap(), []);
 
         let (code, text) = run(&h, &line, table).await;
         let added = "Added 5 recipients; 0 already on the list.\n";
-        assert_eq!((code, text), (0, format!("{told}{added}")));
+        assert_eq!((code, text), (0, format!("{report}{added}")));
         for to in [
             "ann@example.org",
             "bob@example.org",
@@ -110,9 +117,9 @@ fn whoever_is_added_from_a_table_is_on_the_list_and_a_dry_run_only_tells_of_them
             assert_eq!(run(&h, &["check", to], b"").await.0, 0, "{to}");
         }
         let dry = [&dry[..], &["--json"]].concat();
-        let told: Value = serde_json::from_str(&run(&h, &dry, table).await.1).unwrap();
+        let report: Value = serde_json::from_str(&run(&h, &dry, table).await.1).unwrap();
         assert_eq!(
-            (&told["would_add"], &told["unchanged"]),
+            (&report["would_add"], &report["unchanged"]),
             (&json!(0), &json!(5))
         );
     });
@@ -169,7 +176,7 @@ fn a_file_that_cannot_be_read_and_an_input_that_is_not_there_change_nothing() {
 }
 
 #[test]
-fn show_tells_since_when_why_and_who_said_so_also_of_the_past_and_never_the_address() {
+fn show_prints_current_and_past_entries_but_never_the_address() {
     on_a_fresh_ledger(async |h| {
         assert_eq!(
             run(&h, &["show", TO], b"").await,
@@ -192,21 +199,14 @@ fn show_tells_since_when_why_and_who_said_so_also_of_the_past_and_never_the_addr
 
         let (code, text) = run(&h, &["show", "+49 171 234567"], b"").await;
         assert_eq!(code, 0);
-        let lines: Vec<&str> = text.lines().collect();
-        assert_eq!(lines[0], "+4917*****67 is on the suppression list for sms.");
-        let complained = ": reported a message as spam, according to gateway: a receipt.";
-        assert!(
-            lines[1].starts_with("  since ") && lines[1].ends_with(complained),
-            "{text}"
-        );
-        assert!(
-            lines[2].starts_with("  from ") && lines[2].ends_with(complained),
-            "{text}"
-        );
-        assert!(lines[3].ends_with(": removed by anna: ticket 7."), "{text}");
-        assert_eq!(lines.len(), 4);
+        insta::assert_snapshot!(stable(&text), @r"
+        +4917*****67 is on the suppression list for sms.
+          since TIME, SPAN ago: reported a message as spam, according to gateway: a receipt.
+          from TIME, SPAN ago: reported a message as spam, according to gateway: a receipt.
+          until TIME, SPAN ago: removed by anna: ticket 7.
+        ");
         let (_, text) = run(&h, &["list"], b"").await;
-        assert!(text.contains("reported a message as spam"), "{text}");
+        insta::assert_snapshot!(lines_with(&text, "gateway"), @"sms reported a message as spam gateway 1 TIME TIME (SPAN)");
         assert!(!text.contains("171"), "{text}");
     });
 }
@@ -218,7 +218,7 @@ fn what_a_person_sends_again_is_not_sent_to_somebody_on_the_list_and_stays_in_do
         run(&h, &[&["add", TO], &WHY[..]].concat(), b"").await;
         let (code, text) = h.resolve(&["k", "--attempt", "1", "--resend"]).await;
         assert_eq!(code, 0);
-        assert!(text.contains("on the suppression list"), "{text}");
+        insta::assert_snapshot!(stable(&text), @"k on sms: changed from parked to queued by anna. The next free worker will send it. The recipient is on the suppression list (see `nuncio suppress show`), so nothing is sent to them unless the channel has `ignores_suppression`.");
 
         let terms = terms("sms".into());
         let page = h.ledger.claim_due(&due(&terms)).await.unwrap();
@@ -226,6 +226,6 @@ fn what_a_person_sends_again_is_not_sent_to_somebody_on_the_list_and_stays_in_do
         let row = h.row(id).await;
         assert_eq!((row.phase, row.sends), (Phase::Unconfirmed, 1));
         let (_, text) = h.explain(&["k"]).await;
-        assert!(text.contains("on the suppression list"), "{text}");
+        insta::assert_snapshot!(lines_with(&text, "suppression"), @"The recipient is on the suppression list (see `nuncio suppress show`), so nothing is sent to them unless the channel has `ignores_suppression`.");
     });
 }

@@ -186,7 +186,8 @@ fn keys_are_read_from_a_file_as_people_and_spreadsheets_save_them() {
         }
         let on_both = listed(&h, &["--keys", "-"], "order/1\n").await;
         assert_eq!(on_both, "order/1 order/1");
-        for (file, told) in [("\n\n", "has no keys"), ("order/1;order/2\n", "above")] {
+        let mut errors = Vec::new();
+        for file in ["\n\n", "order/1;order/2\n"] {
             let args = args::<list::ListArgs>(&["--keys", "-"]);
             let (mut out, mut piped) = (Vec::new(), Cursor::new(file.as_bytes()));
             let mut terminal = Terminal {
@@ -202,9 +203,12 @@ fn keys_are_read_from_a_file_as_people_and_spreadsheets_save_them() {
                 &mut terminal,
             )
             .await;
-            let refused = done.expect_err(file).to_string();
-            assert!(refused.contains(told), "{refused}");
+            errors.push(done.expect_err(file).to_string());
         }
+        insta::assert_snapshot!(errors.join("\n"), @r#"
+        -: has no keys
+        -: columns 1 and 2 both have keys, of different notifications: write "key" above the right one
+        "#);
     });
 }
 
@@ -242,11 +246,7 @@ fn a_campaign_is_cancelled_as_it_was_shown_with_one_command() {
         assert_eq!(done.unwrap(), 0, "{told}");
         assert_eq!(h.row(ids[229]).await.phase, Phase::Cancelled);
         let all = cancelled(&h, &["--yes", "--expect", "19"]).await.0;
-        assert!(
-            all.expect_err("everything")
-                .to_string()
-                .contains("add a filter")
-        );
+        insta::assert_snapshot!(all.expect_err("everything"), @"this would cancel every waiting notification on all channels: add a filter, at least --channel NAME");
     });
 }
 

@@ -6,6 +6,7 @@ use nuncio::sandbox::Fault;
 use serde_json::json;
 
 use super::at;
+use crate::harness::wording::{lines_with, stable};
 use crate::harness::{Channel, Config, Gives, Row, World, recipient, wait_until};
 
 fn latest(world: &World, policy: Policy, gives: Gives) -> Config {
@@ -58,7 +59,7 @@ async fn after_the_newer_one_was_taken_an_older_one_is_superseded_whenever_it_co
     assert_eq!(on.phase, Superseded);
     let told = world.history("sms", "on").await;
     let last = told.last().expect("it says why");
-    assert!(last.detail.contains("superseded by a newer"), "{told:?}");
+    insta::assert_snapshot!(last.detail, @"superseded by a newer notification of its stream: not sent again");
 
     // The queue gives the newer one first; then one with the same place, and both once more.
     publisher.json("sms", &at("door", 2, "closed")).await;
@@ -95,12 +96,10 @@ async fn after_the_newer_one_was_taken_an_older_one_is_superseded_whenever_it_co
     );
 
     let ended = world.nuncio(&config, &["explain", "open"]).await;
-    for words in [
-        "door, number 1",
-        "It is number 1 in its stream, which has already reached 6.",
-    ] {
-        assert!(ended.stdout.contains(words), "{}", ended.stdout);
-    }
+    insta::assert_snapshot!(lines_with(&ended.stdout, "number 1"), @r"
+    stream door, number 1
+    It is number 1 in its stream, which has already reached 6.
+    ");
     let mut count = async |name: &str, label: &str| {
         let [one, two] = &mut workers;
         one.metrics().await.sum(name, label) + two.metrics().await.sum(name, label)
@@ -195,11 +194,7 @@ async fn a_person_cannot_send_an_older_one_again() {
         .await;
     let ended = resend("on").await;
     assert_eq!(ended.code, Some(3), "{}", ended.stdout);
-    assert!(
-        ended.stdout.contains("Its stream has already reached 2"),
-        "{}",
-        ended.stdout
-    );
+    insta::assert_snapshot!(stable(&ended.stdout), @"on on sms: Nothing was changed. Its stream has already reached 2, so it cannot be sent again. To close it, use --close. If you have proof that it was sent, use --sent.");
     assert_eq!(world.row("sms", "on").await.phase, Parked);
 
     // Told to before the newer one was there, and not done yet.

@@ -148,10 +148,7 @@ async fn a_repeated_claim_gives_up_what_is_behind_by_now() {
     let older = world.row("sms", "older").await;
     assert_eq!((older.phase, older.sends), (Phase::Superseded, 0));
     let told = world.history("sms", "older").await;
-    assert!(
-        told[0].detail.contains("superseded by a newer"),
-        "it says why: {told:?}"
-    );
+    insta::assert_snapshot!(told[0].detail, @"superseded by a newer notification of its stream: no request was made");
 }
 
 #[tokio::test(flavor = "multi_thread")]

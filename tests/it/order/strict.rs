@@ -9,6 +9,7 @@ use nuncio::ledger::transition::Move;
 use nuncio::sandbox::Fault;
 
 use super::at;
+use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Config, Gives, World, recipient, wait_until};
 
 fn strict(world: &World, policy: Policy, gives: Gives) -> Config {
@@ -79,9 +80,7 @@ async fn the_next_is_sent_when_the_one_before_it_rests_and_other_streams_do_not_
         assert_eq!((row.phase, row.due_at, row.sends), (Queued, None, 0));
     }
     let ended = world.nuncio(&config, &["explain", "slow 2"]).await;
-    let words = "It is number 2 in its stream. The last one that had its turn is number 1 (slow 1), \
-                 which is sending.";
-    assert!(ended.stdout.contains(words), "{}", ended.stdout);
+    insta::assert_snapshot!(lines_with(&ended.stdout, "slow 1"), @"It has been waiting for its turn since TIME (SPAN). It is number 2 in its stream. The last one that had its turn is number 1 (slow 1), which is sending.");
     let ended = world.nuncio(&config, &["list", "--phase", "queued"]).await;
     assert_eq!(ended.stdout.matches("queued, in line").count(), 2);
 
@@ -165,8 +164,7 @@ async fn what_may_never_come_is_waited_for_until_the_gap_timeout() {
     let_an_hour_pass(&world).await;
     is_sent(5).await;
     let told = world.history("sms", "5").await;
-    let words = "1 earlier in its stream did not arrive within 1h";
-    assert!(told[0].detail.contains(words), "{told:?}");
+    insta::assert_snapshot!(told[0].detail, @"1 earlier in its stream did not arrive within 1h: sent without waiting longer");
     publish(4).await;
     world
         .row_when("superseded", "sms", "4", |row| row.phase == Superseded)

@@ -1,8 +1,9 @@
-//! A producer that errs all day does not fill the disk.
+//! The quarantine quota: a faulty producer cannot fill the disk.
 
-use super::{StoredMessage, World, kept, quarantine, release, right, sms, standing};
+use super::{StoredMessage, World, kept, quarantine, release, sms, states, valid};
+use crate::harness::wording::{stdout_json, transcript};
 
-/// As if so much were kept of the one kind that there is.
+/// Uses up the quota.
 async fn fill(world: &World) {
     sqlx::query("update quarantine_kept set bytes = 1024 * 1024 * 1024")
         .execute(&world.database.pool)
@@ -11,51 +12,48 @@ async fn fill(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_there_is_no_room_for_is_counted_in_one_row_and_what_was_kept_can_still_be_released() {
+async fn messages_over_the_quota_are_counted_in_one_row_and_stored_ones_can_be_released() {
     let world = World::new().await;
     let config = sms(&world);
-    kept(&world, &config, vec![right("a")]).await;
+    kept(&world, &config, vec![valid("a")]).await;
     fill(&world).await;
     let empty = StoredMessage::default();
-    let came = vec![right("b"), right("c"), right("a"), right("b"), empty];
+    let came = vec![valid("b"), valid("c"), valid("a"), valid("b"), empty];
     kept(&world, &config, came).await;
     let held = |id, seen, is_whole| (id, "held".to_owned(), seen, is_whole);
-    assert_eq!(
-        standing(&world).await,
-        [held(1, 2, true), held(2, 4, false)]
-    );
+    assert_eq!(states(&world).await, [held(1, 2, true), held(2, 4, false)]);
     let list = quarantine(&world, &config, &["list", "--json"]).await;
-    assert!(
-        list.stdout
-            .contains("only counted, because the quota of 1 GiB"),
-        "{list:?}"
-    );
+    insta::assert_snapshot!(stdout_json(&list)["rows"].as_array().expect("rows").iter().find(|row| row["id"] == 2).and_then(|row| row["detail"].as_str()).expect("a detail"), @"only counted, because the quota of 1 GiB for this queue and reason is full: release or drop some. Last message: version 1; this program knows up to 0");
     let named = release(&world, &config, &["2"]).await;
-    assert!(named.stdout.contains("or the quota"), "{named:?}");
+    insta::assert_snapshot!(transcript(&named), @r"
+    exit 3
+    2 was not released: its body was not stored, because it exceeded the size limit or the quota. Its producer must publish it again.
+    Released 0 messages.
+    ");
     let all = release(&world, &config, &["--all", "--yes"]).await;
-    let words = "Released 1 message.\n1 message cannot be released";
-    assert!(all.stdout.starts_with(words), "{all:?}");
+    insta::assert_snapshot!(transcript(&all), @r"
+    exit 0
+    Released 1 message.
+    1 message cannot be released: body not stored. See `nuncio quarantine list`.
+    ");
 
     // It is still bad, and comes back.
     fill(&world).await;
-    kept(&world, &config, vec![right("a")]).await;
-    assert_eq!(
-        standing(&world).await,
-        [held(1, 3, true), held(2, 4, false)]
-    );
+    kept(&world, &config, vec![valid("a")]).await;
+    assert_eq!(states(&world).await, [held(1, 3, true), held(2, 4, false)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn there_is_room_again_once_people_have_let_messages_go() {
+async fn dropping_messages_frees_quota() {
     let world = World::new().await;
     let config = sms(&world);
-    kept(&world, &config, vec![right("a"), right("b")]).await;
+    kept(&world, &config, vec![valid("a"), valid("b")]).await;
     fill(&world).await;
     let drop = ["drop", "1", "--by", "anna", "--reason", "ticket 7"];
     quarantine(&world, &config, &drop).await;
-    kept(&world, &config, vec![right("c")]).await;
+    kept(&world, &config, vec![valid("c")]).await;
     let held = |id| (id, "held".to_owned(), 1, true);
-    assert_eq!(standing(&world).await[1..], [held(2), held(3)]);
+    assert_eq!(states(&world).await[1..], [held(2), held(3)]);
     let (noted, all): (i64, i64) = sqlx::query_as(
         "select bytes, (select sum(octet_length(body) + 500) from quarantine where state = 'held')::bigint
          from quarantine_kept",

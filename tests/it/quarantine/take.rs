@@ -6,6 +6,8 @@ use serde_json::json;
 use super::{
     Config, Ended, Phase, Proxy, Value, World, body, quarantine, release, sms, wait_until,
 };
+use crate::harness::wording::{lines_with, stable};
+use crate::ops::audit::audit_entries;
 
 /// Of this campaign, if it is one.
 fn message(key: &str, campaign: Option<&str>) -> Value {
@@ -65,8 +67,7 @@ async fn a_campaign_leaves_the_queue_and_the_others_stay_in_their_order() {
     let spring = 400 - others.len();
     let line = ["--metadata", "campaign=spring"];
     let dry = take(&world, &config, &[&line[..], &["--dry-run"]].concat()).await;
-    let expected = format!("{spring} of the 400 messages in");
-    assert!(dry.stdout.starts_with(&expected), "{dry:?}");
+    insta::assert_snapshot!(stable(dry.stdout.lines().next().expect("a summary")), @"275 of the 400 messages in WORLD.nuncio.sms match. For example:");
     ready_when(&world, &config, 400).await;
     let other = take(
         &world,
@@ -93,6 +94,13 @@ async fn a_campaign_leaves_the_queue_and_the_others_stay_in_their_order() {
     let some = ["--all", "--yes", "--key-prefix", "m/00", "--channel", "sms"];
     let released = release(&world, &config, &some).await;
     assert_eq!(released.stdout, "Released 7 messages.\n", "{released:?}");
+    assert_eq!(
+        audit_entries(&world.database.url).await,
+        [
+            json!(["quarantine_release", "anna", 7]),
+            json!(["quarantine_take", "anna", spring])
+        ]
+    );
     let worker = world.start(&config).await;
     let rows = world.rest(7).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
@@ -176,5 +184,8 @@ async fn inspections_are_refused_before_they_exhaust_the_delivery_limit() {
     run(&["--dry-run"], 0, 1).await;
     assert_eq!(take(&world, &config, &["--yes"]).await.code, Some(64));
     let all = take(&world, &config, &["--yes", "--all"]).await;
-    assert!(all.stdout.contains("Took 1 message"), "{all:?}");
+    insta::assert_snapshot!(lines_with(&all.stdout, &config.queue("sms")), @r"
+    1 of the 1 messages in WORLD.nuncio.sms match. For example:
+    Took 1 message out of WORLD.nuncio.sms; 0 stay there.
+    ");
 }

@@ -99,7 +99,7 @@ fn a_receipt_stops_a_notification_that_was_wrongly_held_to_be_unsent() {
         hearing(&h).record(&batch).await.unwrap();
         assert_eq!(h.row(id).await.phase, Sent);
         let (_, _, told) = h.last_line(id).await;
-        assert!(told.ends_with("it was recorded as not sent"), "{told}");
+        insta::assert_snapshot!(told, @"gateway reports: accepted. So it was sent, although it was recorded as not sent");
     });
 }
 

@@ -6,7 +6,9 @@ use nuncio::domain::phase::Phase::{Parked, Queued};
 use serde_json::{Value, json};
 
 use super::{CHANNELS, config, dated, execute, sends};
+use crate::harness::wording::lines_with;
 use crate::harness::{Row, World};
+use crate::ops::audit::audit_entries;
 
 /// Whoever has the backup of a moment ago; and a worker that goes on with it, as after a snapshot of the disk.
 #[tokio::test(flavor = "multi_thread")]
@@ -24,20 +26,17 @@ async fn a_person_is_told_what_is_missing_and_says_so_where_the_ledger_does_not_
 
     let told = world.nuncio(&config, &["restored"]).await;
     assert_eq!(told.code, Some(0), "{told:?}");
-    assert!(told.stdout.starts_with("Nothing is missing"), "{told:?}");
+    insta::assert_snapshot!(told.stdout, @"Nothing is missing, as far as the ledger shows. After restoring a disk snapshot, give --since.");
 
     execute(&world, "update entry set due_at = now()").await;
     let before = world.snapshot().await;
     let dry = ["restored", "--since", "5m", "--dry-run"];
     let told = world.nuncio(&config, &dry).await;
     assert_eq!(told.code, Some(0), "{told:?}");
-    for part in [
-        "(5 min)",
-        "Would mark 1 notification",
-        "nuncio suppress add",
-    ] {
+    for part in ["(5 min)", "nuncio suppress add"] {
         assert!(told.stdout.contains(part), "{part:?}: {}", told.stdout);
     }
+    insta::assert_snapshot!(lines_with(&told.stdout, "1 notification"), @"Would mark 1 notification as in doubt.");
     let mut lines = told.stdout.lines();
     assert!(
         lines.any(|line| line.split_whitespace().eq(["amo", "1"])),
@@ -50,14 +49,17 @@ async fn a_person_is_told_what_is_missing_and_says_so_where_the_ledger_does_not_
     assert_eq!(world.nuncio(&config, &wrong).await.code, Some(64));
     assert_eq!(world.snapshot().await, before);
 
-    let done = ["restored", "--since", "5m", "--yes", "--json"];
+    let done = [
+        "restored", "--since", "5m", "--yes", "--json", "--by", "ann",
+    ];
     let done = world.nuncio(&config, &done).await;
     assert_eq!(done.code, Some(0), "{done:?}");
     let done: Value = serde_json::from_str(&done.stdout).expect("JSON");
     assert_eq!(done["in_doubt"], json!({ "amo": 1 }));
     let told = world.nuncio(&config, &["restored"]).await;
-    let recorded = "Marked as in doubt: 1 notification.";
-    assert!(told.stdout.contains(recorded), "{told:?}");
+    insta::assert_snapshot!(lines_with(&told.stdout, "1 notification"), @"It was detected at TIME, SPAN ago. Marked as in doubt: 1 notification.");
+    let entries = audit_entries(&world.database.url).await;
+    assert_eq!(entries, [json!(["gap_declare", "ann", 1])]);
 
     let worker = world.start(&config).await;
     let parked = |row: &Row| row.phase == Parked;
@@ -93,8 +95,8 @@ async fn what_was_due_after_the_last_worker_had_stopped_is_not_in_doubt() {
     let said = ["restored", "--until", &until, "--yes"];
     let said = world.nuncio(&config, &said).await;
     assert_eq!(said.code, Some(0), "{said:?}");
-    assert!(said.stdout.contains("restored from a backup"), "{said:?}");
-    assert!(said.stdout.contains("Marked 0 notifications"), "{said:?}");
+    insta::assert_snapshot!(lines_with(&said.stdout, "restored from"), @"The ledger has a gap from TIME to TIME (SPAN): it was restored from a backup.");
+    insta::assert_snapshot!(lines_with(&said.stdout, "0 notifications"), @"Marked 0 notifications as in doubt. `nuncio run` will resolve them.");
 
     let worker = world.start(&config).await;
     for row in world.rest(CHANNELS.len()).await {

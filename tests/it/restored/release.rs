@@ -9,6 +9,7 @@ use nuncio::sandbox::Fault;
 use serde_json::{Value, json};
 
 use super::{config, dated, execute, its_time_comes, schedule, sends};
+use crate::harness::wording::transcript;
 use crate::harness::{Channel, Config, Gives, Worker, World, recipient, wait_until};
 
 const GAP: [&str; 2] = ["--since", "1s"];
@@ -200,7 +201,10 @@ async fn a_cancel_is_refused_until_every_row_of_a_gap_is_marked() {
         "--yes",
     ];
     let refused = world.nuncio(&config, &cancel).await;
-    assert!(refused.stderr.contains("not all marked"), "{refused:?}");
+    insta::assert_snapshot!(transcript(&refused), @r"
+    exit 64
+    nuncio: the ledger has a gap whose notifications are not all marked yet: run `nuncio restored` first
+    ");
     restored(&world, &config, &[]).await;
     let ended = world.nuncio(&config, &cancel).await;
     assert_eq!(

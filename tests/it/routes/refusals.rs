@@ -10,6 +10,7 @@ use nuncio::sandbox::Fault;
 use serde_json::json;
 
 use super::closed::{keys, knows};
+use crate::harness::wording::stable;
 use crate::harness::{Channel, Config, Gives, Publisher, Row, World, body, wait_until};
 use crate::providers::fake::{Fake, Reply};
 
@@ -131,11 +132,7 @@ async fn with_low_traffic_a_run_holds_later_messages_and_the_failed_ones_can_be_
     let unnamed = world
         .nuncio(&config, &[&resend[..], &["--expect=4"]].concat())
         .await;
-    assert!(
-        unnamed.stdout.contains("No notifications to change"),
-        "{}",
-        unnamed.stdout
-    );
+    insta::assert_snapshot!(stable(&unnamed.stdout), @"No notifications to change.");
     for which in [&["offers 0"][..], &["--phase=failed", "--expect=3"]] {
         let resent = world.nuncio(&config, &[&resend[..], which].concat()).await;
         assert_eq!(resent.code, Some(0), "{}{}", resent.stdout, resent.stderr);
