@@ -1,4 +1,4 @@
-//! What is too old is not sent, whichever way it came; what is for later is sent then.
+//! Expired messages are not sent on any path, and scheduled ones are sent when due.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ async fn requests(world: &World, channel: &str, key: &str) -> usize {
 }
 
 #[tokio::test]
-async fn what_expires_between_its_claim_and_its_request_makes_none() {
+async fn a_message_that_expires_after_its_claim_makes_no_request() {
     let world = World::new().await;
     let to_the_ledger = Proxy::before_url(&world.database.url).await;
     let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing);
@@ -135,7 +135,7 @@ async fn a_retry_and_a_resend_that_expire_after_their_claim_make_no_request() {
 }
 
 #[tokio::test]
-async fn what_expires_behind_a_stalled_provider_or_while_the_ledger_is_away_makes_no_request() {
+async fn a_message_that_expires_during_a_provider_stall_or_a_ledger_outage_makes_no_request() {
     let world = World::new().await;
     let to_the_ledger = Proxy::before_url(&world.database.url).await;
     let stalled = Channel::new("stalled", AtMostOnce, Gives::Nothing).concurrency(1);
@@ -183,7 +183,7 @@ async fn what_expires_behind_a_stalled_provider_or_while_the_ledger_is_away_make
 }
 
 #[tokio::test]
-async fn what_a_person_publishes_grows_old_in_the_queue() {
+async fn a_manually_published_message_ages_in_the_queue() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line("expires_after = \"1s\"");
     let config = world.config().channel(channel);
@@ -201,7 +201,7 @@ async fn what_a_person_publishes_grows_old_in_the_queue() {
 }
 
 #[tokio::test]
-async fn every_request_for_a_notification_carries_the_same_end_also_where_the_channel_gave_it() {
+async fn every_request_carries_the_same_expiry_even_if_the_channel_set_it() {
     let world = World::with_sandbox(Settings {
         keep_bodies: true,
         ..Settings::default()

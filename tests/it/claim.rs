@@ -178,7 +178,7 @@ async fn killed_between_the_claims_commit_and_the_ack_the_message_comes_again_an
 }
 
 #[tokio::test]
-async fn a_claim_whose_answer_came_too_late_makes_no_request() {
+async fn a_claim_that_is_confirmed_too_late_makes_no_request() {
     let world = World::new().await;
     let to_the_ledger = Proxy::before_url(&world.database.url).await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).times("5s", "10100ms");
@@ -307,7 +307,7 @@ async fn an_outcome_whose_commit_was_not_confirmed_is_written_again_and_changes_
 }
 
 #[tokio::test]
-async fn in_one_batch_every_message_is_compared_with_what_stands_not_with_its_neighbour() {
+async fn each_message_of_a_batch_is_compared_with_the_stored_row() {
     let world = World::new().await;
     let url = world.database.url.to_string().into();
     let ledger = Ledger::open(&url, 1, false).unwrap();

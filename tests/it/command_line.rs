@@ -32,7 +32,7 @@ fn assert_names(ended: &Ended, code: i32, part: &str) {
 }
 
 #[tokio::test]
-async fn a_name_that_nobody_has_is_an_error_that_says_what_there_is() {
+async fn an_unknown_name_is_an_error_that_lists_the_valid_ones() {
     let world = World::new().await;
     let with_old = world.config().channel(channel("sms-otp"));
     let with_old = with_old.channel(channel("old"));
@@ -105,7 +105,7 @@ async fn a_name_that_nobody_has_is_an_error_that_says_what_there_is() {
 }
 
 #[tokio::test]
-async fn what_works_on_the_ledger_alone_needs_no_secret_of_a_provider() {
+async fn ledger_commands_need_no_provider_secrets() {
     let world = World::new().await;
     let config = without_secrets(&world);
     for line in [
@@ -143,7 +143,7 @@ async fn what_works_on_the_ledger_alone_needs_no_secret_of_a_provider() {
 }
 
 #[tokio::test]
-async fn a_ledger_that_was_never_started_is_named_as_that() {
+async fn commands_report_a_missing_schema() {
     let world = World::new().await;
     let config = world.config().channel(channel("sms"));
     for change in ["drop schema public cascade", "create schema public"] {
@@ -187,7 +187,7 @@ async fn check_names_what_it_cannot_try_without_sending_something() {
 }
 
 #[tokio::test]
-async fn a_command_names_the_address_where_no_database_is() {
+async fn commands_name_the_address_of_an_unreachable_database() {
     let world = World::new().await;
     let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let nowhere = free.local_addr().expect("bound");
@@ -207,7 +207,7 @@ async fn a_command_names_the_address_where_no_database_is() {
 }
 
 #[tokio::test]
-async fn who_decides_need_not_be_named_where_the_system_knows() {
+async fn the_operator_defaults_to_the_login_name() {
     let world = World::new().await;
     let config = world.file(&world.config().channel(channel("sms")));
     let mut command = Command::new(env!("CARGO_BIN_EXE_nuncio"));
@@ -256,7 +256,7 @@ async fn a_whole_message_is_published_from_a_file() {
 }
 
 #[tokio::test]
-async fn a_command_whose_reader_is_gone_ends_as_if_somebody_read() {
+async fn a_closed_pipe_does_not_change_the_exit_code() {
     let world = World::new().await;
     let config = world.file(&world.config().channel(channel("sms")));
     let nuncio = env!("CARGO_BIN_EXE_nuncio");
@@ -339,7 +339,7 @@ fn a_preview_needs_no_server_and_no_secret_and_its_exit_code_says_whether_a_rule
 }
 
 #[test]
-fn no_argument_reaches_the_terminal_as_it_is() {
+fn control_characters_in_arguments_never_reach_the_terminal() {
     let nuncio = env!("CARGO_BIN_EXE_nuncio");
     let hostile = "x\u{1b}]0;title\u{7}\u{1b}[2J\u{9b}1m\u{202e}";
     for line in [
@@ -365,7 +365,7 @@ fn no_argument_reaches_the_terminal_as_it_is() {
 }
 
 #[tokio::test]
-async fn counters_stand_at_zero_before_the_first_event() {
+async fn counters_are_exported_as_zero_before_the_first_event() {
     let world = World::new().await;
     let config = world
         .config()

@@ -87,7 +87,7 @@ async fn dead_when(world: &World, config: &Config, messages: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_letter_goes_back_as_it_was_and_carries_nothing_of_its_deaths_however_often() {
+async fn a_redriven_message_keeps_its_properties_and_gains_no_death_headers() {
     let world = World::new().await;
     let config = sms(&world);
     let (_connection, amqp) = world.broker.channel().await;
@@ -161,7 +161,7 @@ async fn a_dead_letter_goes_back_as_it_was_and_carries_nothing_of_its_deaths_how
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_when_the_queue_had_it_and_before_the_ack_it_is_in_both_queues_and_sent_once() {
+async fn a_redrive_killed_before_its_ack_leaves_two_copies_and_one_is_sent() {
     let world = World::new().await;
     let config = sms(&world);
     dead(&world, &config, &["order-1", "order-2"]).await;
@@ -243,7 +243,7 @@ async fn a_connection_that_is_lost_in_the_middle_loses_nothing_and_a_repeat_move
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_reaches_no_queue_or_is_refused_by_it_stays_a_dead_letter() {
+async fn an_unroutable_or_refused_message_stays_a_dead_letter() {
     let world = World::new().await;
     let config = sms(&world);
     dead(&world, &config, &["order-1", "order-2", "order-3"]).await;
@@ -297,7 +297,7 @@ async fn what_reaches_no_queue_or_is_refused_by_it_stays_a_dead_letter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_ends_with_what_was_there_when_it_began_though_each_comes_back_at_once() {
+async fn a_redrive_stops_at_the_initial_depth_even_if_messages_return_at_once() {
     let world = World::new().await;
     let config = sms(&world);
     dead(&world, &config, &["a", "b", "c", "d", "e"]).await;
@@ -355,7 +355,7 @@ async fn it_ends_with_what_was_there_when_it_began_though_each_comes_back_at_onc
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_what_fits_leaves_the_dead_letters_and_the_others_stay_in_their_order() {
+async fn a_filtered_redrive_moves_only_matches_and_keeps_the_order_of_the_rest() {
     let world = World::new().await;
     let config = sms(&world);
     let keys: Vec<String> = (0..120).map(|n| format!("{}/{n:03}", n % 3)).collect();
@@ -414,7 +414,7 @@ async fn a_redrive_works_without_the_ledger_and_warns_that_it_is_not_audited() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_cannot_be_read_is_named_and_stays() {
+async fn an_unreadable_dead_letter_is_reported_and_stays() {
     let world = World::new().await;
     let config = sms(&world);
     dead(&world, &config, &["order-1", "order-2", "order-3"]).await;
@@ -446,7 +446,7 @@ async fn one_that_cannot_be_read_is_named_and_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_broker_gave_up_is_on_the_list_of_what_is_stuck_and_in_the_metrics() {
+async fn dead_letters_are_in_the_stuck_list_and_the_metrics() {
     let world = World::new().await;
     let config = sms(&world);
     let worker = world.start(&config).await;

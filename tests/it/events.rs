@@ -1,4 +1,4 @@
-//! The application hears what became of its notifications.
+//! Events report results to the application.
 
 mod listener;
 mod noted;
@@ -62,7 +62,7 @@ async fn all_sent(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_application_hears_that_its_message_was_sent_and_gets_no_content_and_no_recipient() {
+async fn a_sent_event_has_neither_content_nor_recipient() {
     let world = World::new().await;
     let config = config(&world, "");
     let listener = Listener::bound(&world, &exchange(&config), "sms.*").await;
@@ -100,7 +100,7 @@ async fn an_application_hears_that_its_message_was_sent_and_gets_no_content_and_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_recipient_is_told_where_the_configuration_asks_for_it() {
+async fn events_include_the_recipient_if_configured() {
     let world = World::new().await;
     let config = config(&world, "recipient = true");
     let listener = Listener::bound(&world, &exchange(&config), "#").await;
@@ -111,7 +111,7 @@ async fn the_recipient_is_told_where_the_configuration_asks_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_event_is_lost_and_none_overtakes_another_while_the_broker_is_away() {
+async fn a_broker_outage_neither_loses_nor_reorders_events() {
     let world = World::new().await;
     let proxy = Proxy::before_url(&world.broker.url).await;
     let config = config(&world, "").broker_through(proxy.address);
@@ -144,7 +144,7 @@ async fn no_event_is_lost_and_none_overtakes_another_while_the_broker_is_away() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_published_and_not_yet_forgotten_at_a_kill_comes_again_under_the_same_id() {
+async fn an_event_that_is_repeated_after_a_crash_keeps_its_id() {
     let world = World::new().await;
     let config = config(&world, "");
     let listener = Listener::bound(&world, &exchange(&config), "#").await;
@@ -194,7 +194,7 @@ async fn of_several_processes_one_sends_and_the_next_takes_over_when_it_stops() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_the_section_nothing_is_noted_and_a_command_ends_what_was() {
+async fn without_the_section_no_events_are_recorded_and_migrate_drops_the_triggers() {
     let world = World::new().await;
     let with = config(&world, "");
     let mut without = with.clone();

@@ -36,7 +36,7 @@ fn with(world: &World, line: &str) -> Config {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_of_production_writes_to_nobody_but_those_in_only_to() {
+async fn a_copy_of_production_sends_only_to_recipients_in_only_to() {
     let world = World::new().await;
     let production = with(&world, "");
     let publisher = world.publisher(&production).await;

@@ -1,4 +1,4 @@
-//! What comes late counts: answers, commits and proofs.
+//! Late responses, commits and proof still count.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::harness::{Channel, Config, Flow, Gives, Proxy, Row, Worker, World, wa
 const SHORT: (&str, &str) = ("3s", "8100ms");
 
 #[tokio::test]
-async fn at_the_end_of_a_lease_its_living_worker_has_time_to_write_what_it_knows() {
+async fn a_live_worker_can_record_its_outcome_at_the_end_of_its_lease() {
     let world = World::new().await;
     let to_the_ledger = Proxy::before_url(&world.database.url).await;
     let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing)
@@ -145,7 +145,7 @@ async fn due_rows_whose_claim_is_committed_when_nobody_waits_for_it_any_more_are
 }
 
 #[tokio::test]
-async fn a_worker_that_stops_puts_back_what_it_has_claimed_without_an_answer() {
+async fn a_stopping_worker_requeues_its_unconfirmed_claims() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     let config = world.config().channel(channel).grace("40s");
@@ -193,7 +193,7 @@ async fn a_receipt_that_a_process_wrote_and_did_not_act_upon_settles_its_row_all
 }
 
 #[tokio::test]
-async fn what_nothing_can_settle_is_sent_again_so_often_and_no_more() {
+async fn resends_in_doubt_stop_at_max_possible_duplicates() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing)
         .line("max_possible_duplicates = 2\nresend = { first = \"100ms\", longest = \"200ms\" }");

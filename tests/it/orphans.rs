@@ -11,7 +11,7 @@ use crate::harness::wording::{lines_with, stable};
 use crate::harness::{Channel, Gives, Row, World, body, recipient, wait_until};
 
 #[tokio::test]
-async fn what_a_removed_channel_leaves_is_named_at_the_start_counted_listed_and_left_alone() {
+async fn rows_of_a_removed_channel_are_logged_counted_listed_and_left_unchanged() {
     let world = World::new().await;
     let sms = || Channel::new("sms", AtMostOnce, Gives::Nothing);
     let with = world.config().channel(sms());
@@ -68,8 +68,7 @@ async fn what_a_removed_channel_leaves_is_named_at_the_start_counted_listed_and_
 }
 
 #[tokio::test]
-async fn what_is_in_doubt_about_a_removed_provider_goes_to_another_one_only_by_a_persons_decision()
-{
+async fn only_an_operator_moves_a_row_in_doubt_from_a_removed_provider() {
     // One is in the configuration, and not the channel's any more.
     for provider in ["gone", "other"] {
         let world = World::new().await;

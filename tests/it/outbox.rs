@@ -98,7 +98,7 @@ async fn each_committed_row_becomes_one_notification_and_no_rolled_back_one_does
 }
 
 #[tokio::test]
-async fn what_cannot_be_sent_is_set_aside_with_its_reason_and_holds_up_nothing() {
+async fn an_invalid_row_is_set_aside_with_its_reason_and_blocks_nothing() {
     let world = World::new().await;
     let config = set_up(&world).await;
     let mut session = world.database.session().await;

@@ -1,4 +1,4 @@
-//! `nuncio quarantine`: what could not become a row is seen, released and dropped.
+//! `nuncio quarantine`: listing, releasing and dropping invalid messages.
 
 mod room;
 mod take;
@@ -205,7 +205,7 @@ async fn killed_after_the_confirm_and_before_the_mark_it_is_still_held_and_sent_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_reaches_no_queue_stays_held_with_its_bytes() {
+async fn an_unroutable_release_stays_held_with_its_body() {
     let world = World::new().await;
     let config = sms(&world);
     kept(&world, &config, vec![valid("order-1"), valid("order-2")]).await;
@@ -269,7 +269,7 @@ async fn a_released_message_that_is_still_bad_returns_to_its_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_kept_no_bytes_cannot_be_released() {
+async fn a_message_without_a_stored_body_cannot_be_released() {
     let world = World::new().await;
     let config = sms(&world);
     let large = StoredMessage {
@@ -338,7 +338,7 @@ async fn a_drop_is_recorded_with_who_and_why_and_one_that_comes_again_is_held_ag
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_list_is_newest_first_and_only_who_asks_for_a_body_sees_it_and_is_named() {
+async fn the_list_is_newest_first_and_bodies_are_shown_only_on_an_audited_request() {
     let world = World::new().await;
     let config = sms(&world);
     kept(&world, &config, vec![valid("a"), valid("b"), valid("a")]).await;

@@ -1,4 +1,4 @@
-//! What is forgotten is known to be forgotten: it is not taken for new.
+//! A replay of a pruned message is not mistaken for a new one.
 
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{Expired, Sent};
@@ -96,7 +96,7 @@ async fn a_replay_from_before_the_retention_is_quarantined_and_one_within_it_is_
 }
 
 #[tokio::test]
-async fn what_is_too_old_to_know_is_released_only_by_a_person_who_calls_it_new() {
+async fn a_message_too_old_to_know_is_released_only_with_as_new() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line("expires_after = \"1h\"");
     let config = world.config().channel(channel);

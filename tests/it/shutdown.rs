@@ -1,4 +1,4 @@
-//! A stop: what is in flight is finished and recorded, what was not begun goes back.
+//! Graceful shutdown: requests in flight are finished and recorded, and the rest is requeued.
 
 use std::time::Duration;
 
@@ -121,7 +121,7 @@ async fn every_ordinary_signal_to_stop_lets_a_worker_finish() {
 }
 
 #[tokio::test]
-async fn who_is_started_to_outlive_its_terminal_goes_on_when_that_ends() {
+async fn a_worker_started_with_nohup_ignores_sighup() {
     let world = World::new().await;
     let channel = Channel::new("once", AtMostOnce, Gives::Nothing);
     let config = world.config().channel(channel);
@@ -134,7 +134,7 @@ async fn who_is_started_to_outlive_its_terminal_goes_on_when_that_ends() {
 }
 
 #[tokio::test]
-async fn a_ledger_that_does_not_answer_cannot_hold_up_the_stop_beyond_its_grace() {
+async fn an_unresponsive_ledger_cannot_delay_shutdown_beyond_the_grace() {
     let world = World::new().await;
     let to_the_ledger = Proxy::before_url(&world.database.url).await;
     let channel = Channel::new("once", AtMostOnce, Gives::Nothing).times("10s", "60s");

@@ -58,7 +58,7 @@ async fn a_worker_that_wakes_up_after_its_lease_cannot_touch_the_attempt_of_anot
 }
 
 #[tokio::test]
-async fn a_late_answer_does_not_move_a_row_that_was_parked_meanwhile() {
+async fn a_late_response_does_not_move_a_row_that_was_parked_meanwhile() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).times("8s", "60s");
     let config = world.config().channel(channel);

@@ -87,7 +87,7 @@ async fn check_ends_though_the_broker_falls_silent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_may_declare_nothing_reads_what_is_there_and_is_told_what_is_missing() {
+async fn a_user_without_configure_permission_consumes_existing_queues_and_reports_missing_ones() {
     let alone = Alone::new().await;
     let world = &alone.world;
     let config = sms(world);

@@ -55,7 +55,7 @@ async fn a_start_without_ca_certificates_says_what_is_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_provider_that_is_not_there_is_certainly_not_sent_to_and_tried_again() {
+async fn a_refused_connection_is_certainly_not_sent_and_is_retried() {
     let world = World::new().await;
     let free = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = free.local_addr().expect("bound");
@@ -104,7 +104,7 @@ async fn a_provider_that_is_not_there_is_certainly_not_sent_to_and_tried_again()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_that_are_not_there_and_handshakes_that_fail_are_certainly_not_sent() {
+async fn dns_and_handshake_failures_are_certainly_not_sent() {
     // One that says nothing, one that hangs up, one that speaks no TLS.
     let silent = serve(|stream| async move { hold(stream).await }).await;
     let short = serve(|stream| async move { drop(stream) }).await;

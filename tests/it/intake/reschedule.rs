@@ -15,7 +15,7 @@ fn at(key: &str, send_at: DateTime<Utc>) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reminder_moves_when_its_message_says_so_and_a_counter_tells_of_the_others() {
+async fn a_reminder_moves_only_with_reschedule_and_other_repeats_are_counted() {
     let world = World::new().await;
     let config = sms(&world);
     let publisher = world.publisher(&config).await;

@@ -26,7 +26,7 @@ const WAITING: &str = "select count(*) from pg_stat_activity
     and wait_event_type = 'Lock'";
 
 #[tokio::test]
-async fn before_the_first_start_the_commands_say_what_sets_the_ledger_up() {
+async fn before_the_first_start_commands_explain_how_to_create_the_schema() {
     let world = World::new().await;
     let config = sms(&world);
     execute(&world, "drop schema public cascade; create schema public").await;
@@ -48,7 +48,7 @@ async fn before_the_first_start_the_commands_say_what_sets_the_ledger_up() {
 }
 
 #[tokio::test]
-async fn somebody_can_be_put_on_the_suppression_list_before_the_first_start() {
+async fn a_recipient_can_be_suppressed_before_the_first_start() {
     let world = World::new().await;
     let config = sms(&world);
     execute(&world, "drop schema public cascade; create schema public").await;
@@ -122,7 +122,7 @@ async fn four_processes_apply_the_schema_once_also_when_one_is_killed_over_it() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_schema_that_is_newer_than_the_program_is_refused_in_plain_words() {
+async fn a_schema_that_is_newer_than_the_program_is_refused() {
     let world = World::new().await;
     let config = sms(&world);
     execute(

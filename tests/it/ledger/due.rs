@@ -17,7 +17,7 @@ fn sms(world: &World) -> Config {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_to_be_sent_later_is_kept_and_sent_once_when_due() {
+async fn a_scheduled_message_is_stored_and_sent_once_when_due() {
     let world = World::new().await;
     let config = sms(&world);
     let publisher = world.publisher(&config).await;

@@ -46,7 +46,7 @@ async fn is_being_built(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_builds_what_a_small_ledger_lacks_also_where_somebody_was_interrupted() {
+async fn startup_builds_the_missing_and_invalid_indexes_of_a_small_ledger() {
     let world = World::new().await;
     assert_eq!(is_valid(&world).await, Some(true));
     let ledger = open(&world, 1);
@@ -191,7 +191,7 @@ async fn behind_pgbouncer_migrate_asks_for_the_server_itself() {
 }
 
 #[tokio::test]
-async fn no_index_names_what_an_outcome_or_a_receipt_changes() {
+async fn no_index_covers_a_column_that_an_outcome_or_a_receipt_changes() {
     let world = World::new().await;
     // Postgres would write every index of a row again at each such change, for a condition too. One names the phase, and
     // nothing else of these: neither an acceptance changes it in this table nor a receipt.

@@ -181,7 +181,7 @@ async fn a_message_that_does_not_ask_moves_nothing_and_history_says_so_a_few_tim
 }
 
 #[tokio::test]
-async fn an_end_that_is_not_named_keeps_its_distance_and_one_in_the_past_ends_it_now() {
+async fn an_omitted_expiry_keeps_its_offset_and_a_past_one_expires_the_row() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let new = scheduled("order-1", at(1), Some(at(5)));
@@ -225,7 +225,7 @@ async fn an_end_that_is_not_named_keeps_its_distance_and_one_in_the_past_ends_it
 }
 
 #[tokio::test]
-async fn what_is_claimed_at_the_same_moment_has_begun_and_stays() {
+async fn a_concurrently_claimed_row_is_not_moved() {
     let world = World::new().await;
     let ledger = open(&world, 2);
     let new = scheduled("order-1", at(1), None);
@@ -257,7 +257,7 @@ async fn what_is_claimed_at_the_same_moment_has_begun_and_stays() {
 }
 
 #[tokio::test]
-async fn of_two_that_move_one_at_the_same_moment_the_later_message_stands() {
+async fn of_two_concurrent_reschedules_the_later_message_wins() {
     let world = World::new().await;
     let ledger = open(&world, 2);
     let (older, newer) = (ago(20), ago(10));
@@ -298,7 +298,7 @@ async fn step(session: &mut PgConnection, statement: &'static str) {
 }
 
 #[tokio::test]
-async fn who_waits_in_a_stream_keeps_its_turn_and_what_is_forgotten_leaves_nothing() {
+async fn a_rescheduled_row_keeps_its_stream_position_and_pruning_leaves_nothing() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let new = scheduled("order-1", at(1), None);

@@ -56,7 +56,7 @@ fn logged_in(config: &Config, role: &str) -> Config {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_may_only_write_rows_does_all_but_setting_up_the_schema() {
+async fn a_user_without_ddl_privileges_can_do_everything_but_migrate() {
     let world = World::new().await;
     let config = sms(&world);
     let publisher = world.publisher(&config).await;
@@ -112,7 +112,7 @@ async fn who_may_only_write_rows_does_all_but_setting_up_the_schema() {
 }
 
 #[tokio::test]
-async fn no_ledger_is_made_in_a_database_that_cannot_store_every_text() {
+async fn no_schema_is_created_in_a_database_that_is_not_utf8() {
     let world = World::new().await;
     let mut config = sms(&world);
     let name = format!(
@@ -190,7 +190,7 @@ async fn retention_deletes_also_where_all_tables_are_published() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn while_claims_find_no_room_on_the_disk_a_worker_is_not_ready() {
+async fn a_worker_is_not_ready_while_the_disk_is_full() {
     let world = World::new().await;
     let config = sms(&world);
     let publisher = world.publisher(&config).await;

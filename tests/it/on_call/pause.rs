@@ -158,7 +158,7 @@ async fn while_a_provider_is_paused_the_next_one_gets_all_and_then_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_in_doubt_on_a_paused_channel_is_looked_up_and_not_repeated() {
+async fn rows_in_doubt_on_a_paused_channel_are_looked_up_but_not_replayed() {
     let world = World::new().await;
     let channel = |name, gives| Channel::new(name, AtLeastOnce, gives).times("5s", "60s");
     let config = world
@@ -195,7 +195,7 @@ async fn what_is_in_doubt_on_a_paused_channel_is_looked_up_and_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_pause_tells_what_expires_and_refuses_what_it_cannot_mean() {
+async fn a_pause_warns_of_expiring_messages_and_rejects_invalid_arguments() {
     let world = World::new().await;
     let config = world
         .config()

@@ -1,4 +1,4 @@
-//! A closed provider is tested when a person says so.
+//! `nuncio providers try` probes an unavailable provider.
 
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::sandbox::{Fault, FaultPlan};
@@ -8,7 +8,7 @@ use crate::harness::wording::last_line;
 use crate::harness::{Channel, Gives, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mended_provider_is_tested_at_once_and_one_that_is_not_says_so() {
+async fn providers_try_probes_at_once_and_reports_the_result() {
     let world = World::new().await;
     let config = world
         .config()

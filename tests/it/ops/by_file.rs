@@ -1,4 +1,4 @@
-//! The night on which hundreds are in doubt, and the provider's support sends a file of those that arrived.
+//! `resolve --proof-file` with hundreds of rows in doubt.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -157,7 +157,7 @@ fn output_on(ended: &Ended, code: i32, subject: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_a_file_has_is_sent_and_only_the_rest_of_its_time_goes_out_again() {
+async fn listed_rows_are_marked_as_sent_and_only_the_rest_of_the_period_is_resent() {
     let night = Night::new().await;
     let file = night.file(0);
     let shown = night.resolve(&file, &["--dry-run"]).await;

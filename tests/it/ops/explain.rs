@@ -8,7 +8,7 @@ use super::harness::{SECRET, TO, notification, on_a_fresh_ledger, timeless};
 use crate::harness::wording::{lines_with, status_section};
 
 #[test]
-fn explain_tells_a_parked_row_and_the_three_ways_out() {
+fn explain_shows_a_parked_row_with_its_three_actions() {
     on_a_fresh_ledger(async |h| {
         h.parked("order/42:shipped", Doubt::Timeout).await;
         let (code, text) = h.explain(&["order/42:shipped"]).await;
@@ -44,7 +44,7 @@ fn explain_tells_a_parked_row_and_the_three_ways_out() {
 }
 
 #[test]
-fn explain_tells_a_sent_row_from_the_row_alone() {
+fn explain_shows_a_sent_row_that_has_no_history() {
     on_a_fresh_ledger(async |h| {
         h.sent("k").await;
         let (_, text) = h.explain(&["k", "--channel", "sms"]).await;
@@ -75,7 +75,7 @@ fn explain_tells_a_sent_row_from_the_row_alone() {
 }
 
 #[test]
-fn explain_tells_doubt_from_a_request_that_is_under_way() {
+fn explain_distinguishes_doubt_from_a_request_in_flight() {
     on_a_fresh_ledger(async |h| {
         let id = h.sending("k").await;
         let (_, text) = h.explain(&["k"]).await;

@@ -83,7 +83,7 @@ fn unavailable_providers_are_listed_first_with_cause_and_next_step() {
 }
 
 #[test]
-fn a_list_shows_neither_content_nor_recipient_and_obeys_no_key() {
+fn a_list_shows_no_content_no_recipient_and_no_control_characters() {
     on_a_fresh_ledger(async |h| {
         h.parked("bad\u{1b}[2J\u{202e}key\u{9b}", Doubt::Timeout)
             .await;
@@ -112,7 +112,7 @@ fn a_list_shows_neither_content_nor_recipient_and_obeys_no_key() {
 }
 
 #[test]
-fn a_list_says_why_what_is_queued_was_not_sent_yet() {
+fn a_list_shows_the_last_response_of_a_queued_row() {
     on_a_fresh_ledger(async |h| {
         let tried = h.accept(notification("sms", "tried")).await;
         let said = format!("HTTP 503: busy with {TO}");
@@ -165,7 +165,7 @@ fn filters_and_the_limit_narrow_the_list() {
 }
 
 #[test]
-fn a_filter_that_means_nothing_is_refused_with_what_would() {
+fn an_invalid_filter_is_refused_with_the_valid_values() {
     for line in [
         &["--phase", "lost"][..],
         &["--cause", "moon"],

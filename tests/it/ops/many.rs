@@ -57,7 +57,7 @@ impl<F: FnMut()> BufRead for Slow<F> {
 }
 
 #[test]
-fn what_was_shown_is_sent_again_and_what_has_moved_since_is_left_alone() {
+fn the_rows_shown_are_resent_and_those_that_changed_are_skipped() {
     on_a_fresh_ledger(async |h| {
         let ids = parked(&h, MANY, Doubt::Timeout).await;
         let other = h.parked("other", Doubt::WorkerLost).await;
@@ -127,7 +127,7 @@ fn what_was_shown_is_sent_again_and_what_has_moved_since_is_left_alone() {
 }
 
 #[test]
-fn without_a_person_the_number_must_be_named() {
+fn without_a_terminal_the_count_must_be_confirmed() {
     on_a_fresh_ledger(async |h| {
         let ids = parked(&h, 3, Doubt::Timeout).await;
         let mut errors = Vec::new();
@@ -162,7 +162,7 @@ fn without_a_person_the_number_must_be_named() {
 }
 
 #[test]
-fn a_campaign_is_cancelled_and_what_is_under_way_goes_on() {
+fn a_bulk_cancel_leaves_requests_in_flight_alone() {
     on_a_fresh_ledger(async |h| {
         let mut waiting = Vec::new();
         for n in 0..3 {
@@ -179,7 +179,7 @@ fn a_campaign_is_cancelled_and_what_is_under_way_goes_on() {
 }
 
 #[test]
-fn what_was_sent_again_before_is_left_out_unless_it_is_asked_for() {
+fn rows_that_were_resent_before_are_skipped_without_again() {
     on_a_fresh_ledger(async |h| {
         let ids = parked(&h, 2, Doubt::Timeout).await;
         h.set(ids[0], "possible_duplicates = 1").await;

@@ -1,4 +1,4 @@
-//! The on-call's hands, on a real Postgres.
+//! Operator commands, on a real Postgres.
 //!
 //! Every test has a database of its own on the server that NUNCIO_DATABASE_URL names; without one
 //! the tests fail.

@@ -35,7 +35,7 @@ async fn left_behind(h: &Harness) {
 }
 
 #[test]
-fn what_nobody_sends_is_on_the_stuck_list_with_its_cause() {
+fn orphaned_rows_are_in_the_stuck_list_with_their_cause() {
     on_a_fresh_ledger(async |h| {
         left_behind(&h).await;
         let text = h.list(&["--stuck"]).await;
@@ -65,7 +65,7 @@ fn what_nobody_sends_is_on_the_stuck_list_with_its_cause() {
 }
 
 #[test]
-fn people_decide_about_it_and_only_who_has_the_channel_sends_it_again() {
+fn orphaned_rows_can_be_closed_or_cancelled_but_not_resent() {
     on_a_fresh_ledger(async |h| {
         left_behind(&h).await;
         let old = async |line: &[&str]| h.resolve_on("old", line).await;
@@ -91,7 +91,7 @@ fn people_decide_about_it_and_only_who_has_the_channel_sends_it_again() {
 }
 
 #[test]
-fn what_is_parked_about_a_provider_that_is_gone_is_named() {
+fn a_parked_row_of_a_removed_provider_is_reported() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
         let json: Value = serde_json::from_str(&h.list(&["--stuck", "--json"]).await).unwrap();

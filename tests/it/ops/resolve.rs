@@ -68,7 +68,7 @@ fn a_resend_is_due_now_and_stays_in_doubt() {
 }
 
 #[test]
-fn a_resend_takes_a_new_key_where_the_old_one_is_spoilt() {
+fn a_resend_uses_a_new_key_if_the_old_one_is_unusable() {
     on_a_fresh_ledger(async |h| {
         for (key, cause) in [("a", Doubt::ReplayedFailure), ("b", Doubt::KeyMismatch)] {
             let id = h.parked(key, cause).await;
@@ -79,7 +79,7 @@ fn a_resend_takes_a_new_key_where_the_old_one_is_spoilt() {
 }
 
 #[test]
-fn a_closed_row_rests_in_doubt() {
+fn a_closed_row_is_final_and_stays_in_doubt() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
         let (code, _) = h.resolve(&["k", "--attempt", "1", "--close"]).await;
@@ -132,7 +132,7 @@ fn a_decision_about_an_attempt_that_is_past_changes_nothing() {
 }
 
 #[test]
-fn of_two_people_who_decide_at_once_one_wins_and_the_other_is_told() {
+fn of_two_concurrent_decisions_one_applies_and_the_other_is_declined() {
     on_a_fresh_ledger(async |h| {
         for round in 0..10 {
             let key = round.to_string();
@@ -192,7 +192,7 @@ fn a_row_that_expires_between_the_look_and_the_decision_is_not_sent_again() {
 }
 
 #[test]
-fn rows_that_no_person_has_to_decide_about_are_left_alone() {
+fn rows_that_need_no_decision_are_not_resent() {
     on_a_fresh_ledger(async |h| {
         h.sending("sending").await;
         let stale = h.sending("stale").await;
@@ -215,7 +215,7 @@ fn rows_that_no_person_has_to_decide_about_are_left_alone() {
 }
 
 #[test]
-fn without_an_attempt_the_row_is_shown_and_a_person_asked() {
+fn without_an_attempt_the_row_is_shown_for_confirmation() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
         let mut out = Vec::new();

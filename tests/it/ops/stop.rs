@@ -13,7 +13,7 @@ use crate::ledger::first;
 const PROOF: [&str; 3] = ["--sent", "--proof", "seen in the log"];
 
 #[test]
-fn what_the_resolver_works_on_is_decided_by_what_the_person_saw_of_its_requests() {
+fn a_decision_about_a_row_with_the_resolver_is_fenced_by_its_sends() {
     on_a_fresh_ledger(async |h| {
         for (key, decision, phase) in [
             ("a", &["--close"][..], Phase::Unconfirmed),
@@ -62,7 +62,7 @@ fn a_resolver_that_looks_at_the_same_moment_neither_stops_the_decision_nor_undoe
 }
 
 #[test]
-fn nobody_decides_over_a_request_that_is_under_way() {
+fn no_decision_applies_while_a_request_is_in_flight() {
     on_a_fresh_ledger(async |h| {
         let id = h.doubtful("k").await;
         let attempt = h.take_over(id).await;
@@ -131,7 +131,7 @@ fn after_a_person_has_closed_a_lost_claim_its_worker_cannot_write_that_it_was_ac
 }
 
 #[test]
-fn a_closed_one_takes_the_proof_that_comes_in_the_morning() {
+fn a_closed_row_accepts_later_proof() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
         h.resolve(&["k", "--attempt", "1", "--close"]).await;

@@ -126,7 +126,7 @@ fn a_csv_import_adds_every_recipient_and_a_dry_run_only_counts_them() {
 }
 
 #[test]
-fn a_table_in_which_several_columns_may_be_meant_changes_nothing_until_one_is_named() {
+fn a_file_with_several_candidate_columns_changes_nothing_until_one_is_named() {
     on_a_fresh_ledger(async |h| {
         let table = "from,to\nann@example.org,bob@example.org\n".as_bytes();
         let line = [&["add", "--file", "-"], &WHY[..]].concat();
@@ -212,7 +212,7 @@ fn show_prints_current_and_past_entries_but_never_the_address() {
 }
 
 #[test]
-fn what_a_person_sends_again_is_not_sent_to_somebody_on_the_list_and_stays_in_doubt() {
+fn a_resend_to_a_suppressed_recipient_is_not_sent_and_stays_in_doubt() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
         run(&h, &[&["add", TO], &WHY[..]].concat(), b"").await;

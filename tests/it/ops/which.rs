@@ -58,7 +58,7 @@ fn of_campaign(key: &str, campaign: &str) -> Notification {
 }
 
 #[test]
-fn what_a_producer_has_said_picks_the_same_in_each_list() {
+fn filters_on_message_fields_match_the_same_rows_in_each_list() {
     on_a_fresh_ledger(async |h| {
         h.accept(of_campaign("spring/1", "spring")).await;
         let mut other = of_campaign("spring/2", "autumn");

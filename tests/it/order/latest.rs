@@ -1,4 +1,4 @@
-//! `ordering = "latest"`: what is late is kept, and rewrites nothing.
+//! `ordering = "latest"`: late messages are recorded as superseded.
 
 use nuncio::domain::phase::Phase::{Parked, Queued, Sent, Superseded, Unconfirmed};
 use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
@@ -160,7 +160,7 @@ async fn doubt_about_an_older_one_holds_up_nothing_and_is_never_sent_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_person_cannot_send_an_older_one_again() {
+async fn an_operator_cannot_resend_a_superseded_message() {
     let world = World::new().await;
     let config = latest(&world, AtMostOnce, Gives::Nothing);
     let lost = |key| (recipient(key), vec![Fault::Drop]);
@@ -219,7 +219,7 @@ async fn a_person_cannot_send_an_older_one_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_waits_for_its_time_takes_its_place_when_that_has_come() {
+async fn a_scheduled_message_enters_its_stream_when_it_is_due() {
     let world = World::new().await;
     let config = latest(&world, AtMostOnce, Gives::Nothing);
     let worker = world.start(&config).await;

@@ -46,7 +46,7 @@ async fn let_an_hour_pass(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_is_sent_when_the_one_before_it_rests_and_other_streams_do_not_wait() {
+async fn a_message_waits_until_its_predecessor_is_final_and_other_streams_continue() {
     let world = World::new().await;
     let config = strict(&world, AtMostOnce, Gives::Nothing);
     // The first is refused once, which changes nothing, and then takes its time.
@@ -135,7 +135,7 @@ async fn a_hundred_messages_over_five_streams_keep_their_order_when_a_worker_is_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_may_never_come_is_waited_for_until_the_gap_timeout() {
+async fn a_missing_message_is_awaited_until_the_gap_timeout() {
     let world = World::new().await;
     let config = strict(&world, AtMostOnce, Gives::Nothing);
     let script = [(recipient("6"), vec![Fault::Drop])];
@@ -262,7 +262,7 @@ async fn a_channel_that_lost_its_provider_keeps_the_order_for_as_long_as_that_ta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_waits_for_ever_on_a_channel_that_gives_no_turns_any_more() {
+async fn waiting_rows_are_sent_after_strict_ordering_is_turned_off() {
     let world = World::new().await;
     let mut config = strict(&world, AtMostOnce, Gives::Nothing);
     let publisher = world.publisher(&config).await;

@@ -108,7 +108,7 @@ async fn a_campaign_leaves_the_queue_and_the_others_stay_in_their_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_before_the_queue_knew_it_is_in_both_and_never_in_neither() {
+async fn a_take_killed_before_its_ack_leaves_messages_in_both_places() {
     let world = World::new().await;
     let config = sms(&world);
     let publisher = world.publisher(&config).await;

@@ -104,8 +104,7 @@ fn a_receipt_stops_a_notification_that_was_wrongly_held_to_be_unsent() {
 }
 
 #[test]
-fn what_a_receipt_was_written_on_before_its_process_died_is_taken_by_the_resolver_and_by_nobody_else()
- {
+fn only_the_resolver_takes_a_row_whose_receipt_was_recorded_before_a_crash() {
     on_a_fresh_ledger(async |h| {
         let id = h.sending("k").await;
         move_to(&h, id, Queued, DoubtAfter::Ended).await;
@@ -178,7 +177,7 @@ fn a_receipt_for_a_held_claim_waits_on_the_row_and_nothing_but_sent_can_overrule
 }
 
 #[test]
-fn what_rests_as_certainly_not_sent_stays_so_and_explain_shows_the_contradiction() {
+fn a_row_that_is_final_as_not_sent_stays_so_and_explain_shows_the_contradiction() {
     on_a_fresh_ledger(async |h| {
         let failed = h.sending("failed").await;
         move_to(&h, failed, Failed, DoubtAfter::Ended).await;
@@ -216,7 +215,7 @@ fn what_rests_as_certainly_not_sent_stays_so_and_explain_shows_the_contradiction
 }
 
 #[test]
-fn a_second_message_under_one_reference_is_told() {
+fn a_second_message_under_one_reference_is_reported() {
     on_a_fresh_ledger(async |h| {
         let id = h.sent("k").await;
         let hearing = hearing(&h);

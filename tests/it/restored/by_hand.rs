@@ -1,4 +1,4 @@
-//! `nuncio restored`: what a person is told, and can say where the ledger shows nothing.
+//! `nuncio restored`: showing and declaring gaps.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::ops::audit::audit_entries;
 
 /// Whoever has the backup of a moment ago; and a worker that goes on with it, as after a snapshot of the disk.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_person_is_told_what_is_missing_and_says_so_where_the_ledger_does_not_show_it() {
+async fn an_operator_can_preview_and_declare_a_gap_that_the_ledger_cannot_detect() {
     let world = World::new().await;
     let config = config(&world);
     let worker = world.start(&config).await;
@@ -69,7 +69,7 @@ async fn a_person_is_told_what_is_missing_and_says_so_where_the_ledger_does_not_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_due_after_the_last_worker_had_stopped_is_not_in_doubt() {
+async fn rows_due_after_the_last_worker_stopped_are_not_in_doubt() {
     let world = World::new().await;
     let config = config(&world);
     let publisher = world.publisher(&config).await;
