@@ -1,8 +1,13 @@
 //! Recent outcomes by the time of sending, for the health rules.
 
-use chrono::{DateTime, Utc};
+use std::time::Duration;
 
-use crate::domain::health::rates::Cohort;
+use chrono::{DateTime, TimeDelta, Utc};
+
+use crate::domain::health::rates::{Cohort, LONGEST_WINDOW, RECEIPT_GRACE};
+use crate::domain::stats::Totals;
+use crate::domain::stats::period::floor;
+use crate::ledger::stats::StatsQuery;
 use crate::ledger::{Ledger, LedgerError};
 
 /// The result of [`Ledger::cohorts`].
@@ -17,16 +22,65 @@ pub struct RecentCohorts {
 }
 
 impl Ledger {
-    /// The cohorts of these channels and providers.
+    /// The cohorts of these channels and providers. Older ones are longer, which bounds their number: a minute for at
+    /// least 15 minutes, then five minutes for at least an hour, then an hour.
     pub async fn cohorts(
         &self,
-        _channels: &[String],
-        _providers: &[String],
+        channels: &[String],
+        providers: &[String],
     ) -> Result<RecentCohorts, LedgerError> {
+        let coverage = self
+            .stats(&StatsQuery::last(Duration::ZERO, &[]))
+            .await?
+            .coverage;
+        let now = coverage.now;
+        let rows = self.run(async |connection| {
+            sqlx::query!(
+                r#"select start as "start!", channel as "channel!", provider as "provider!", nullif(country, '') as country,
+                    array_agg(status) as "statuses!", array_agg(count) as "counts!"
+                 from (
+                    select case when at >= $5 then at else to_timestamp(floor(date_part('epoch', at) / 300) * 300) end as start,
+                        channel, provider, country, status, sum(count)::bigint as count
+                    from (
+                        select * from stats_rollup where seconds = 3600 and detailed and at >= $3 and at < $4
+                        union all
+                        select * from stats_rollup where seconds = 60 and detailed and at >= $4
+                    ) buckets
+                    where channel = any($1) and provider = any($2)
+                    group by 1, 2, 3, 4, 5) sums
+                 group by 1, 2, 3, 4"#,
+                channels,
+                providers,
+                now - LONGEST_WINDOW,
+                floor(now - TimeDelta::hours(1), 3600),
+                floor(now - RECEIPT_GRACE - TimeDelta::minutes(5), 300),
+            )
+            .fetch_all(connection)
+            .await
+        });
+        let cohorts = rows.await?.into_iter().map(|row| {
+            let mut totals = Totals::default();
+            for (status, count) in row.statuses.iter().zip(row.counts) {
+                totals.add(status, u64::try_from(count).unwrap_or_default());
+            }
+            Cohort {
+                start: row.start,
+                channel: row.channel,
+                provider: row.provider,
+                country: row.country,
+                refused: totals.refused,
+                sent: totals.sent,
+                reported: totals.sent - totals.without_receipt,
+                delivered: totals.delivered,
+                undelivered: totals.undelivered,
+                bounced: totals.bounced,
+                complained: totals.complained,
+            }
+        });
         Ok(RecentCohorts {
-            now: self.now().await?,
-            counted_until: None,
-            cohorts: Vec::new(),
+            now,
+            counted_until: coverage.as_of,
+            cohorts: cohorts.collect(),
         })
     }
 }
