@@ -39,7 +39,7 @@ pub struct TokenSource {
 }
 
 enum TokenIssuer {
-    OAuth(OAuthEndpoint),
+    OAuth(Box<OAuthEndpoint>),
     Role(IamRole),
 }
 
@@ -96,7 +96,7 @@ impl TokenSource {
         // Redact the longest first, because one may contain another.
         secrets.sort_by_key(|secret| Reverse(secret.expose_secret().len()));
         Self {
-            from: TokenIssuer::OAuth(OAuthEndpoint { request, secrets }),
+            from: TokenIssuer::OAuth(Box::new(OAuthEndpoint { request, secrets })),
             state: Mutex::default(),
         }
     }
