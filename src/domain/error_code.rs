@@ -7,7 +7,7 @@ const MAX_LEN: usize = 48;
 const PHONE_DIGITS: usize = 7;
 
 /// Returns `code` if it is safe to store, group by and publish in events. Free text, phone numbers and email addresses
-/// are rejected, because a code outlives the erasure of its recipient.
+/// are rejected, because a code outlives the erasure of its recipient. So is the success code "0".
 #[must_use]
 pub fn clean(code: &str) -> Option<String> {
     let code = code.trim();
@@ -15,7 +15,8 @@ pub fn clean(code: &str) -> Option<String> {
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"._-:/".contains(&byte));
     let digits = code.bytes().filter(u8::is_ascii_digit).count();
-    (is_token && (1..=MAX_LEN).contains(&code.len()) && digits < PHONE_DIGITS)
+    let is_error = code.bytes().any(|byte| byte != b'0');
+    (is_token && is_error && (1..=MAX_LEN).contains(&code.len()) && digits < PHONE_DIGITS)
         .then(|| code.to_owned())
 }
 
@@ -35,6 +36,7 @@ mod tests {
         }
         for text in [
             "",
+            "0",
             "ada@example.org",
             "491711110009",
             "0171-111-0009",

@@ -184,6 +184,11 @@ pub trait Adapter: Send + Sync {
         false
     }
 
+    /// Whether a refusal with this code means that the recipient's address does not exist. It is then suppressed.
+    fn is_hard_bounce(&self, _error_code: &str) -> bool {
+        false
+    }
+
     /// The next step of a lookup, given the responses so far (initially none). Must discard records that do not match,
     /// even if the provider was asked to filter.
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
@@ -282,6 +287,17 @@ impl Provider {
             own_sender: message.has_own_sender(),
             ..request.unwrap_or(Err(RenderError::Panicked))?
         })
+    }
+
+    /// Calls [`Adapter::outcome`]. A refusal without a code of the provider's gets its status, such as `http_400`.
+    #[must_use]
+    pub fn outcome(&self, response: &Response) -> Outcome {
+        let mut outcome = self.adapter.outcome(response);
+        if let Outcome::Refused { error_code, .. } = &mut outcome {
+            let protocol = response.protocol.to_lowercase();
+            error_code.get_or_insert_with(|| format!("{protocol}_{}", response.status));
+        }
+        outcome
     }
 
     /// Calls [`Adapter::receipts`]. A panic fails only this webhook.

@@ -134,7 +134,7 @@ impl Resolver {
     fn read(&self, kept: &StoredUnclassified) -> Option<Outcome> {
         let stored = kept.response.as_ref().filter(|_| !kept.is_obsolete)?;
         let provider = self.providers.get(&*kept.provider)?;
-        let outcome = provider.adapter.outcome(&Response::from_stored(stored));
+        let outcome = provider.outcome(&Response::from_stored(stored));
         Some(match kept.repeated {
             true => outcome.of_replay(&provider.adapter.capability().dedupe),
             false => outcome,

@@ -4,7 +4,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::lane::Lane;
 use super::request::{AttemptResult, report_unclassified};
-use super::settler::{OptOut, Settled};
+use super::settler::{RefusedRecipient, Settled};
 use crate::domain::capability::ReceiptSupport;
 use crate::domain::change::Change;
 use crate::domain::notification::{Kind, Notification};
@@ -14,8 +14,10 @@ use crate::domain::route;
 use crate::domain::segments::segments;
 use crate::domain::settle::{Attempt, settle};
 use crate::ledger::claim::batch::OwnClaim;
+use crate::ledger::suppression::SuppressionReason;
 use crate::ledger::transition::Move;
 use crate::ledger::transition::unclassified::NewUnclassified;
+use crate::provider::Provider;
 use crate::telemetry::metrics::{self, result};
 
 /// Decides the transition for a claim and hands it to the settler. Every outcome of a worker passes through here.
@@ -63,16 +65,10 @@ pub(super) async fn finish(
             response: Some(*unclassified),
         })
     });
-    let opted_out = matches!(
-        outcome,
-        Outcome::Refused {
-            opted_out: true,
-            ..
-        }
-    );
-    let opted_out = opted_out.then(|| OptOut {
+    let suppression = suppression_reason(provider, &outcome).map(|reason| RefusedRecipient {
         kind: channel.kind,
         provider: provider.name.clone(),
+        reason,
         address: notification.to.clone(),
     });
     let decided = settle(attempt, &outcome, &channel.schedule, fastrand::f64());
@@ -83,7 +79,7 @@ pub(super) async fn finish(
                 channel: channel.name.clone(),
                 provider: provider.name.clone(),
                 unread,
-                opted_out,
+                opted_out: suppression,
                 change,
                 slot,
                 stream: lane.stream_guard(notification),
@@ -93,6 +89,23 @@ pub(super) async fn finish(
         Err(error) => {
             tracing::error!(%error, %id, "illegal phase transition; this is a bug in nuncio")
         }
+    }
+}
+
+/// Why a refusal suppresses the recipient, if it does.
+fn suppression_reason(provider: &Provider, outcome: &Outcome) -> Option<SuppressionReason> {
+    match outcome {
+        Outcome::Refused {
+            opted_out: true, ..
+        } => Some(SuppressionReason::OptedOut),
+        Outcome::Refused {
+            error_code: Some(code),
+            ..
+        } if provider.adapter.is_hard_bounce(code) => Some(SuppressionReason::Bounced),
+        Outcome::Accepted { .. }
+        | Outcome::Refused { .. }
+        | Outcome::NotSent { .. }
+        | Outcome::Unknown { .. } => None,
     }
 }
 

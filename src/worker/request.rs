@@ -98,7 +98,7 @@ pub fn attempt(
 /// Classifies a provider's response.
 #[must_use]
 pub fn classify(provider: &Provider, response: &Response) -> AttemptResult {
-    let outcome = provider.adapter.outcome(response);
+    let outcome = provider.outcome(response);
     let unread = matches!(
         outcome,
         Outcome::Unknown {

@@ -37,7 +37,7 @@ pub struct Settled {
     /// The change of phase.
     pub change: Move,
     /// A recipient to suppress before the outcome is written, since a written outcome is never revisited.
-    pub opted_out: Option<OptOut>,
+    pub opted_out: Option<RefusedRecipient>,
     /// A response that no rule matched. Stored before the outcome, so that a row in doubt because of it always has it.
     pub unread: Option<Box<NewUnclassified>>,
     /// Released on commit, so that every claim without a written outcome holds a slot and a stalled database stops new
@@ -47,15 +47,23 @@ pub struct Settled {
     pub stream: Option<StreamGuard>,
 }
 
-/// A recipient who has opted out, according to a provider.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub struct OptOut {
+/// A recipient who has opted out or does not exist, according to a provider's refusal.
+pub struct RefusedRecipient {
     /// The kind of the channel.
     pub kind: Kind,
     /// The provider.
     pub provider: Arc<str>,
+    /// Why the recipient is suppressed.
+    pub reason: SuppressionReason,
     /// The recipient in canonical form.
     pub address: String,
+}
+
+impl RefusedRecipient {
+    /// What the recipients of one statement have in common.
+    fn group(&self) -> (Kind, &str, &str) {
+        (self.kind, &self.provider, self.reason.as_str())
+    }
 }
 
 /// Hands decisions to the writer. Cheap to clone; the writer ends when all clones are gone.
@@ -148,14 +156,14 @@ impl OutcomeWriter {
         if batch.is_empty() {
             return;
         }
-        let (mut opted_out, mut unread) = (Vec::new(), Vec::new());
+        let (mut refused, mut unread) = (Vec::new(), Vec::new());
         let mut slots = Vec::with_capacity(batch.len());
         let mut streams = Vec::new();
         let mut channels = Vec::with_capacity(batch.len());
         let mut providers = Vec::with_capacity(batch.len());
         let mut moves = Vec::with_capacity(batch.len());
         for settled in batch {
-            opted_out.extend(settled.opted_out);
+            refused.extend(settled.opted_out);
             unread.extend(settled.unread.map(|unclassified| *unclassified));
             providers.push(settled.provider);
             moves.push(settled.change);
@@ -163,7 +171,7 @@ impl OutcomeWriter {
             slots.push(settled.slot);
             streams.extend(settled.stream);
         }
-        if self.suppress_opt_outs(opted_out).await
+        if self.suppress(refused).await
             && self.store_unclassified(&unread).await
             && let Some(applied) = self.write(&moves).await
         {
@@ -191,21 +199,21 @@ impl OutcomeWriter {
         }
     }
 
-    /// Suppresses recipients, one statement per provider. Returns `false` if aborted; the outcomes must then not be
-    /// written, or the opt-outs would be lost.
-    async fn suppress_opt_outs(&self, mut opted_out: Vec<OptOut>) -> bool {
-        opted_out.sort();
+    /// Suppresses recipients, one statement per provider and reason. Returns `false` if aborted; the outcomes must then not be
+    /// written, or the suppressions would be lost.
+    async fn suppress(&self, mut refused: Vec<RefusedRecipient>) -> bool {
+        refused.sort_by(|a, b| a.group().cmp(&b.group()));
         let mut reconnect = Reconnect::default();
-        for group in opted_out.chunk_by(|a, b| (a.kind, &a.provider) == (b.kind, &b.provider)) {
+        for group in refused.chunk_by(|a, b| a.group() == b.group()) {
             let addresses: Vec<String> = group.iter().map(|one| one.address.clone()).collect();
             let cause = SuppressionCause {
-                reason: SuppressionReason::OptedOut,
+                reason: group[0].reason,
                 told_by: &group[0].provider,
                 detail: "refused a message",
             };
             while let Err(error) = self.ledger.suppress(group[0].kind, &addresses, cause).await {
                 self.metrics.ledger_errors.inc();
-                tracing::error!(%error, people = group.len(), "cannot add opted-out recipients to the suppression list; retrying");
+                tracing::error!(%error, people = group.len(), "cannot add refused recipients to the suppression list; retrying");
                 if !reconnect.pause(&self.abort).await {
                     return false;
                 }

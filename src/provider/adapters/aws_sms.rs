@@ -96,7 +96,7 @@ impl Adapter for AwsSms {
         if let Some(cause) = error.not_sent() {
             return response.not_sent(cause, &detail);
         }
-        match (&*error.name, &*error.reason) {
+        let outcome = match (&*error.name, &*error.reason) {
             ("ConflictException", "DESTINATION_PHONE_NUMBER_OPTED_OUT") => {
                 response.opted_out(&detail)
             }
@@ -131,7 +131,11 @@ impl Adapter for AwsSms {
                 _,
             ) => response.not_sent(NotSent::Account, &detail),
             _ => response.undocumented(&detail),
-        }
+        };
+        outcome.with_error_code(match &*error.reason {
+            "" => &error.name,
+            reason => reason,
+        })
     }
 
     fn credentials_test(&self) -> Option<Request> {
@@ -199,14 +203,11 @@ impl AwsSmsEvent {
         Some(Receipt {
             reference: Reference::parse(self.context),
             provider_id: self.message_id.as_deref().and_then(clean_id),
-            delivery,
-            opted_out: false,
             at: self
                 .event_timestamp
                 .and_then(DateTime::<Utc>::from_timestamp_millis),
             text: sanitize(&self.event_type, 100),
-            error_code: None,
-            beyond: ReceiptScope::Nothing,
+            ..status_receipt(delivery, &self.event_type)
         })
     }
 }

@@ -7,6 +7,7 @@ pub mod brevo;
 pub mod http;
 pub mod infobip;
 pub mod mailgun;
+mod paging;
 #[cfg(test)]
 pub(crate) mod pigeon;
 pub mod postmark;
@@ -15,6 +16,8 @@ pub mod resend;
 pub mod sendgrid;
 pub mod ses;
 pub mod smtp;
+mod span;
+mod status;
 pub mod twilio;
 pub mod vonage_sms;
 

@@ -7,12 +7,14 @@ pub(super) use std::time::Duration;
 pub(super) use serde::{Deserialize, Serialize};
 pub(super) use uuid::Uuid;
 
+pub(super) use super::status::{enhanced_code, scalar, status_receipt};
 pub(super) use crate::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
 pub(super) use crate::domain::notification::Kind;
 pub(super) use crate::domain::outcome::{Doubt, NotSent, Outcome};
 pub(super) use crate::domain::receipt::{Delivery, Receipt, ReceiptScope};
 pub(super) use crate::domain::sanitize::sanitize;
 pub(super) use crate::provider::base_url::BaseUrl;
+pub(super) use crate::provider::listing::LogListing;
 pub(super) use crate::provider::log::record_id;
 pub(super) use crate::provider::response::clean_id;
 pub(super) use crate::provider::service::Service;

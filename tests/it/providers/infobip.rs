@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::account::{Account, accepted, in_short, says};
 use super::fake::{Book, Fault, Reply, Seen};
 
-const SETTINGS: &str = r#"
+pub(super) const SETTINGS: &str = r#"
 kind = "infobip"
 host = "abc12.api.infobip.com"
 api_key = "env:API_KEY"
@@ -23,7 +23,7 @@ fn status(group: u32, id: u32) -> Value {
     json!({ "groupId": group, "groupName": "GROUP", "id": id, "name": "NAME", "description": "words" })
 }
 
-fn infobip(book: &mut Book, seen: &Seen) -> Reply {
+pub(super) fn infobip(book: &mut Book, seen: &Seen) -> Reply {
     if seen.header("authorization") != "App api_key" {
         return Reply::json(
             401,
@@ -168,6 +168,7 @@ async fn infobips_reports_count_with_user_and_password_and_come_in_batches() {
         [
             (Delivery::Delivered, false),
             (Delivery::Forwarded, false),
+            (Delivery::Undelivered, false),
             (Delivery::Undelivered, false)
         ]
     );

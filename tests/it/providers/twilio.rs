@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::account::{Account, accepted, found, in_short, says};
 use super::fake::{Book, Fault, Reply, Seen};
 
-const SETTINGS: &str = r#"
+pub(super) const SETTINGS: &str = r#"
 kind = "twilio"
 account_sid = "AC0123"
 secret = "env:TWILIO_TOKEN"
@@ -87,7 +87,7 @@ async fn twilio_takes_a_text_and_an_address_for_receipts_with_our_reference() {
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted("id-1"));
     let callback = format!(
-        "https://hooks.example.com/receipts/p?ref={}",
+        "https://hooks.example.com/receipts/p?ref={}#rc=5&rp=all",
         account.reference()
     );
     assert_eq!(
@@ -204,7 +204,11 @@ async fn twilios_log_is_read_until_it_is_too_old_and_a_page_that_fails_is_no_abs
 }
 
 /// Twilio's signature: over the address, and all fields by name.
-fn signature(algorithm: hmac::Algorithm, query: &str, fields: &[(&str, &str)]) -> String {
+pub(super) fn signature(
+    algorithm: hmac::Algorithm,
+    query: &str,
+    fields: &[(&str, &str)],
+) -> String {
     signature_at("hooks.example.com", algorithm, query, fields)
 }
 
@@ -224,7 +228,7 @@ fn signature_at(
     ))
 }
 
-fn form(fields: &[(&str, &str)]) -> String {
+pub(super) fn form(fields: &[(&str, &str)]) -> String {
     url::form_urlencoded::Serializer::new(String::new())
         .extend_pairs(fields)
         .finish()

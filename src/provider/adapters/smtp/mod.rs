@@ -17,6 +17,7 @@ use std::time::Duration;
 use secrecy::SecretString;
 use url::Url;
 
+use super::status::enhanced_code;
 use crate::domain::capability::Capability;
 use crate::domain::notification::Kind;
 use crate::domain::outcome::{NotSent, Outcome};
@@ -103,12 +104,14 @@ impl Adapter for Smtp {
 
     /// The status is the SMTP reply code.
     fn outcome(&self, response: &Response) -> Outcome {
+        let reply = String::from_utf8_lossy(&response.body);
+        let first_word = reply.split_whitespace().next().unwrap_or_default();
         let later = || Outcome::NotSent {
             cause: NotSent::NotProcessed,
             retry_after: Some(TRANSIENT_RETRY_DELAY),
             text: response.text(""),
         };
-        match (response.status, RejectionScope::of(response)) {
+        let outcome = match (response.status, RejectionScope::of(response)) {
             (200..=299, RejectionScope::Email) => Outcome::Accepted {
                 provider_id: reply::queue_id(&response.body),
                 already: false,
@@ -125,22 +128,29 @@ impl Adapter for Smtp {
                 response.not_sent(NotSent::Throttled, "")
             }
             (400..=499, _) => later(),
-            (500..=599, RejectionScope::Email)
-                if refusal::is_specific(&String::from_utf8_lossy(&response.body)) =>
-            {
+            (500..=599, RejectionScope::Email) if refusal::is_specific(&reply) => {
                 response.invalid("")
             }
             (500..=599, RejectionScope::Email) => response.refused(""),
+            // Without the reply's code, which could be taken for a hard bounce of the recipient.
+            (500..=599, RejectionScope::Sender) if refusal::is_bad_mailbox(first_word) => {
+                return response.bad_sender("");
+            }
             (500..=599, RejectionScope::Sender) => response.bad_sender(""),
             (500..=599, RejectionScope::Account) => response.not_sent(NotSent::Account, ""),
             // This may apply to one recipient or to all; the next emails will show which.
             (500..=599, RejectionScope::Relaying) => response.not_sent(NotSent::NotProcessed, ""),
             _ => response.undocumented(""),
-        }
+        };
+        outcome.with_error_code(enhanced_code(first_word).unwrap_or_default())
     }
 
     fn transport(&self) -> Option<&dyn Transport> {
         Some(&self.relay)
+    }
+
+    fn is_hard_bounce(&self, error_code: &str) -> bool {
+        refusal::is_bad_mailbox(error_code)
     }
 
     fn is_connection_limit(&self, text: &str) -> bool {

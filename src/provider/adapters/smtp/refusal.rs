@@ -59,6 +59,8 @@ const PHRASES: &[(RejectionScope, &[&str])] = &[
             "sender verify",
             "sender rejected",
             "sender denied",
+            "sender unknown",
+            "unknown sender",
             "verified sender",
             "address is not verified",
             "not owned by",
@@ -107,7 +109,17 @@ pub(super) fn scope_of(stage: RejectionScope, status: u16, text: &str) -> Reject
     if text.contains("STOREDRV.Submission") && text.contains("QuotaExceeded") {
         return RejectionScope::Account;
     }
+    // Some relays use these codes for the sender too, which must not suppress every recipient.
+    if text.split_whitespace().next().is_some_and(is_bad_mailbox) {
+        return by_phrase(text).unwrap_or(stage);
+    }
     by_code(text).or_else(|| by_phrase(text)).unwrap_or(stage)
+}
+
+/// Whether an enhanced status code means that the mailbox does not exist, has moved, or is in a domain that accepts no
+/// email. An unknown domain (5.1.2) may be a DNS fault, and a disabled or full mailbox (5.2.x) may recover.
+pub(super) fn is_bad_mailbox(code: &str) -> bool {
+    matches!(code, "5.1.1" | "5.1.6" | "5.1.10")
 }
 
 /// Whether a refusal of an email is known to be about it or its recipient, rather than assumed to be.

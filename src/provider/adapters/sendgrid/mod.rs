@@ -4,6 +4,9 @@
 //! Sources: <https://www.twilio.com/docs/sendgrid/api-reference/mail-send>, `…/email-logs`,
 //! `…/for-developers/tracking-events/event`, and the API descriptions of January 2026.
 
+mod listing;
+mod receipts;
+
 use std::collections::BTreeMap;
 
 use base64::Engine as _;
@@ -257,6 +260,10 @@ impl Adapter for SendGrid {
         LookupStep::among(ours, has_unreadable)
     }
 
+    fn listing(&self) -> Option<&dyn LogListing> {
+        Some(self)
+    }
+
     fn credentials_test(&self) -> Option<Request> {
         Some(Request::get(self.base.at("v3/scopes")).with_credentials(&self.key))
     }
@@ -281,7 +288,7 @@ impl Adapter for SendGrid {
             .map_err(|_| error)?;
         is_recent(timestamp, webhook.now, MAX_SIGNATURE_AGE)?;
         let events: Vec<&RawValue> = webhook.json()?;
-        let receipts = parse_events(&events).filter_map(SendGridEvent::receipt);
+        let receipts = parse_events(&events).filter_map(receipts::SendGridEvent::receipt);
         Ok(WebhookAction::of(receipts))
     }
 }
@@ -317,56 +324,4 @@ fn filter(lookup: &LookupQuery<'_>, to: &str) -> SendGridLogQuery {
          AND sg_message_id_created_at <= TIMESTAMP \"{until}\""
     );
     SendGridLogQuery { limit: 1000, query }
-}
-
-/// One event of a webhook batch. Custom arguments are top-level fields.
-#[derive(Deserialize)]
-struct SendGridEvent {
-    event: String,
-    /// For a bounce: `bounce`, or `blocked` if it may be temporary.
-    #[serde(rename = "type", default)]
-    kind: String,
-    email: Option<String>,
-    sg_message_id: Option<String>,
-    /// Unix time.
-    timestamp: Option<i64>,
-    #[serde(default)]
-    reason: String,
-    #[serde(rename = "ref")]
-    reference: Option<String>,
-}
-
-impl SendGridEvent {
-    fn receipt(self) -> Option<Receipt> {
-        let delivery = match (&*self.event, &*self.kind) {
-            ("processed" | "unsubscribe" | "group_unsubscribe", _) => Delivery::Accepted,
-            ("deferred", _) => Delivery::Forwarded,
-            ("delivered", _) => Delivery::Delivered,
-            ("bounce", "blocked") | ("dropped", _) => Delivery::Undelivered,
-            ("bounce", _) => Delivery::Bounced,
-            ("spamreport", _) => Delivery::Complained,
-            _ => return None,
-        };
-        // An asynchronous bounce has neither our reference nor a message id.
-        let id = self.sg_message_id.as_deref().unwrap_or_default();
-        let beyond = match (delivery, self.email.clone()) {
-            (Delivery::Bounced, Some(to)) if self.reference.is_none() && id.is_empty() => {
-                ReceiptScope::Of(to)
-            }
-            _ => ReceiptScope::Nothing,
-        };
-        let receipt = Receipt {
-            reference: self.reference.and_then(|text| text.parse().ok()),
-            provider_id: clean_id(base_id(id)),
-            delivery,
-            opted_out: self.event.ends_with("unsubscribe"),
-            at: self
-                .timestamp
-                .and_then(|at| DateTime::from_timestamp(at, 0)),
-            text: sanitize(&self.reason, 100),
-            error_code: None,
-            beyond,
-        };
-        Some(receipt.sent_to(self.email.as_deref()))
-    }
 }

@@ -5,9 +5,8 @@
 //! readable description of August 2026 (no idempotency token), and the developer guide's page on event
 //! data published to SNS.
 
-use std::collections::BTreeMap;
+mod receipts;
 
-use chrono::{DateTime, Utc};
 use email_encoding::headers::{rfc2047, writer::EmailWriter};
 
 use super::aws::sns::SnsTopic;
@@ -167,7 +166,7 @@ impl Adapter for Ses {
         if let Some(cause) = error.not_sent() {
             return response.not_sent(cause, &message);
         }
-        match &*error.name {
+        let outcome = match &*error.name {
             "AccountSuspendedException"
             | "SendingPausedException"
             | "LimitExceededException"
@@ -177,7 +176,8 @@ impl Adapter for Ses {
             "BadRequestException" => response.invalid(&message),
             "MessageRejected" => response.refused(&message),
             _ => response.undocumented(&message),
-        }
+        };
+        outcome.with_error_code(&error.name)
     }
 
     fn credentials_test(&self) -> Option<Request> {
@@ -196,7 +196,7 @@ impl Adapter for Ses {
             if !message.trim_start().starts_with('{') {
                 return Ok(Vec::new());
             }
-            let event: SesEvent = serde_json::from_str(message)
+            let event: receipts::SesEvent = serde_json::from_str(message)
                 .map_err(|_| WebhookError::InvalidPayload("not an email event".into()))?;
             Ok(event.receipt().into_iter().collect())
         })
@@ -216,104 +216,4 @@ fn in_ascii(mailbox: &str) -> String {
     let _ = rfc2047::encode(&name, &mut EmailWriter::new(&mut message, 0, 0, false));
     // Undo the header folding.
     format!("{} <{address}>", message.replace("\r\n", ""))
-}
-
-/// A configuration-set event, or an identity notification, which has no tags and calls its type `notificationType`.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct SesEvent {
-    #[serde(alias = "notificationType")]
-    event_type: String,
-    #[serde(default)]
-    mail: SesEventMail,
-    /// Keyed by the event type.
-    #[serde(
-        alias = "bounce",
-        alias = "complaint",
-        alias = "delivery",
-        alias = "deliveryDelay",
-        alias = "subscription",
-        default
-    )]
-    details: SesEventDetails,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct SesEventMail {
-    #[serde(default)]
-    destination: Vec<String>,
-    message_id: Option<String>,
-    /// The time of sending, not of the event.
-    timestamp: Option<DateTime<Utc>>,
-    #[serde(default)]
-    tags: BTreeMap<String, Vec<String>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct SesEventDetails {
-    timestamp: Option<DateTime<Utc>>,
-    bounce_type: String,
-    /// For a bounce or complaint. Our emails have one recipient.
-    #[serde(rename = "bouncedRecipients", alias = "complainedRecipients")]
-    recipients: Vec<SesRecipient>,
-    /// For a complaint, if the mailbox provider reports it.
-    complaint_feedback_type: Option<String>,
-    new_topic_preferences: SesPreferences,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct SesRecipient {
-    email_address: String,
-}
-
-/// Subscription preferences. Leaving a single topic is not an opt-out.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct SesPreferences {
-    unsubscribe_all: bool,
-}
-
-impl SesEvent {
-    fn receipt(self) -> Option<Receipt> {
-        let details = self.details;
-        let feedback = details.complaint_feedback_type.unwrap_or_default();
-        let delivery = match (&*self.event_type, &*details.bounce_type) {
-            ("Send" | "Subscription", _) => Delivery::Accepted,
-            ("DeliveryDelay", _) => Delivery::Forwarded,
-            ("Delivery", _) => Delivery::Delivered,
-            ("Bounce", "Permanent") => Delivery::Bounced,
-            ("Bounce" | "Reject" | "Rendering Failure", _) => Delivery::Undelivered,
-            // The recipient marked it as not spam.
-            ("Complaint", _) if feedback == "not-spam" => Delivery::Delivered,
-            ("Complaint", _) => Delivery::Complained,
-            _ => return None,
-        };
-        let tags = self.mail.tags.get(REFERENCE);
-        // An identity notification has no tags, and rows cannot be found by its id.
-        let recipient = details.recipients.first().map(|one| &one.email_address);
-        let beyond = match recipient.filter(|_| tags.is_none()) {
-            Some(recipient) => ReceiptScope::Of(recipient.clone()),
-            None => ReceiptScope::Nothing,
-        };
-        let receipt = Receipt {
-            reference: tags.and_then(|tags| tags.first()?.parse().ok()),
-            provider_id: self.mail.message_id.as_deref().and_then(clean_id),
-            delivery,
-            opted_out: details.new_topic_preferences.unsubscribe_all,
-            at: details.timestamp.or(self.mail.timestamp),
-            text: sanitize(&details.bounce_type, 100),
-            error_code: None,
-            beyond,
-        };
-        Some(
-            receipt.sent_to(
-                recipient
-                    .or(self.mail.destination.first())
-                    .map(String::as_str),
-            ),
-        )
-    }
 }

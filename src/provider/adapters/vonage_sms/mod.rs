@@ -3,16 +3,20 @@
 //! Sources: its OpenAPI description (2021, version 1.0.10), <https://developer.vonage.com/en/messaging/sms>
 //! (troubleshooting: the statuses), `/en/getting-started/concepts/signing-messages`.
 
+mod listing;
+
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
-use secrecy::SecretString;
+use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value;
 use url::{Url, form_urlencoded};
 
 use super::prelude::*;
 use crate::domain::segments::is_gsm;
 use crate::provider::webhook::{self, is_recent};
+
+const API_HOST: &str = "rest.nexmo.com";
 
 /// Vonage retries for 24 hours, possibly with the original signature.
 const MAX_SIGNATURE_AGE: Duration = Duration::from_secs(25 * 3600);
@@ -21,7 +25,8 @@ pub(crate) const SERVICE: Service = Service {
     name: "vonage-sms",
     carries: &[Kind::Sms],
     capability: Some(capability(true)),
-    remark: "Its log costs money for each record, so nuncio does not use it: without receipts, it cannot settle a lost response.",
+    remark: "Its log costs money for each record, so nuncio reads it only to reconcile: without receipts, it cannot \
+             settle a lost response on its own.",
     read,
 };
 
@@ -36,6 +41,8 @@ const fn capability(has_receipts: bool) -> Capability {
 
 struct VonageSms {
     base: BaseUrl,
+    /// The API key, which names the account in a report.
+    account: String,
     credentials: Credentials,
     /// Milliseconds.
     ttl: Option<String>,
@@ -44,7 +51,7 @@ struct VonageSms {
 }
 
 fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup {
-    let base = BaseUrl::read(section, common, "https://rest.nexmo.com");
+    let base = BaseUrl::read(section, common, &format!("https://{API_HOST}"));
     let key = section.secret("api_key").unwrap_or_default();
     let credentials = section.secret_as("api_secret", |secret| Credentials::basic(&key, secret));
     let validity = validity(section, 20..=7 * 86_400);
@@ -52,6 +59,7 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
     AdapterSetup::new(capability(receipts.is_some()), || {
         Some(Arc::new(VonageSms {
             base: base?,
+            account: key.expose_secret().to_owned(),
             credentials: credentials?,
             ttl: validity.map(|seconds| (seconds * 1000).to_string()),
             receipts,
@@ -109,7 +117,7 @@ impl Adapter for VonageSms {
             let detail = format!("only some segments were accepted: {detail}");
             return response.unknown(Doubt::Unclassified, &detail);
         }
-        match &*refused.status {
+        let outcome = match &*refused.status {
             // The rate or connection limit.
             "1" | "10" => response.not_sent(NotSent::Throttled, &detail),
             "15" => response.bad_sender(&detail),
@@ -122,7 +130,12 @@ impl Adapter for VonageSms {
             "2" | "3" | "13" | "22" => response.refused(&detail),
             "5" => response.unknown(Doubt::ServerError, &detail),
             _ => response.undocumented(&detail),
-        }
+        };
+        outcome.with_error_code(&refused.status)
+    }
+
+    fn listing(&self) -> Option<&dyn LogListing> {
+        Some(self)
     }
 
     fn credentials_test(&self) -> Option<Request> {
@@ -177,12 +190,6 @@ fn check(fields: &BTreeMap<String, String>, secret: &SecretString) -> Result<(),
 
 fn receipt(fields: &BTreeMap<String, String>) -> Option<Receipt> {
     let field = |name| fields.get(name).map(String::as_str);
-    let delivery = match field("status")? {
-        "accepted" | "buffered" | "unknown" => Delivery::Forwarded,
-        "delivered" => Delivery::Delivered,
-        "expired" | "failed" | "rejected" => Delivery::Undelivered,
-        _ => return None,
-    };
     let at = field("timestamp").and_then(|seconds| seconds.parse().ok());
     let reference = field("client-ref").and_then(|text| text.parse().ok());
     // Each segment has its own id, which must not look like a duplicate message.
@@ -190,11 +197,21 @@ fn receipt(fields: &BTreeMap<String, String>) -> Option<Receipt> {
     Some(Receipt {
         reference,
         provider_id: id.and_then(clean_id),
-        delivery,
-        opted_out: false,
         at: at.and_then(|at| DateTime::<Utc>::from_timestamp(at, 0)),
-        text: sanitize(field("err-code").unwrap_or_default(), 100),
-        error_code: None,
-        beyond: ReceiptScope::Nothing,
+        ..parse_status(field("status")?, field("err-code").unwrap_or_default())?
+    })
+}
+
+/// Interprets the status and error code of a receipt or a log record.
+fn parse_status(status: &str, code: &str) -> Option<Receipt> {
+    let delivery = match status {
+        "accepted" | "buffered" | "unknown" => Delivery::Forwarded,
+        "delivered" => Delivery::Delivered,
+        "expired" | "failed" | "rejected" | "deleted" => Delivery::Undelivered,
+        _ => return None,
+    };
+    Some(Receipt {
+        text: sanitize(code, 100),
+        ..status_receipt(delivery, code)
     })
 }

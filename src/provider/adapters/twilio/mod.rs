@@ -3,15 +3,16 @@
 //!
 //! Sources: its OpenAPI description of April 2026 (Messages), <https://www.twilio.com/docs/api/errors>
 //! (20429: "never processed"; 20500: texts may have been sent), `/docs/usage/security` and
-//! `/docs/usage/webhooks/webhook-shared-keys` (signatures), `/docs/global-infrastructure/api-domain-migration-guide`
+//! `/docs/usage/webhooks/webhook-shared-keys` (signatures), `/docs/usage/webhooks/webhooks-connection-overrides`,
+//! `/docs/global-infrastructure/api-domain-migration-guide`
 //! (addresses of regions).
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+mod listing;
+mod receipts;
+
 use chrono::{DateTime, FixedOffset, TimeDelta};
-use ring::hmac;
-use secrecy::{ExposeSecret, SecretString};
-use url::{Position, Url, form_urlencoded};
+use secrecy::SecretString;
+use url::{Url, form_urlencoded};
 
 use super::prelude::*;
 use crate::domain::recipient::phone;
@@ -30,6 +31,10 @@ const RETENTION: Duration = Duration::from_secs(400 * 86_400);
 const PAGE: &str = "20";
 /// Records are sorted newest first by Twilio's own criterion, so one extra day is read.
 const SPARE: TimeDelta = TimeDelta::days(1);
+
+/// Makes Twilio retry a callback up to five times, its maximum, after any failure. By default it retries only a
+/// connection that timed out. Twilio neither sends nor signs this fragment.
+const CONNECTION_OVERRIDES: &str = "rc=5&rp=all";
 
 /// The regions, each with its default edge location.
 const EDGES: [(&str, &str); 4] = [
@@ -155,6 +160,7 @@ impl Adapter for Twilio {
             let mut url = url.clone();
             let reference = message.send_key.to_string();
             url.query_pairs_mut().append_pair(REFERENCE, &reference);
+            url.set_fragment(Some(CONNECTION_OVERRIDES));
             url.to_string()
         });
         let fields = [
@@ -186,7 +192,7 @@ impl Adapter for Twilio {
             };
         };
         let detail = format!("{} {}", error.code, error.message);
-        match (response.status, error.code) {
+        let outcome = match (response.status, error.code) {
             (429, _) => response.not_sent(NotSent::Throttled, &detail),
             // The sender's queue is full.
             (400, 21611) => response.not_sent(NotSent::Throttled, &detail),
@@ -205,7 +211,8 @@ impl Adapter for Twilio {
             ) => response.invalid(&detail),
             (400, _) => response.refused(&detail),
             _ => response.undocumented(&detail),
-        }
+        };
+        outcome.with_error_code(&error.code.to_string())
     }
 
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
@@ -247,6 +254,10 @@ impl Adapter for Twilio {
         }
     }
 
+    fn listing(&self) -> Option<&dyn LogListing> {
+        Some(self)
+    }
+
     fn credentials_test(&self) -> Option<Request> {
         let url = self.base.query(&self.messages, [("PageSize", "1")]);
         Some(Request::get(url).with_credentials(&self.credentials))
@@ -259,8 +270,8 @@ impl Adapter for Twilio {
     ) -> Result<WebhookAction, WebhookError> {
         let (secret, _) = self.receipts.as_ref().ok_or(WebhookError::NotConfigured)?;
         let fields: Vec<_> = form_urlencoded::parse(webhook.body).into_owned().collect();
-        check(webhook, &fields, secret)?;
-        Ok(WebhookAction::of(receipt(webhook.url, &fields)))
+        receipts::verify(webhook, &fields, secret)?;
+        Ok(WebhookAction::of(receipts::parse(webhook.url, &fields)))
     }
 }
 
@@ -303,74 +314,4 @@ impl TwilioMessage {
             && senders.contains(&Some(&sender))
             && (body.is_empty() || smart_encoding::matches(text, body)))
     }
-}
-
-/// The signature covers the URL and all fields, sorted by name. With a user-created shared key, a header names the
-/// algorithm.
-fn check(
-    webhook: &WebhookRequest<'_>,
-    fields: &[(String, String)],
-    secret: &SecretString,
-) -> Result<(), WebhookError> {
-    let signature = webhook.signature_header("x-twilio-signature")?;
-    let algorithm = match webhook.header("x-twilio-webhooks-signature-settings") {
-        Some(settings) if settings.contains("algorithm=HMAC_SHA256") => hmac::HMAC_SHA256,
-        Some(settings) if !settings.contains("algorithm=HMAC_SHA1") => {
-            return Err(WebhookError::Unauthenticated("unknown signature algorithm"));
-        }
-        _ => hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
-    };
-    let mut fields: Vec<_> = fields.iter().collect();
-    fields.sort();
-    fields.dedup();
-    let fields = fields.iter().map(|(name, value)| format!("{name}{value}"));
-    let fields: String = fields.collect();
-    let key = hmac::Key::new(algorithm, secret.expose_secret().as_bytes());
-    let signature = STANDARD.decode(signature).unwrap_or_default();
-    let is_over =
-        |url: &String| hmac::verify(&key, format!("{url}{fields}").as_bytes(), &signature).is_ok();
-    match with_and_without_port(webhook.url).iter().any(is_over) {
-        true => Ok(()),
-        false => Err(WebhookError::Unauthenticated("wrong signature")),
-    }
-}
-
-/// Twilio may sign the URL with or without its port. Its own SDKs accept both.
-fn with_and_without_port(url: &Url) -> [String; 2] {
-    let (host, path) = (&url[..Position::AfterHost], &url[Position::BeforePath..]);
-    let port = url.port_or_known_default().unwrap_or_default();
-    [format!("{host}{path}"), format!("{host}:{port}{path}")]
-}
-
-fn receipt(url: &Url, fields: &[(String, String)]) -> Option<Receipt> {
-    let field = |wanted| {
-        fields
-            .iter()
-            .find_map(|(name, value)| (name == wanted).then_some(&**value))
-    };
-    let delivery = match field("MessageStatus")? {
-        "accepted" | "scheduled" | "queued" | "sending" => Delivery::Accepted,
-        "sent" => Delivery::Forwarded,
-        "delivered" | "read" => Delivery::Delivered,
-        "undelivered" | "failed" | "canceled" => Delivery::Undelivered,
-        _ => return None,
-    };
-    let mut query = url.query_pairs();
-    let reference = query.find_map(|(name, value)| (name == REFERENCE).then_some(value));
-    let code = field("ErrorCode").unwrap_or_default();
-    let receipt = Receipt {
-        reference: reference.and_then(|text| text.parse().ok()),
-        provider_id: field("MessageSid").and_then(clean_id),
-        delivery,
-        opted_out: code == "21610",
-        at: None,
-        text: sanitize(code, 100),
-        error_code: None,
-        beyond: match code {
-            // Suspended, or out of credit.
-            "30002" => ReceiptScope::Account,
-            _ => ReceiptScope::Nothing,
-        },
-    };
-    Some(receipt.sent_to(field("To")))
 }

@@ -4,9 +4,11 @@
 //! `/developer/api/overview` (error codes), `/support/article/1125-custom-metadata-faq`, and
 //! `/support/article/what-is-an-idempotency-key`, which says that there is none.
 
+mod listing;
+mod receipts;
+
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, Utc};
 use reqwest::header::{ACCEPT, HeaderName, HeaderValue};
 
 use super::prelude::*;
@@ -149,7 +151,7 @@ impl Adapter for Postmark {
             };
         };
         let detail = format!("{} {}", text.error_code, text.message);
-        match (response.status, text.error_code) {
+        let outcome = match (response.status, text.error_code) {
             (200, 0) => response.accepted(text.message_id.as_deref()),
             (429, _) => response.not_sent(NotSent::Throttled, &detail),
             // The sender is unknown or unconfirmed.
@@ -163,7 +165,8 @@ impl Adapter for Postmark {
             // An invalid address or body.
             (422, 300..=399 | 402 | 403 | 409) | (413, _) => response.invalid(&detail),
             _ => response.undocumented(&detail),
-        }
+        };
+        outcome.with_error_code(&text.error_code.to_string())
     }
 
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
@@ -191,6 +194,10 @@ impl Adapter for Postmark {
         LookupStep::by_reference(ids.collect(), found.total_count > 0)
     }
 
+    fn listing(&self) -> Option<&dyn LogListing> {
+        Some(self)
+    }
+
     fn credentials_test(&self) -> Option<Request> {
         Some(self.signed(Request::get(self.base.at("server"))))
     }
@@ -207,7 +214,7 @@ impl Adapter for Postmark {
     ) -> Result<WebhookAction, WebhookError> {
         let expected = self.receipts.as_ref().ok_or(WebhookError::NotConfigured)?;
         expected.check(webhook.headers)?;
-        let event: PostmarkEvent = webhook.json()?;
+        let event: receipts::PostmarkEvent = webhook.json()?;
         Ok(WebhookAction::of(event.receipt()))
     }
 }
@@ -217,76 +224,5 @@ impl Postmark {
         request
             .header(ACCEPT, HeaderValue::from_static("application/json"))
             .with_credentials(&self.token)
-    }
-}
-
-/// A webhook body: one event.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct PostmarkEvent {
-    record_type: String,
-    #[serde(rename = "MessageID")]
-    message_id: Option<String>,
-    #[serde(default)]
-    metadata: BTreeMap<String, serde_json::Value>,
-    /// For a bounce: `HardBounce`, `SoftBounce`, `Transient`, …
-    #[serde(rename = "Type")]
-    bounce: Option<String>,
-    /// The recipient of a bounce or a complaint.
-    email: Option<String>,
-    /// For a subscription change.
-    suppress_sending: Option<bool>,
-    recipient: Option<String>,
-    /// `ManualSuppression` is an unsubscription if `origin` is `Recipient`.
-    suppression_reason: Option<String>,
-    /// Any origin other than `Recipient` means that the account's owner blocked the address.
-    origin: Option<String>,
-    delivered_at: Option<DateTime<Utc>>,
-    bounced_at: Option<DateTime<Utc>>,
-    changed_at: Option<DateTime<Utc>>,
-}
-
-impl PostmarkEvent {
-    fn receipt(self) -> Option<Receipt> {
-        if self.record_type == "SubscriptionChange" && self.suppress_sending == Some(false) {
-            return Some(Receipt {
-                reference: None,
-                provider_id: None,
-                delivery: Delivery::Accepted,
-                opted_out: false,
-                at: self.changed_at,
-                text: String::new(),
-                error_code: None,
-                beyond: ReceiptScope::Unsuppressed(self.recipient?),
-            });
-        }
-        let bounce = self.bounce.as_deref().unwrap_or_default();
-        let delivery = match (&*self.record_type, bounce) {
-            ("Delivery", _) => Delivery::Delivered,
-            ("Bounce", "HardBounce" | "BadEmailAddress") => Delivery::Bounced,
-            ("Bounce", "SpamComplaint") | ("SpamComplaint", _) => Delivery::Complained,
-            // Postmark retries these, or only warns of a delay.
-            ("Bounce", "Transient" | "DnsError" | "SoftBounce") => Delivery::Forwarded,
-            ("Bounce", _) => Delivery::Undelivered,
-            ("SubscriptionChange", _) if self.suppress_sending == Some(true) => Delivery::Accepted,
-            _ => return None,
-        };
-        let change = (self.suppression_reason.as_deref(), self.origin.as_deref());
-        let unsubscribed = change == (Some("ManualSuppression"), Some("Recipient"));
-        let reference = self
-            .metadata
-            .get(REFERENCE)
-            .and_then(|value| value.as_str());
-        let receipt = Receipt {
-            reference: reference.and_then(|text| Uuid::parse_str(text).ok()),
-            provider_id: self.message_id.as_deref().and_then(clean_id),
-            delivery,
-            opted_out: unsubscribed && self.record_type == "SubscriptionChange",
-            at: self.delivered_at.or(self.bounced_at).or(self.changed_at),
-            text: sanitize(bounce, 100),
-            error_code: None,
-            beyond: ReceiptScope::Nothing,
-        };
-        Some(receipt.sent_to(self.email.or(self.recipient).as_deref()))
     }
 }

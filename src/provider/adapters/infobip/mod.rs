@@ -4,9 +4,11 @@
 //! `/docs/essentials/api-essentials/response-status-and-error-codes`,
 //! `/docs/api/platform/subscriptions-api` (delivery reports).
 
+mod listing;
+mod receipts;
+
 use std::borrow::Cow;
 
-use chrono::{DateTime, Utc};
 use reqwest::header::AUTHORIZATION;
 use secrecy::ExposeSecret;
 use serde_json::value::RawValue;
@@ -158,6 +160,9 @@ struct InfobipMessage<'a> {
     message_id: Cow<'a, str>,
     status: InfobipStatus<'a>,
     done_at: Option<String>,
+    /// Why delivery failed, in more detail than the status.
+    #[serde(default)]
+    error: serde_json::Value,
 }
 
 #[derive(Deserialize)]
@@ -177,6 +182,9 @@ const UNDELIVERABLE: u32 = 2;
 const DELIVERED: u32 = 3;
 const EXPIRED: u32 = 4;
 const REJECTED: u32 = 5;
+
+/// The status of a request that reused a message id.
+const DUPLICATE_ID: u32 = 23;
 
 impl Adapter for Infobip {
     fn capability(&self) -> Capability {
@@ -208,21 +216,23 @@ impl Adapter for Infobip {
         let taken = response.success_json::<InfobipResponse<'_>>();
         let Some([message]) = taken.as_ref().map(|taken| &*taken.messages) else {
             let problem = response.json::<InfobipError>();
-            let detail =
-                problem.map(|problem| format!("{} {}", problem.error_code, problem.description));
+            let code = problem.as_ref().map_or("", |problem| &problem.error_code);
+            let detail = problem
+                .as_ref()
+                .map(|problem| format!("{} {}", problem.error_code, problem.description));
             return match (response.status, detail) {
                 (429, detail) => response.not_sent(NotSent::Throttled, &detail.unwrap_or_default()),
-                (400, Some(detail)) => response.refused(&detail),
+                (400, Some(detail)) => response.refused(&detail).with_error_code(code),
                 (_, detail) => response.undocumented(&detail.unwrap_or_default()),
             };
         };
         let status = &message.status;
         let detail = format!("{} {} {}", status.id, status.name, status.description);
-        match (status.group_id, status.id) {
+        let outcome = match (status.group_id, status.id) {
             (PENDING | DELIVERED, _) => response.accepted(Some(&message.message_id)),
             // The id was used before, perhaps by a refused request. The log can tell; if it shows no acceptance, the
             // message needs a new id.
-            (REJECTED, 23) => response.unknown(Doubt::ReplayedFailure, &detail),
+            (REJECTED, DUPLICATE_ID) => response.unknown(Doubt::ReplayedFailure, &detail),
             // The hourly limit for this number, or a retryable fault.
             (REJECTED, 20 | 21 | 100) => response.not_sent(NotSent::NotProcessed, &detail),
             // The sender is unregistered or blocked.
@@ -234,7 +244,8 @@ impl Adapter for Infobip {
             (REJECTED, 6 | 8 | 10 | 14 | 18 | 51 | 52) => response.invalid(&detail),
             (REJECTED, _) => response.refused(&detail),
             _ => response.undocumented(&detail),
-        }
+        };
+        outcome.with_error_code(&status.name)
     }
 
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
@@ -259,6 +270,10 @@ impl Adapter for Infobip {
         "120/m".parse().ok()
     }
 
+    fn listing(&self) -> Option<&dyn LogListing> {
+        Some(self)
+    }
+
     fn credentials_test(&self) -> Option<Request> {
         let url = self.base.query("sms/3/logs", [("limit", "1")]);
         Some(Request::get(url).with_credentials(&self.key))
@@ -277,34 +292,7 @@ impl Adapter for Infobip {
         let expected = self.receipts.as_ref().ok_or(WebhookError::NotConfigured)?;
         expected.check(webhook.headers)?;
         let report: InfobipReport<'_> = webhook.json()?;
-        let receipts = parse_events(&report.results).filter_map(InfobipMessage::receipt);
+        let receipts = parse_events(&report.results).filter_map(receipts::parse);
         Ok(WebhookAction::of(receipts))
-    }
-}
-
-impl InfobipMessage<'_> {
-    fn receipt(self) -> Option<Receipt> {
-        let delivery = match (self.status.group_id, self.status.id) {
-            // Delivered to the carrier, which reports nothing further.
-            (PENDING, _) | (DELIVERED, 2) => Delivery::Forwarded,
-            (DELIVERED, _) => Delivery::Delivered,
-            (UNDELIVERABLE | EXPIRED, _) => Delivery::Undelivered,
-            // A receipt proves acceptance, so a rejected message must not yield one: a message waiting for credit would
-            // count as sent.
-            _ => return None,
-        };
-        // As in 2026-12-17T09:00:01.000+0000.
-        let at = self.done_at.as_deref();
-        let at = at.and_then(|at| DateTime::parse_from_str(at, "%Y-%m-%dT%H:%M:%S%.f%z").ok());
-        Some(Receipt {
-            reference: self.message_id.parse().ok(),
-            provider_id: clean_id(&self.message_id),
-            delivery,
-            opted_out: false,
-            at: at.map(|at| at.with_timezone(&Utc)),
-            text: sanitize(&*self.status.name, 100),
-            error_code: None,
-            beyond: ReceiptScope::Nothing,
-        })
     }
 }

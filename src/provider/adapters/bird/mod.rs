@@ -4,6 +4,8 @@
 //! `/docs/guides/sms/opt-outs-and-keywords`, and its SDKs of August and October 2026. The older MessageBird API is not
 //! supported.
 
+mod listing;
+
 use chrono::{DateTime, Utc};
 
 use super::prelude::*;
@@ -161,7 +163,7 @@ impl Adapter for Bird {
             }
             None => Default::default(),
         };
-        match (response.status, &*code) {
+        let outcome = match (response.status, &*code) {
             // Opted out of this sender, or of the whole workspace.
             (400..=499, "E12077" | "E25000") => response.opted_out(&detail),
             (409, "E01004") => response.unknown(Doubt::InProgress, &detail),
@@ -179,7 +181,8 @@ impl Adapter for Bird {
             // A server error releases the key, so a replay would be a new message. Only a lookup is safe.
             (500.., _) => response.unknown(Doubt::ReplayedFailure, &detail),
             _ => response.undocumented(&detail),
-        }
+        };
+        outcome.with_error_code(&code)
     }
 
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
@@ -206,6 +209,10 @@ impl Adapter for Bird {
         query.extend(cursor.as_deref().map(|cursor| ("starting_after", cursor)));
         let url = self.base.query("v1/sms/messages", query);
         LookupStep::get(url, &self.key)
+    }
+
+    fn listing(&self) -> Option<&dyn LogListing> {
+        Some(self)
     }
 
     fn credentials_test(&self) -> Option<Request> {
@@ -251,27 +258,29 @@ struct BirdDeliveryError {
 
 impl BirdEvent {
     fn receipt(self) -> Option<Receipt> {
-        let delivery = match &*self.kind {
-            "sms.accepted" => Delivery::Accepted,
-            "sms.sent" => Delivery::Forwarded,
-            "sms.delivered" => Delivery::Delivered,
-            "sms.undelivered" | "sms.failed" | "sms.rejected" | "sms.expired" => {
-                Delivery::Undelivered
-            }
-            _ => return None,
-        };
-        let why = self.data.error.map(|error| error.code);
-        let why = why.unwrap_or_default();
         let receipt = Receipt {
             reference: Reference::parse(self.data.metadata),
             provider_id: self.data.sms_id.as_deref().and_then(clean_id),
-            delivery,
-            opted_out: why == "recipient_opted_out",
             at: self.timestamp,
-            text: sanitize(&why, 100),
-            error_code: None,
-            beyond: ReceiptScope::Nothing,
+            ..parse_status(self.kind.strip_prefix("sms.")?, self.data.error)?
         };
         Some(receipt.sent_to(self.data.to.as_str()))
     }
+}
+
+/// Interprets the status of an event or a listed message.
+fn parse_status(status: &str, error: Option<BirdDeliveryError>) -> Option<Receipt> {
+    let delivery = match status {
+        "accepted" => Delivery::Accepted,
+        "sent" => Delivery::Forwarded,
+        "delivered" => Delivery::Delivered,
+        "undelivered" | "failed" | "rejected" | "expired" | "canceled" => Delivery::Undelivered,
+        _ => return None,
+    };
+    let code = error.map(|error| error.code).unwrap_or_default();
+    Some(Receipt {
+        opted_out: code == "recipient_opted_out",
+        text: sanitize(&code, 100),
+        ..status_receipt(delivery, &code)
+    })
 }

@@ -5,9 +5,11 @@
 //! minutes), `/changelog/email-api-now-supports-idempotency` (15 minutes), its libraries of 2026 (Idempotency-Key),
 //! `/reference/sendtransacemail`, `/reference/getemaileventreport`.
 
+mod listing;
+mod receipts;
+
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, Utc};
 use reqwest::header::HeaderName;
 use serde_json::Value;
 
@@ -185,7 +187,7 @@ impl Adapter for Brevo {
             Some(error) => (&*error.code, format!("{} {}", error.code, error.message)),
             None => ("", String::new()),
         };
-        match (response.status, code) {
+        let outcome = match (response.status, code) {
             // No parameter is sent twice, so this refers to the key. The earlier request may have been refused; only
             // the log can tell.
             (400..=499, "duplicate_parameter" | "duplicate_request") => {
@@ -202,7 +204,8 @@ impl Adapter for Brevo {
                 response.refused(&message)
             }
             _ => response.undocumented(&message),
-        }
+        };
+        outcome.with_error_code(code)
     }
 
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
@@ -226,6 +229,10 @@ impl Adapter for Brevo {
         "300/h".parse().ok()
     }
 
+    fn listing(&self) -> Option<&dyn LogListing> {
+        Some(self)
+    }
+
     fn credentials_test(&self) -> Option<Request> {
         Some(Request::get(self.base.at("v3/account")).with_credentials(&self.key))
     }
@@ -242,63 +249,11 @@ impl Adapter for Brevo {
     ) -> Result<WebhookAction, WebhookError> {
         let expected = self.receipts.as_ref().ok_or(WebhookError::NotConfigured)?;
         expected.check(webhook.headers)?;
-        let event: BrevoEvent = webhook.json()?;
+        let event: receipts::BrevoEvent = webhook.json()?;
         Ok(WebhookAction::of(event.receipt()))
     }
 }
 
 fn is_about_the_sender(message: &str) -> bool {
     message.contains("the sender you used")
-}
-
-/// A webhook body: one event.
-#[derive(Deserialize)]
-struct BrevoEvent {
-    email: Option<String>,
-    event: String,
-    #[serde(rename = "message-id")]
-    message_id: Option<String>,
-    #[serde(default)]
-    tags: Value,
-    /// Replaces `tags` in some events, such as an unsubscription. May be a list encoded as a string.
-    #[serde(default)]
-    tag: Value,
-    /// Unix time.
-    ts_event: Option<i64>,
-    reason: Option<String>,
-}
-
-impl BrevoEvent {
-    fn receipt(self) -> Option<Receipt> {
-        let tags = format!("{} {}", self.tags, self.tag);
-        let mut message = tags.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
-        let reason = self.reason.unwrap_or_default();
-        // An email from an unverified sender is accepted first, and rejected by a later event.
-        let beyond = match self.event == "error" && is_about_the_sender(&reason) {
-            true => ReceiptScope::Sender,
-            false => ReceiptScope::Nothing,
-        };
-        let delivery = match &*self.event {
-            "request" | "unsubscribed" => Delivery::Accepted,
-            "deferred" | "soft_bounce" => Delivery::Forwarded,
-            "delivered" => Delivery::Delivered,
-            "hard_bounce" | "invalid_email" => Delivery::Bounced,
-            "blocked" | "error" => Delivery::Undelivered,
-            "spam" | "complaint" => Delivery::Complained,
-            _ => return None,
-        };
-        let receipt = Receipt {
-            reference: message.find_map(|tag| tag.parse().ok()),
-            provider_id: self.message_id.as_deref().and_then(clean_id),
-            delivery,
-            opted_out: self.event == "unsubscribed",
-            at: self
-                .ts_event
-                .and_then(|at| DateTime::<Utc>::from_timestamp(at, 0)),
-            text: sanitize(reason, 100),
-            error_code: None,
-            beyond,
-        };
-        Some(receipt.sent_to(self.email.as_deref()))
-    }
 }

@@ -3,16 +3,21 @@
 //! Sources: <https://resend.com/docs/dashboard/emails/idempotency-keys>, `/api-reference/errors`,
 //! `/docs/webhooks/event-types`, and its OpenAPI description of August 2026.
 
+mod listing;
+
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
 use serde_json::Value;
 
 use super::prelude::*;
+use crate::domain::rate::Rate;
 use crate::provider::standard_webhooks::{SVIX, SigningSecret};
 
 /// Documented.
 const WINDOW: Duration = Duration::from_secs(24 * 3600);
+/// The default `retention` of the list of emails.
+const RETENTION: Duration = Duration::from_secs(30 * 86_400);
 
 pub(crate) const SERVICE: Service = Service {
     name: "resend",
@@ -35,17 +40,20 @@ const fn capability(has_receipts: bool) -> Capability {
 struct Resend {
     base: BaseUrl,
     key: Credentials,
+    retention: Duration,
     signing: Option<SigningSecret>,
 }
 
 fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup {
     let base = BaseUrl::read(section, common, "https://api.resend.com");
     let key = section.secret_as("api_key", Credentials::bearer);
+    let retention = section.optional("retention", values::long_duration);
     let signing = SigningSecret::read(section, common);
     AdapterSetup::new(capability(signing.is_some()), || {
         Some(Arc::new(Resend {
             base: base?,
             key: key?,
+            retention: retention.unwrap_or(RETENTION),
             signing,
         }))
     })
@@ -115,7 +123,7 @@ impl Adapter for Resend {
             return response.undocumented("");
         };
         let detail = format!("{} {}", error.name, error.message);
-        match (response.status, &*error.name) {
+        let outcome = match (response.status, &*error.name) {
             (409, "concurrent_idempotent_requests") => response.unknown(Doubt::InProgress, &detail),
             (409, "invalid_idempotent_request") => response.unknown(Doubt::KeyMismatch, &detail),
             (_, "daily_quota_exceeded" | "monthly_quota_exceeded") => {
@@ -129,7 +137,17 @@ impl Adapter for Resend {
             (401 | 403, _) => response.not_sent(NotSent::Account, &detail),
             (400 | 422, _) => response.refused(&detail),
             _ => response.undocumented(&detail),
-        }
+        };
+        outcome.with_error_code(&error.name)
+    }
+
+    fn listing(&self) -> Option<&dyn LogListing> {
+        Some(self)
+    }
+
+    /// Listing shares the team's rate limit, a few requests per second, with sending.
+    fn lookup_rate(&self) -> Option<Rate> {
+        "1/s".parse().ok()
     }
 
     fn credentials_test(&self) -> Option<Request> {
@@ -174,7 +192,7 @@ struct ResendEventData {
     #[serde(default)]
     tags: ResendTags,
     #[serde(default)]
-    bounce: BTreeMap<String, Value>,
+    bounce: Value,
 }
 
 /// Both a map and the request's list format have been observed.
@@ -208,28 +226,33 @@ impl ResendTags {
 
 impl ResendEvent {
     fn receipt(self) -> Option<Receipt> {
-        let of_bounce = |name| self.data.bounce.get(name).and_then(Value::as_str);
-        let delivery = match (&*self.kind, of_bounce("type")) {
-            ("email.sent", _) => Delivery::Accepted,
-            ("email.delivery_delayed", _) => Delivery::Forwarded,
-            ("email.delivered", _) => Delivery::Delivered,
-            ("email.bounced", Some("Permanent")) => Delivery::Bounced,
-            // A full mailbox, or an unknown reason.
-            ("email.bounced" | "email.failed" | "email.suppressed", _) => Delivery::Undelivered,
-            ("email.complained", _) => Delivery::Complained,
-            _ => return None,
-        };
-        let why = of_bounce("subType");
         let receipt = Receipt {
             reference: self.data.tags.reference(),
             provider_id: self.data.email_id.as_deref().and_then(clean_id),
-            delivery,
-            opted_out: false,
             at: self.created_at,
-            text: sanitize(why.unwrap_or_default(), 100),
-            error_code: None,
-            beyond: ReceiptScope::Nothing,
+            ..parse_status(self.kind.strip_prefix("email.")?, &self.data.bounce)?
         };
         Some(receipt.sent_to(self.data.to[0].as_str()))
     }
+}
+
+/// Interprets an event, or the last event of a listed email.
+fn parse_status(event: &str, bounce: &Value) -> Option<Receipt> {
+    let (kind, subtype) = (bounce["type"].as_str(), scalar(&bounce["subType"]));
+    let delivery = match (event, kind) {
+        ("sent" | "queued" | "scheduled", _) => Delivery::Accepted,
+        ("delivery_delayed", _) => Delivery::Forwarded,
+        ("delivered", _) => Delivery::Delivered,
+        ("bounced", Some("Permanent")) => Delivery::Bounced,
+        // A full mailbox, or an unknown reason.
+        ("bounced" | "failed" | "suppressed" | "canceled", _) => Delivery::Undelivered,
+        ("complained", _) => Delivery::Complained,
+        _ => return None,
+    };
+    let code = kind.map(|kind| format!("{kind}/{subtype}"));
+    let code = code.as_deref().unwrap_or(event);
+    Some(Receipt {
+        text: sanitize(&subtype, 100),
+        ..status_receipt(delivery, code.trim_end_matches('/'))
+    })
 }

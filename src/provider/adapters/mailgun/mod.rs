@@ -4,12 +4,12 @@
 //! page on polling events (a page of the log can be trusted once it is half an hour old), and on
 //! securing webhooks.
 
-use std::collections::BTreeMap;
+mod event;
+mod listing;
 
-use chrono::{DateTime, Utc};
 use secrecy::SecretString;
-use serde_json::Value;
 
+use self::event::MailgunEvent;
 use super::prelude::*;
 use crate::provider::log::spellings;
 use crate::provider::webhook::{self, is_recent};
@@ -111,60 +111,6 @@ struct Paging {
     next: String,
 }
 
-/// One event, in the log and in a receipt.
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct MailgunEvent {
-    recipient: Option<String>,
-    event: String,
-    /// For a failure: `permanent` or `temporary`.
-    #[serde(default)]
-    severity: String,
-    #[serde(default)]
-    reason: String,
-    /// Unix time, with a fraction.
-    timestamp: Option<f64>,
-    #[serde(default)]
-    message: MailgunMessage,
-    #[serde(default)]
-    user_variables: BTreeMap<String, Value>,
-}
-
-#[derive(Default, Deserialize)]
-struct MailgunMessage {
-    #[serde(default)]
-    headers: BTreeMap<String, Value>,
-}
-
-impl MailgunEvent {
-    fn reference(&self) -> &str {
-        let value = self.user_variables.get(REFERENCE);
-        value.and_then(Value::as_str).unwrap_or_default()
-    }
-
-    /// Whether the event has our reference. `None` if it has no variables, although all our emails do.
-    fn is_ours(&self, reference: &str) -> Option<bool> {
-        (!self.user_variables.is_empty()).then(|| self.reference() == reference)
-    }
-
-    /// Whether its time allows it to be our email's `accepted` event.
-    fn is_within(&self, lookup: &LookupQuery<'_>) -> bool {
-        let (from, until) = lookup.time_range();
-        self.at().is_none_or(|at| from <= at && at <= until)
-    }
-
-    fn at(&self) -> Option<DateTime<Utc>> {
-        #[expect(clippy::cast_possible_truncation, reason = "whole seconds are wanted")]
-        let seconds = self.timestamp? as i64;
-        DateTime::from_timestamp(seconds, 0)
-    }
-
-    /// The id of the send response, without its angle brackets.
-    fn message_id(&self) -> Option<String> {
-        clean_id(self.message.headers.get("message-id")?.as_str()?)
-    }
-}
-
 impl Adapter for Mailgun {
     fn capability(&self) -> Capability {
         self.capability
@@ -260,6 +206,10 @@ impl Adapter for Mailgun {
         LookupStep::get(url, &self.reading)
     }
 
+    fn listing(&self) -> Option<&dyn LogListing> {
+        Some(self)
+    }
+
     /// Posts an empty email, which is rejected: a sending key permits nothing else. The lookup test covers the log key.
     fn credentials_test(&self) -> Option<Request> {
         let url = self.base.at(&format!("v3/{}/messages", self.domain));
@@ -282,7 +232,7 @@ impl Adapter for Mailgun {
             .ok_or(WebhookError::NotConfigured)?;
         let posted: MailgunWebhook = webhook.json()?;
         posted.signature.check(key, webhook)?;
-        let receipt = posted.event_data.and_then(MailgunEvent::receipt);
+        let receipt = posted.event_data.and_then(|event| event.receipt());
         Ok(WebhookAction::of(receipt))
     }
 }
@@ -307,32 +257,5 @@ impl MailgunSignature {
         let signed = format!("{}{}", self.timestamp, self.token);
         webhook::verify_hex_hmac(key, &signed, &self.signature)?;
         is_recent(&self.timestamp, webhook.now, MAX_SIGNATURE_AGE)
-    }
-}
-
-impl MailgunEvent {
-    fn receipt(self) -> Option<Receipt> {
-        let delivery = match (&*self.event, &*self.severity) {
-            ("accepted" | "unsubscribed", _) => Delivery::Accepted,
-            ("failed", "temporary") => Delivery::Forwarded,
-            ("delivered", _) => Delivery::Delivered,
-            ("failed", _) if self.reason == "bounce" || self.reason == "suppress-bounce" => {
-                Delivery::Bounced
-            }
-            ("failed" | "rejected", _) => Delivery::Undelivered,
-            ("complained", _) => Delivery::Complained,
-            _ => return None,
-        };
-        let receipt = Receipt {
-            reference: self.reference().parse().ok(),
-            provider_id: self.message_id(),
-            delivery,
-            opted_out: self.event == "unsubscribed" || self.reason == "suppress-unsubscribe",
-            at: self.at(),
-            text: sanitize(&self.reason, 100),
-            error_code: None,
-            beyond: ReceiptScope::Nothing,
-        };
-        Some(receipt.sent_to(self.recipient.as_deref()))
     }
 }

@@ -1,0 +1,43 @@
+//! Infobip's delivery reports.
+
+use super::{DELIVERED, DUPLICATE_ID, EXPIRED, InfobipMessage, PENDING, REJECTED, UNDELIVERABLE};
+use crate::provider::adapters::paging::Timestamp;
+use crate::provider::adapters::prelude::*;
+
+/// A rejection can follow an acceptance, or repeat the refusal of a request, such as one that now waits for credit. So
+/// its receipt has no reference, and matches only a row whose acceptance has recorded the message id.
+pub(super) fn parse(message: InfobipMessage<'_>) -> Option<Receipt> {
+    let rejected = message.status.group_id == REJECTED;
+    let at = message.done_at.as_deref().and_then(Timestamp::parse);
+    Some(Receipt {
+        reference: message.message_id.parse().ok().filter(|_| !rejected),
+        provider_id: clean_id(&message.message_id),
+        at: at.map(|at| at.0),
+        ..parse_status(&message)?
+    })
+}
+
+/// Interprets the status of a report or a log record.
+pub(super) fn parse_status(message: &InfobipMessage<'_>) -> Option<Receipt> {
+    let status = &message.status;
+    let delivery = match (status.group_id, status.id) {
+        // Delivered to the carrier, which may report nothing further.
+        (PENDING, _) | (DELIVERED, 2) => Delivery::Forwarded,
+        (DELIVERED, _) => Delivery::Delivered,
+        // This concerns a replay, not the message that has the id.
+        (REJECTED, DUPLICATE_ID) => return None,
+        (UNDELIVERABLE | EXPIRED | REJECTED, _) => Delivery::Undelivered,
+        _ => return None,
+    };
+    let error = message.error["name"].as_str();
+    let code = error.filter(|name| *name != "NO_ERROR");
+    Some(Receipt {
+        text: sanitize(&*status.name, 100),
+        beyond: match (status.group_id, status.id) {
+            // No credit, or expired credit.
+            (REJECTED, 12 | 17) => ReceiptScope::Account,
+            _ => ReceiptScope::Nothing,
+        },
+        ..status_receipt(delivery, code.unwrap_or(&status.name))
+    })
+}

@@ -1,0 +1,91 @@
+//! Mailgun's events, which its log and its webhooks have in the same format.
+
+use chrono::{DateTime, Utc};
+use serde_json::{Map, Value};
+
+use crate::provider::adapters::prelude::*;
+
+/// One event. Several fields have no fixed type.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct MailgunEvent {
+    pub(super) recipient: Option<String>,
+    pub(super) event: String,
+    /// For a failure: `permanent` or `temporary`.
+    severity: Option<String>,
+    reason: Option<String>,
+    /// Unix time, with a fraction.
+    timestamp: Option<f64>,
+    #[serde(default)]
+    message: Value,
+    #[serde(default)]
+    delivery_status: Value,
+    #[serde(default, deserialize_with = "variables")]
+    user_variables: Map<String, Value>,
+}
+
+/// An object, or in some events an object encoded as a string. Anything else, such as `[]`, has no variables.
+fn variables<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Map<String, Value>, D::Error> {
+    let value = Value::deserialize(from)?;
+    let variables = match value.as_str() {
+        Some(encoded) => serde_json::from_str(encoded),
+        None => serde_json::from_value(value),
+    };
+    Ok(variables.unwrap_or_default())
+}
+
+impl MailgunEvent {
+    fn reference(&self) -> &str {
+        let value = self.user_variables.get(REFERENCE);
+        value.and_then(Value::as_str).unwrap_or_default()
+    }
+
+    /// Whether the event has our reference. `None` if it has no variables, although all our emails do.
+    pub(super) fn is_ours(&self, reference: &str) -> Option<bool> {
+        (!self.user_variables.is_empty()).then(|| self.reference() == reference)
+    }
+
+    /// Whether its time allows it to be our email's `accepted` event.
+    pub(super) fn is_within(&self, lookup: &LookupQuery<'_>) -> bool {
+        let (from, until) = lookup.time_range();
+        self.at().is_none_or(|at| from <= at && at <= until)
+    }
+
+    pub(super) fn at(&self) -> Option<DateTime<Utc>> {
+        #[expect(clippy::cast_possible_truncation, reason = "whole seconds are wanted")]
+        let seconds = self.timestamp? as i64;
+        DateTime::from_timestamp(seconds, 0)
+    }
+
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        self.message["headers"][name].as_str()
+    }
+
+    /// The id of the send response, without its angle brackets.
+    pub(super) fn message_id(&self) -> Option<String> {
+        clean_id(self.header("message-id")?.trim_matches(['<', '>']))
+    }
+
+    pub(super) fn receipt(&self) -> Option<Receipt> {
+        let reason = self.reason.as_deref().unwrap_or_default();
+        let delivery = match (&*self.event, self.severity.as_deref()) {
+            ("accepted" | "unsubscribed", _) => Delivery::Accepted,
+            ("failed", Some("temporary")) => Delivery::Forwarded,
+            ("delivered", _) => Delivery::Delivered,
+            ("failed", _) if matches!(reason, "bounce" | "suppress-bounce") => Delivery::Bounced,
+            ("failed" | "rejected", _) => Delivery::Undelivered,
+            ("complained", _) => Delivery::Complained,
+            _ => return None,
+        };
+        let status = self.delivery_status["enhanced-code"].as_str();
+        let receipt = Receipt {
+            reference: self.reference().parse().ok(),
+            provider_id: self.message_id(),
+            opted_out: self.event == "unsubscribed" || reason == "suppress-unsubscribe",
+            at: self.at(),
+            text: sanitize(reason, 100),
+            ..status_receipt(delivery, status.and_then(enhanced_code).unwrap_or(reason))
+        };
+        Some(receipt.sent_to(self.recipient.as_deref()))
+    }
+}

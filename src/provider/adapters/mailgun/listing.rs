@@ -1,0 +1,96 @@
+//! Lists the events of a Mailgun domain, oldest first.
+
+use super::event::MailgunEvent;
+use super::{Mailgun, Paging};
+use crate::provider::adapters::paging::*;
+use crate::provider::adapters::prelude::*;
+use crate::provider::adapters::span::Span;
+
+/// The maximum.
+const PAGE_SIZE: u32 = 300;
+
+#[derive(Deserialize)]
+struct MailgunListPage<'a> {
+    #[serde(borrow)]
+    items: Vec<&'a RawValue>,
+    paging: Option<Paging>,
+}
+
+#[derive(Deserialize)]
+struct MailgunListItem {
+    #[serde(default)]
+    flags: Value,
+    #[serde(flatten)]
+    event: MailgunEvent,
+}
+
+impl LogListing for Mailgun {
+    fn properties(&self) -> ListingProperties {
+        log_properties(self.capability, PAGE_SIZE)
+    }
+
+    fn request(&self, query: &PageQuery<'_>) -> Result<Request, String> {
+        let url = match query.cursor {
+            Some(link) => next_url(&self.base, link)?,
+            None => {
+                let Span { start, end } = Span::whole(query);
+                let (start, end, size) =
+                    (start.to_string(), end.to_string(), PAGE_SIZE.to_string());
+                let filter = [
+                    ("begin", &*start),
+                    ("end", &end),
+                    ("ascending", "yes"),
+                    ("limit", &size),
+                ];
+                self.base
+                    .query(&format!("v3/{}/events", self.domain), filter)
+            }
+        };
+        Ok(Request::get(url)
+            .with_credentials(&self.reading)
+            .for_listing())
+    }
+
+    /// The listing ends with an empty page, which has a link too.
+    fn page(&self, _: &PageQuery<'_>, response: &Response) -> Result<LogPage, String> {
+        let list: MailgunListPage<'_> = parse_envelope(response)?;
+        let mut undated = 0;
+        let mut page = parse_records(&list.items, |item: MailgunListItem| {
+            let at = item.event.at();
+            undated += u32::from(at.is_none());
+            item.record(at?)
+        });
+        page.unreadable += undated;
+        match list.paging {
+            _ if list.items.is_empty() => {}
+            Some(paging) => page.next = Some(next_url(&self.base, &paging.next)?.into()),
+            None => page.truncated = true,
+        }
+        Ok(page)
+    }
+}
+
+impl MailgunListItem {
+    fn record(self, at: DateTime<Utc>) -> Option<LogRecord> {
+        let event = self.event;
+        let receipt = event.receipt()?;
+        let flag = |name: &str| self.flags[name].as_bool();
+        let is_inbound = flag("is-routed") == Some(true)
+            || event.event == "accepted" && flag("is-authenticated") == Some(false);
+        // A callback is Mailgun's own attempt to post a webhook.
+        if flag("is-callback") == Some(true) || is_inbound && receipt.reference.is_none() {
+            return None;
+        }
+        let rejected = event.event == "rejected";
+        let to = event.recipient.as_deref().or(event.header("to"));
+        Some(LogRecord {
+            provider_id: receipt.provider_id.clone(),
+            reference: receipt.reference.filter(|_| !rejected),
+            to: to.map(bare_address),
+            from: event.header("from").map(bare_address),
+            text: event.header("subject").map(str::to_owned),
+            rejected,
+            ..status_record(at, Some(receipt))
+        })
+    }
+}

@@ -1,0 +1,78 @@
+//! Postmark's webhooks.
+//!
+//! Source: <https://postmarkapp.com/developer/api/bounce-api> (bounce types).
+
+use chrono::{DateTime, Utc};
+
+use crate::provider::adapters::prelude::*;
+
+/// A webhook body: one event.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct PostmarkEvent {
+    record_type: String,
+    #[serde(rename = "MessageID")]
+    message_id: Option<String>,
+    metadata: Option<serde_json::Value>,
+    /// For a bounce: `HardBounce`, `SoftBounce`, `Transient`, …
+    #[serde(rename = "Type")]
+    bounce: Option<String>,
+    /// The recipient of a bounce or a complaint.
+    email: Option<String>,
+    /// For a subscription change.
+    suppress_sending: Option<bool>,
+    recipient: Option<String>,
+    /// `ManualSuppression` is an unsubscription if `origin` is `Recipient`.
+    suppression_reason: Option<String>,
+    /// Any origin other than `Recipient` means that the account's owner blocked the address.
+    origin: Option<String>,
+    delivered_at: Option<DateTime<Utc>>,
+    bounced_at: Option<DateTime<Utc>>,
+    changed_at: Option<DateTime<Utc>>,
+}
+
+impl PostmarkEvent {
+    pub(super) fn receipt(self) -> Option<Receipt> {
+        if self.record_type == "SubscriptionChange" && self.suppress_sending == Some(false) {
+            return Some(Receipt {
+                at: self.changed_at,
+                beyond: ReceiptScope::Unsuppressed(self.recipient?),
+                ..status_receipt(Delivery::Accepted, "")
+            });
+        }
+        let bounce = self.bounce.as_deref().unwrap_or_default();
+        let delivery = match (&*self.record_type, bounce) {
+            ("Delivery", _) => Delivery::Delivered,
+            ("Bounce", "HardBounce" | "BadEmailAddress") => Delivery::Bounced,
+            ("Bounce", "SpamComplaint") | ("SpamComplaint", _) => Delivery::Complained,
+            // Postmark retries these, or only warns of a delay.
+            ("Bounce", "Transient" | "DnsError" | "OpenRelayTest") => Delivery::Forwarded,
+            // Replies and requests from the recipient, which are not failures.
+            (
+                "Bounce",
+                "AutoResponder"
+                | "AddressChange"
+                | "ChallengeVerification"
+                | "Subscribe"
+                | "Unsubscribe",
+            ) => Delivery::Accepted,
+            ("Bounce", "InboundError") => return None,
+            // Including `SoftBounce`, after which Postmark does not try again.
+            ("Bounce", _) => Delivery::Undelivered,
+            ("SubscriptionChange", _) if self.suppress_sending == Some(true) => Delivery::Accepted,
+            _ => return None,
+        };
+        let change = (self.suppression_reason.as_deref(), self.origin.as_deref());
+        let unsubscribed = change == (Some("ManualSuppression"), Some("Recipient"));
+        let receipt = Receipt {
+            reference: Reference::parse(self.metadata),
+            provider_id: self.message_id.as_deref().and_then(clean_id),
+            opted_out: bounce == "Unsubscribe"
+                || unsubscribed && self.record_type == "SubscriptionChange",
+            at: self.delivered_at.or(self.bounced_at).or(self.changed_at),
+            text: sanitize(bounce, 100),
+            ..status_receipt(delivery, bounce)
+        };
+        Some(receipt.sent_to(self.email.or(self.recipient).as_deref()))
+    }
+}

@@ -1,0 +1,85 @@
+//! Lists SendGrid's Email Logs, which have no paging. The list has no custom arguments.
+
+use super::{SendGrid, SendGridLogQuery, SendGridSummary, base_id, receipts};
+use crate::provider::adapters::paging::*;
+use crate::provider::adapters::prelude::*;
+use crate::provider::adapters::span::Span;
+
+/// The maximum.
+const PAGE_SIZE: u32 = 1000;
+
+#[derive(Deserialize)]
+struct SendGridListPage<'a> {
+    #[serde(borrow)]
+    messages: Vec<&'a RawValue>,
+}
+
+#[derive(Deserialize)]
+struct SendGridListItem {
+    sg_message_id_created_at: Timestamp,
+    from_email: Option<String>,
+    subject: Option<String>,
+    status: Option<String>,
+    reason: Option<String>,
+    #[serde(flatten)]
+    email: SendGridSummary,
+}
+
+impl LogListing for SendGrid {
+    fn properties(&self) -> ListingProperties {
+        ListingProperties {
+            has_reference: false,
+            ..log_properties(self.capability, PAGE_SIZE)
+        }
+    }
+
+    fn request(&self, query: &PageQuery<'_>) -> Result<Request, String> {
+        let (start, end) = Span::of(query)?.0.bounds();
+        let (start, end) = (rfc3339(start), rfc3339(end));
+        let body = SendGridLogQuery {
+            limit: PAGE_SIZE,
+            query: format!(
+                "sg_message_id_created_at >= TIMESTAMP \"{start}\" \
+                 AND sg_message_id_created_at < TIMESTAMP \"{end}\""
+            ),
+        };
+        let request = Request::json(self.base.at("v3/logs"), &body);
+        Ok(request.with_credentials(&self.key).for_listing())
+    }
+
+    fn page(&self, query: &PageQuery<'_>, response: &Response) -> Result<LogPage, String> {
+        let (span, _) = Span::of(query)?;
+        let SendGridListPage { messages } = parse_envelope(response)?;
+        let is_full = messages.len() >= PAGE_SIZE as usize;
+        if is_full && let Some(half) = span.split_at(span.middle()) {
+            return Ok(LogPage {
+                next: Some(half),
+                ..LogPage::default()
+            });
+        }
+        Ok(LogPage {
+            next: span.next(query, messages.len(), PAGE_SIZE as usize),
+            truncated: is_full,
+            ..parse_records(&messages, |item: SendGridListItem| Some(item.record()))
+        })
+    }
+}
+
+impl SendGridListItem {
+    fn record(self) -> LogRecord {
+        // A status summarizes the events.
+        let (event, kind) = match self.status.as_deref().unwrap_or_default() {
+            "bounced" => ("bounce", "bounce"),
+            "blocked" => ("bounce", "blocked"),
+            event => (event, ""),
+        };
+        let receipt = receipts::parse_status(event, kind, "", &self.reason.unwrap_or_default());
+        LogRecord {
+            provider_id: clean_id(base_id(&self.email.sg_message_id)),
+            to: Some(self.email.to_email),
+            from: self.from_email,
+            text: self.subject,
+            ..status_record(self.sg_message_id_created_at.0, receipt)
+        }
+    }
+}

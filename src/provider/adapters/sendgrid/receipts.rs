@@ -1,0 +1,76 @@
+//! SendGrid's webhook events.
+
+use chrono::DateTime;
+use serde_json::Value;
+
+use super::base_id;
+use crate::provider::adapters::prelude::*;
+
+/// One event of a webhook batch. Custom arguments are top-level fields.
+#[derive(Deserialize)]
+pub(super) struct SendGridEvent {
+    event: String,
+    /// For a bounce: `bounce`, or `blocked` if it may be temporary.
+    #[serde(rename = "type", default)]
+    kind: String,
+    email: Option<String>,
+    sg_message_id: Option<String>,
+    /// Unix time.
+    timestamp: Option<i64>,
+    #[serde(default)]
+    reason: String,
+    /// The SMTP status of a bounce.
+    #[serde(default)]
+    status: Value,
+    #[serde(rename = "ref")]
+    reference: Option<String>,
+}
+
+impl SendGridEvent {
+    pub(super) fn receipt(self) -> Option<Receipt> {
+        let status = parse_status(&self.event, &self.kind, &scalar(&self.status), &self.reason)?;
+        // An asynchronous bounce has neither our reference nor a message id.
+        let id = self.sg_message_id.as_deref().unwrap_or_default();
+        let beyond = match (status.delivery, self.email.clone()) {
+            (Delivery::Bounced, Some(to)) if self.reference.is_none() && id.is_empty() => {
+                ReceiptScope::Of(to)
+            }
+            _ => ReceiptScope::Nothing,
+        };
+        let receipt = Receipt {
+            reference: self.reference.and_then(|text| text.parse().ok()),
+            provider_id: clean_id(base_id(id)),
+            at: self
+                .timestamp
+                .and_then(|at| DateTime::from_timestamp(at, 0)),
+            beyond,
+            ..status
+        };
+        Some(receipt.sent_to(self.email.as_deref()))
+    }
+}
+
+/// Interprets an event, or the status of a listed email. `reason` is an SMTP reply, or why SendGrid dropped the email.
+pub(super) fn parse_status(event: &str, kind: &str, status: &str, reason: &str) -> Option<Receipt> {
+    let delivery = match (event, kind) {
+        ("processed" | "unsubscribe" | "group_unsubscribe", _) => Delivery::Accepted,
+        ("deferred", _) => Delivery::Forwarded,
+        ("delivered", _) => Delivery::Delivered,
+        ("bounce", "blocked" | "expired") | ("dropped", _) => Delivery::Undelivered,
+        ("bounce", _) => Delivery::Bounced,
+        ("spamreport", _) => Delivery::Complained,
+        _ => return None,
+    };
+    let code = match event {
+        // Such as "Bounced Address".
+        "dropped" => &reason.trim().to_lowercase().replace(' ', "_"),
+        _ => enhanced_code(status)
+            .or(enhanced_code(reason))
+            .unwrap_or(kind),
+    };
+    Some(Receipt {
+        opted_out: event.ends_with("unsubscribe"),
+        text: sanitize(reason, 100),
+        ..status_receipt(delivery, code)
+    })
+}

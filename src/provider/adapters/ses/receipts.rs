@@ -1,0 +1,122 @@
+//! The events that SES publishes to SNS.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, Utc};
+
+use crate::provider::adapters::prelude::*;
+
+/// A configuration-set event, or an identity notification, which has no tags and calls its type `notificationType`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct SesEvent {
+    #[serde(alias = "notificationType")]
+    event_type: String,
+    #[serde(default)]
+    mail: SesEventMail,
+    /// Keyed by the event type.
+    #[serde(
+        alias = "bounce",
+        alias = "complaint",
+        alias = "delivery",
+        alias = "deliveryDelay",
+        alias = "subscription",
+        default
+    )]
+    details: SesEventDetails,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SesEventMail {
+    #[serde(default)]
+    destination: Vec<String>,
+    message_id: Option<String>,
+    /// The time of sending, not of the event.
+    timestamp: Option<DateTime<Utc>>,
+    #[serde(default)]
+    tags: BTreeMap<String, Vec<String>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct SesEventDetails {
+    timestamp: Option<DateTime<Utc>>,
+    bounce_type: String,
+    bounce_sub_type: String,
+    /// For a bounce or complaint. Our emails have one recipient.
+    #[serde(rename = "bouncedRecipients", alias = "complainedRecipients")]
+    recipients: Vec<SesRecipient>,
+    /// For a complaint, if the mailbox provider reports it.
+    complaint_feedback_type: Option<String>,
+    new_topic_preferences: SesPreferences,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SesRecipient {
+    email_address: String,
+    /// The enhanced status code of a bounce.
+    status: Option<String>,
+}
+
+/// Subscription preferences. Leaving a single topic is not an opt-out.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct SesPreferences {
+    unsubscribe_all: bool,
+}
+
+impl SesEvent {
+    pub(super) fn receipt(self) -> Option<Receipt> {
+        let details = self.details;
+        let feedback = details.complaint_feedback_type.unwrap_or_default();
+        let delivery = match (&*self.event_type, &*details.bounce_type) {
+            ("Send" | "Subscription", _) => Delivery::Accepted,
+            ("DeliveryDelay", _) => Delivery::Forwarded,
+            ("Delivery", _) => Delivery::Delivered,
+            ("Bounce", "Permanent") => Delivery::Bounced,
+            ("Bounce" | "Reject" | "Rendering Failure", _) => Delivery::Undelivered,
+            // The recipient marked it as not spam.
+            ("Complaint", _) if feedback == "not-spam" => Delivery::Delivered,
+            // A report on the sender's authentication, not from the recipient.
+            ("Complaint", _) if feedback == "auth-failure" => Delivery::Accepted,
+            ("Complaint", _) => Delivery::Complained,
+            _ => return None,
+        };
+        let kind = match &*details.bounce_type {
+            "" => self.event_type.replace(' ', ""),
+            kind => format!("{kind}/{}", details.bounce_sub_type),
+        };
+        let status = details
+            .recipients
+            .first()
+            .and_then(|one| one.status.as_deref());
+        let code = status
+            .and_then(enhanced_code)
+            .unwrap_or(kind.trim_end_matches('/'));
+        let tags = self.mail.tags.get(REFERENCE);
+        // An identity notification has no tags, and rows cannot be found by its id.
+        let recipient = details.recipients.first().map(|one| &one.email_address);
+        let beyond = match recipient.filter(|_| tags.is_none()) {
+            Some(recipient) => ReceiptScope::Of(recipient.clone()),
+            None => ReceiptScope::Nothing,
+        };
+        let receipt = Receipt {
+            reference: tags.and_then(|tags| tags.first()?.parse().ok()),
+            provider_id: self.mail.message_id.as_deref().and_then(clean_id),
+            opted_out: details.new_topic_preferences.unsubscribe_all,
+            at: details.timestamp.or(self.mail.timestamp),
+            text: sanitize(&details.bounce_type, 100),
+            beyond,
+            ..status_receipt(delivery, code)
+        };
+        Some(
+            receipt.sent_to(
+                recipient
+                    .or(self.mail.destination.first())
+                    .map(String::as_str),
+            ),
+        )
+    }
+}

@@ -1,0 +1,53 @@
+//! Delivery statuses and error codes, as receipts and logs report them.
+
+use chrono::{DateTime, Utc};
+use serde_json::Value;
+
+use crate::domain::error_code;
+use crate::domain::log_record::LogRecord;
+use crate::domain::receipt::{Delivery, Receipt, ReceiptScope};
+
+/// A receipt with only a status. It has `code` if the delivery failed.
+pub(super) fn status_receipt(delivery: Delivery, code: &str) -> Receipt {
+    let has_failed = matches!(delivery, Delivery::Undelivered | Delivery::Bounced);
+    Receipt {
+        reference: None,
+        provider_id: None,
+        delivery,
+        opted_out: false,
+        at: None,
+        text: String::new(),
+        error_code: has_failed.then(|| error_code::clean(code)).flatten(),
+        beyond: ReceiptScope::Nothing,
+    }
+}
+
+/// A log record with the status of `receipt`, so that a log and a webhook cannot be interpreted differently.
+pub(super) fn status_record(at: DateTime<Utc>, receipt: Option<Receipt>) -> LogRecord {
+    LogRecord {
+        at,
+        delivery: receipt.as_ref().map(|receipt| receipt.delivery),
+        opted_out: receipt.as_ref().is_some_and(|receipt| receipt.opted_out),
+        error_code: receipt.and_then(|receipt| receipt.error_code),
+        ..LogRecord::default()
+    }
+}
+
+/// The first enhanced status code of a failure (RFC 3463) in an SMTP reply, such as `5.1.1`.
+pub(super) fn enhanced_code(reply: &str) -> Option<&str> {
+    let mut words = reply.split(|c: char| c.is_whitespace() || "-#();:".contains(c));
+    words.find(|word| {
+        let is_number = |part: &str| part.len() <= 3 && part.parse::<u16>().is_ok();
+        let parts: Vec<&str> = word.split('.').collect();
+        matches!(parts[..], ["4" | "5", subject, detail] if is_number(subject) && is_number(detail))
+    })
+}
+
+/// A string or a number as text, since vendors use both for one field. Empty for any other value.
+pub(super) fn scalar(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Number(number) => number.to_string(),
+        Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => String::new(),
+    }
+}

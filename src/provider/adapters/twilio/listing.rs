@@ -1,0 +1,104 @@
+//! Lists Twilio's messages by the time at which they were sent.
+
+use chrono::{NaiveTime, TimeDelta};
+
+use super::{TRIAL, Twilio, TwilioMessage, receipts};
+use crate::provider::adapters::paging::*;
+use crate::provider::adapters::prelude::*;
+
+/// The maximum.
+const PAGE_SIZE: u32 = 1000;
+
+/// The filter applies to the time of sending, and a message waits for up to 10 hours in Twilio's queue. One more day,
+/// because the end is rounded down to midnight.
+const END_MARGIN: TimeDelta = TimeDelta::hours(10 + 24);
+
+#[derive(Deserialize)]
+struct TwilioListPage<'a> {
+    #[serde(borrow)]
+    messages: Vec<&'a RawValue>,
+    next_page_uri: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct TwilioListItem {
+    date_created: Timestamp,
+    direction: String,
+    status: Option<String>,
+    #[serde(default)]
+    error_code: Value,
+    #[serde(default)]
+    num_segments: Value,
+    #[serde(default)]
+    price: Value,
+    price_unit: Option<String>,
+    #[serde(flatten)]
+    message: TwilioMessage,
+}
+
+impl LogListing for Twilio {
+    fn properties(&self) -> ListingProperties {
+        ListingProperties {
+            resolution: Some(Duration::from_secs(86_400)),
+            ..log_properties(self.capability, PAGE_SIZE)
+        }
+    }
+
+    /// Twilio documents whole days, and its SDKs send times. These bounds cover the period in both interpretations.
+    fn request(&self, query: &PageQuery<'_>) -> Result<Request, String> {
+        let url = match query.cursor {
+            Some(link) => next_url(&self.base, link)?,
+            None => {
+                let last_day = (query.period.end + END_MARGIN).date_naive();
+                let end = last_day.and_time(NaiveTime::MIN).and_utc();
+                let (start, end) = (rfc3339(query.period.start), rfc3339(end));
+                let size = PAGE_SIZE.to_string();
+                let filter = [
+                    ("DateSent>", &*start),
+                    ("DateSent<", &end),
+                    ("PageSize", &size),
+                ];
+                self.base.query(&self.messages, filter)
+            }
+        };
+        Ok(Request::get(url)
+            .with_credentials(&self.credentials)
+            .for_listing())
+    }
+
+    fn page(&self, _: &PageQuery<'_>, response: &Response) -> Result<LogPage, String> {
+        let list: TwilioListPage<'_> = parse_envelope(response)?;
+        let next = list.next_page_uri.filter(|link| !link.is_empty());
+        if let Some(link) = &next {
+            next_url(&self.base, link)?;
+        }
+        Ok(LogPage {
+            next,
+            ..parse_records(&list.messages, TwilioListItem::record)
+        })
+    }
+}
+
+impl TwilioListItem {
+    fn record(self) -> Option<LogRecord> {
+        if self.direction == "inbound" {
+            return None;
+        }
+        let (status, code) = (self.status.unwrap_or_default(), scalar(&self.error_code));
+        let body = self.message.body.unwrap_or_default();
+        let body = body.trim().strip_prefix(TRIAL).unwrap_or(&body);
+        let segments = scalar(&self.num_segments).parse().ok();
+        Some(LogRecord {
+            provider_id: clean_id(&self.message.sid),
+            to: self.message.to,
+            from: self.message.from.or(self.message.messaging_service_sid),
+            // An account may redact bodies.
+            text: (!body.is_empty()).then(|| body.to_owned()),
+            // Codes 21xxx are also those of refused requests.
+            rejected: status == "failed" && code.starts_with("21"),
+            segments: segments.filter(|count| *count > 0),
+            cost: Cost::parse(&scalar(&self.price), &self.price_unit.unwrap_or_default()),
+            ..status_record(self.date_created.0, receipts::parse_status(&status, &code))
+        })
+    }
+}
