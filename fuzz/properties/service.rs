@@ -7,7 +7,9 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use nuncio::config::{self, Channel};
+use nuncio::domain::error_code;
 use nuncio::domain::outcome::{LookupResult, Outcome};
+use nuncio::provider::listing::PageQuery;
 use nuncio::provider::{LookupQuery, Response, WebhookAction, WebhookError, WebhookRequest};
 
 use super::answer::{notification, question, read};
@@ -55,9 +57,9 @@ static SERVICES: LazyLock<Vec<Arc<Channel>>> = LazyLock::new(|| {
 /// Basic authentication as "nuncio:secret", for services that do not sign webhooks.
 const SHOWN: &[u8] = b"Basic bnVuY2lvOnNlY3JldA==";
 
-/// Panics if a property is violated. Returns the input's classification as a send response, a lookup response and a
-/// webhook.
-pub fn hold(input: &[u8]) -> [&'static str; 3] {
+/// Panics if a property is violated. Returns the input's classification as a send response, a lookup response, a
+/// page of a listing and a webhook.
+pub fn hold(input: &[u8]) -> [&'static str; 4] {
     let (name, mut answer) = read(input);
     let named = SERVICES
         .iter()
@@ -71,6 +73,7 @@ pub fn hold(input: &[u8]) -> [&'static str; 3] {
     [
         request(channel, &answer),
         log(channel, &answer),
+        page(channel, &answer),
         post(channel, &answer),
     ]
 }
@@ -133,6 +136,36 @@ fn log(channel: &Channel, answer: &Response) -> &'static str {
             "log: absent"
         }
         Some(LookupResult::Failed { text, .. }) => said("log: failed", &text),
+    }
+}
+
+/// Only a success is a page, and its cursor leads to the same origin.
+fn page(channel: &Channel, answer: &Response) -> &'static str {
+    let Some(listing) = channel.providers[0].adapter.listing() else {
+        return "page: no listing";
+    };
+    let notification = notification(channel);
+    let (start, end) = question(channel, &notification).time_range();
+    let (period, cursor) = (&(start..end), None);
+    let query = PageQuery { period, cursor };
+    let page = match listing.page(&query, answer) {
+        Ok(page) => page,
+        Err(error) => return said("page: failed", &error),
+    };
+    assert!(answer.is_success(), "a page in {answer:?}");
+    let origin = |cursor| {
+        let request = listing.request(&PageQuery { period, cursor });
+        request.expect("a valid cursor").url.origin()
+    };
+    assert_eq!(origin(page.next.as_deref()), origin(None));
+    for record in &page.records {
+        assert!(!record.rejected || record.reference.is_none(), "{record:?}");
+        let code = record.error_code.as_deref();
+        assert_eq!(code.and_then(error_code::clean).as_deref(), code);
+    }
+    match page.records.is_empty() {
+        true => "page: empty",
+        false => "page: records",
     }
 }
 

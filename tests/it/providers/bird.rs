@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::account::{Account, accepted, found, in_short, says, seconds, webhook_signature};
 use super::fake::{Book, Fault, Reply, Seen};
 
-const SETTINGS: &str = r#"
+pub(super) const SETTINGS: &str = r#"
 kind = "bird"
 api_key = "bk_eu1_key"
 category = "authentication"

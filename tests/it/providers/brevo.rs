@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::account::{Account, accepted, found, in_short, says};
 use super::fake::{Book, Fault, Reply, Seen};
 
-const SETTINGS: &str = r#"
+pub(super) const SETTINGS: &str = r#"
 kind = "brevo"
 api_key = "env:API_KEY"
 receipts = { user = "hook", password = "env:HOOK_PASSWORD" }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::account::{Account, accepted, found, in_short, says, seconds};
 use super::fake::{Book, Fault, Reply, Seen, Taken};
 
-const SETTINGS: &str = r#"
+pub(super) const SETTINGS: &str = r#"
 kind = "mailgun"
 domain = "mg.example.com"
 api_key = "env:SENDING_KEY"

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::account::{Account, accepted, found, in_short, says};
 use super::fake::{Book, Fault, Reply, Seen, Taken};
 
-const SETTINGS: &str = r#"
+pub(super) const SETTINGS: &str = r#"
 kind = "postmark"
 server_token = "env:SERVER_TOKEN"
 receipts = { user = "hook", password = "env:HOOK_PASSWORD" }

@@ -24,6 +24,7 @@ late = {
     "helo@": "504 5.5.2 <worker>: Helo command rejected: need fully-qualified hostname",
     "blocked@": "554 5.7.1 Service unavailable; Client host [192.0.2.7] blocked using bl.example",
     "limit@": "550 5.4.5 Daily user sending limit exceeded",
+    "full@": "552 5.2.2 Mailbox is full",
     "busy@": "450 4.7.1 Error: too much mail from 192.0.2.7",
 }
 
@@ -35,6 +36,8 @@ class Handler:
     async def handle_MAIL(self, server, session, envelope, address, options):
         if address.startswith("boss@"):
             return "553 5.7.1 Not your address"
+        if address.startswith("nobody@"):
+            return "550 5.1.1 No such user"
         envelope.mail_from = address
         envelope.mail_options.extend(options)
         return "250 OK"

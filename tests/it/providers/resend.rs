@@ -10,7 +10,7 @@ use serde_json::json;
 use super::account::{Account, accepted, in_short, says, seconds, webhook_signature};
 use super::fake::{Book, Fault, Reply, Seen};
 
-const SETTINGS: &str = r#"
+pub(super) const SETTINGS: &str = r#"
 kind = "resend"
 api_key = "env:API_KEY"
 receipts = { secret = "whsec_c2VjcmV0" }

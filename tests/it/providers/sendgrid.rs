@@ -17,13 +17,13 @@ use super::fake::{Book, Fault, Reply, Seen};
 /// What stands before the point in a public key of P-256.
 const HEAD: &str = "3059301306072a8648ce3d020106082a8648ce3d030107034200";
 
-fn settings(key: &EcdsaKeyPair) -> String {
+pub(super) fn settings(key: &EcdsaKeyPair) -> String {
     let head = hex::decode(HEAD).expect("hexadecimal");
     let key = STANDARD.encode([&head, key.public_key().as_ref()].concat());
     format!("kind = \"sendgrid\"\napi_key = \"env:API_KEY\"\nreceipts = {{ secret = \"{key}\" }}\n")
 }
 
-fn key_pair() -> EcdsaKeyPair {
+pub(super) fn key_pair() -> EcdsaKeyPair {
     let random = SystemRandom::new();
     let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &random);
     let key = key.expect("a key can be made");

@@ -12,7 +12,7 @@ use super::account::{Account, accepted, in_short, says};
 use super::fake::{Book, Fault, Reply, Seen};
 use super::sns::{event, sns};
 
-const SETTINGS: &str = r#"
+pub(super) const SETTINGS: &str = r#"
 kind = "ses"
 region = "eu-west-1"
 access_key_id = "env:KEY_ID"

@@ -15,14 +15,14 @@ use super::super::harness::{Channel, Gives, World};
 use super::account::Account;
 use super::fake::{Fake, Reply};
 
-struct Relay {
-    port: u16,
+pub(super) struct Relay {
+    pub(super) port: u16,
     mails: Lines<BufReader<ChildStdout>>,
     _process: Child,
 }
 
 impl Relay {
-    async fn start(arguments: &[&str]) -> Self {
+    pub(super) async fn start(arguments: &[&str]) -> Self {
         let mut process = crate::tools::python()
             .await
             .arg(concat!(
@@ -121,7 +121,16 @@ async fn only_a_mail_whose_end_was_written_and_not_answered_is_in_doubt() {
         account.notification().to = to.into();
         let outcome = account.send().await;
         assert_eq!(label(&outcome), expected, "{to}: {outcome:?}");
-        if let Outcome::Refused { ambiguous, .. } = outcome {
+        if let Outcome::Refused {
+            ambiguous,
+            ref error_code,
+            ..
+        } = outcome
+        {
+            assert_eq!(
+                error_code.as_deref(),
+                Some(if ambiguous { "5.7.1" } else { "5.1.1" })
+            );
             assert_eq!(ambiguous, to.starts_with("spam@"), "{to}");
         }
         if let Outcome::NotSent { retry_after, .. } = outcome {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::account::{Account, accepted, in_short, says, seconds};
 use super::fake::{Book, Fault, Reply, Seen};
 
-const SETTINGS: &str = r#"
+pub(super) const SETTINGS: &str = r#"
 kind = "vonage-sms"
 api_key = "abcd1234"
 api_secret = "env:API_SECRET"
@@ -100,7 +100,7 @@ async fn vonage_says_inside_a_200_what_became_of_each_part() {
 }
 
 /// A receipt's fields, signed as the account's settings say: HMAC-SHA256.
-fn signed(at: SystemTime, fields: &[(&str, &str)]) -> BTreeMap<String, String> {
+pub(super) fn signed(at: SystemTime, fields: &[(&str, &str)]) -> BTreeMap<String, String> {
     let at = seconds(at).to_string();
     let own = [("timestamp", &*at), ("nonce", "a=b&c")];
     let fields = fields.iter().chain(&own);
