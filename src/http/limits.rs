@@ -70,7 +70,8 @@ pub fn timeout_layer(limit: Duration) -> TimeoutLayer {
     TimeoutLayer::with_status_code(StatusCode::SERVICE_UNAVAILABLE, limit)
 }
 
-/// A rate limit per client address.
+/// A rate limit per public client address. A private address is a proxy's: all clients would share its limit, and any of
+/// them could exhaust it for the others.
 pub struct ClientRateLimit(DefaultKeyedRateLimiter<IpAddr>);
 
 impl ClientRateLimit {
@@ -92,9 +93,21 @@ impl ClientRateLimit {
         request: Request,
         next: Next,
     ) -> Response {
-        match limit.0.check_key(&peer.ip()) {
-            Ok(()) => next.run(request).await,
-            Err(_) => StatusCode::TOO_MANY_REQUESTS.into_response(),
+        if is_private(peer.ip()) || limit.0.check_key(&peer.ip()).is_ok() {
+            next.run(request).await
+        } else {
+            StatusCode::TOO_MANY_REQUESTS.into_response()
         }
+    }
+}
+
+fn is_private(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(v4) => {
+            // 100.64.0.0/10, which cluster networks use.
+            let is_shared = matches!(v4.octets(), [100, 64..=127, ..]);
+            v4.is_loopback() || v4.is_private() || v4.is_link_local() || is_shared
+        }
+        IpAddr::V6(v6) => v6.is_loopback() || v6.is_unique_local() || v6.is_unicast_link_local(),
     }
 }

@@ -1,5 +1,6 @@
 //! The receipts listener. It is exposed to the internet, so every resource is limited before authentication.
 
+use std::collections::HashMap;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,25 +23,44 @@ use crate::telemetry::metrics::{ByProviderReason, LabelValue, Metrics};
 /// Event batches are the largest bodies: SendGrid's reach 768 KB.
 const MAX_BODY_BYTES: usize = 1024 * 1024;
 
-/// Requests that hold a permit at once; others wait. Their bodies take at most 64 MB.
-pub(super) const MAX_CONCURRENT: usize = 64;
+/// Complete requests that are processed at once, per provider; others wait.
+const MAX_CONCURRENT: usize = 64;
 
-/// Bytes read before a permit is needed, about what a connection buffers anyway. A client that sends slowly therefore
-/// cannot take permits from providers.
+/// Large bodies that are held at once, per provider. They take at most 32 MB.
+const MAX_LARGE_BODIES: usize = 32;
+
+/// A body up to this size is small: about what a connection buffers anyway. It needs no permit until it is complete, so
+/// a client that sends slowly cannot hold up small receipts.
 const SMALL_BODY_BYTES: usize = 32 * 1024;
 
 /// Covers the whole request, including the wait for a permit. Providers time out after 5 to 30 s and retry.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The rate limit per client address. It exceeds what a busy provider sends through one proxy (two receipts for each of
-/// 2,000 messages per second), and bounds the cost of signature checks.
+/// The rate limit per public client address. It exceeds what a busy provider sends (two receipts for each of 2,000
+/// messages per second), and bounds the cost of signature checks.
 pub(super) const MAX_PER_SECOND: NonZeroU32 = NonZeroU32::new(5000).unwrap();
 
 pub(super) struct ReceiptState {
     pub(super) parser: ReceiptParser,
     pub(super) writer: ReceiptWriter,
     pub(super) metrics: Arc<Metrics>,
-    pub(super) permits: Semaphore,
+    /// By provider.
+    pub(super) permits: HashMap<Arc<str>, Permits>,
+}
+
+/// The capacity of one provider's URL. It is not shared, so that requests to one URL cannot starve another.
+pub(super) struct Permits {
+    requests: Semaphore,
+    large_bodies: Semaphore,
+}
+
+impl Default for Permits {
+    fn default() -> Self {
+        Self {
+            requests: Semaphore::new(MAX_CONCURRENT),
+            large_bodies: Semaphore::new(MAX_LARGE_BODIES),
+        }
+    }
 }
 
 pub(super) fn routes(state: ReceiptState, rate_limit: Arc<ClientRateLimit>) -> Router {
@@ -65,12 +85,15 @@ async fn receive(
     headers: HeaderMap,
     body: Body,
 ) -> Response {
+    let Some(permits) = state.permits.get(&*provider) else {
+        return ReceiptRejection::from(ReceiptError::UnknownProvider).into_response();
+    };
     if let Err(error) = state.parser.check_headers(&provider, &headers) {
         let rejection = ReceiptRejection::from(error);
         rejection.count(&state.metrics, &provider);
         return rejection.into_response();
     }
-    let (body, _permit) = match read_body(&state.permits, body).await {
+    let (body, _permits) = match read_body(permits, body).await {
         Ok(read) => read,
         Err(status) => return status.into_response(),
     };
@@ -88,11 +111,11 @@ async fn receive(
     rejection.into_response()
 }
 
-/// Reads a body. The permit is held until the response.
+/// Reads a body. The permits are held until the response.
 async fn read_body(
-    permits: &Semaphore,
+    permits: &Permits,
     body: Body,
-) -> Result<(Bytes, SemaphorePermit<'_>), StatusCode> {
+) -> Result<(Bytes, Vec<SemaphorePermit<'_>>), StatusCode> {
     let status = |error| match error {
         BodyError::Interrupted => StatusCode::BAD_REQUEST,
         BodyError::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
@@ -102,12 +125,16 @@ async fn read_body(
     while length.is_some_and(|length| length <= SMALL_BODY_BYTES) {
         length = reader.read_chunk().await.map_err(status)?;
     }
-    let permit = permits.acquire().await;
-    let permit = permit.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)?;
+    let closed = |_| StatusCode::SERVICE_UNAVAILABLE;
+    let mut held = Vec::new();
+    if length.is_some() {
+        held.push(permits.large_bodies.acquire().await.map_err(closed)?);
+    }
     while length.is_some() {
         length = reader.read_chunk().await.map_err(status)?;
     }
-    Ok((reader.into_bytes(), permit))
+    held.push(permits.requests.acquire().await.map_err(closed)?);
+    Ok((reader.into_bytes(), held))
 }
 
 /// The `reason` label values of rejected requests.
@@ -191,7 +218,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_rate_limit_applies_to_each_address_separately() {
+    async fn the_rate_limit_applies_to_each_public_address_separately_and_not_to_a_proxy() {
         let rate_limit = ClientRateLimit::per_second(NonZeroU32::new(2).unwrap());
         let routes = Router::new().route("/", post(|| async {}));
         let routes = with_limits(routes, rate_limit);
@@ -206,5 +233,10 @@ mod tests {
         assert_eq!(status_for(one).await, StatusCode::OK);
         assert_eq!(status_for(one).await, StatusCode::TOO_MANY_REQUESTS);
         assert_eq!(status_for(other).await, StatusCode::OK);
+        for proxy in [[127, 0, 0, 1], [10, 0, 0, 7], [100, 64, 3, 1]] {
+            for _ in 0..3 {
+                assert_eq!(status_for(proxy).await, StatusCode::OK);
+            }
+        }
     }
 }

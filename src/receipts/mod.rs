@@ -24,7 +24,6 @@ pub use listener::REJECTION_REASONS;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
@@ -33,7 +32,7 @@ use crate::http::server::HttpListener;
 use crate::ledger::Ledger;
 use crate::provider::client::Client;
 use crate::telemetry::metrics::Metrics;
-use listener::{MAX_CONCURRENT, MAX_PER_SECOND, ReceiptState};
+use listener::{MAX_PER_SECOND, Permits, ReceiptState};
 use parse::ReceiptParser;
 use record::ReceiptRecorder;
 use writer::ReceiptWriter;
@@ -71,10 +70,14 @@ impl ReceiptService {
         let (writer, writing) = ReceiptWriter::new(self.recorder.clone());
         let rate_limit = ClientRateLimit::per_second(MAX_PER_SECOND);
         let state = ReceiptState {
+            permits: self
+                .parser
+                .providers()
+                .map(|name| (name.clone(), Permits::default()))
+                .collect(),
             parser: self.parser,
             writer,
             metrics: self.recorder.metrics.clone(),
-            permits: Semaphore::new(MAX_CONCURRENT),
         };
         let serving = listener.serve(listener::routes(state, rate_limit.clone()), stop.clone());
         let maintenance = maintain(self.recorder, rate_limit, stop);

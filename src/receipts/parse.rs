@@ -51,6 +51,11 @@ impl ReceiptParser {
         })
     }
 
+    /// The names of the configured providers.
+    pub(super) fn providers(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.providers.keys()
+    }
+
     /// Checks the provider's name and, if it uses one, its password, before the body is read.
     pub fn check_headers(&self, provider: &str, headers: &HeaderMap) -> Result<(), ReceiptError> {
         let (provider, _) = self

@@ -3,9 +3,11 @@
 mod dialects;
 mod hostile;
 mod injection;
+mod listing;
 mod lookup;
 mod manual;
 mod proof;
+mod receipts;
 mod requests;
 mod rules;
 mod secrets;

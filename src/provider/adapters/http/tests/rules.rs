@@ -199,3 +199,28 @@ fn without_a_rule_only_the_account_is_certain() {
         assert_eq!(kind(status), "server_error", "{status}");
     }
 }
+
+#[test]
+fn a_refusal_has_the_error_code_that_its_rule_names() {
+    let adapter = sending(
+        r#"url = "https://p.example/?to={{ to }}"
+        [[providers.p.send.answers]]
+        text = '^ERR (?P<error_code>\d+)'
+        means = "opted-out"
+        [[providers.p.send.answers]]
+        status = 400
+        error_code = "$.code"
+        means = "refused""#,
+    );
+    for (body, expected) in [
+        ("ERR 105", Some("105")),
+        (r#"{"code":21211}"#, Some("21211")),
+        (r#"{"code":"4915112345678"}"#, None),
+    ] {
+        let outcome = adapter.outcome(&response(400, &[], body));
+        assert!(
+            matches!(outcome, Outcome::Refused { error_code, .. } if error_code.as_deref() == expected),
+            "{body}"
+        );
+    }
+}
