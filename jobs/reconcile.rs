@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::full_reconcile::{self, FullArgs};
 use crate::cli::exit::COULD_NOT;
 use crate::config::Config;
 use crate::ledger::{Ledger, LedgerError};
@@ -22,8 +23,11 @@ use crate::{duration, telemetry};
 /// unresolved is resent or parked, according to the channel's policy. It obeys the providers' rate limits
 /// and `resolver.max_resends`, so a large backlog takes time; progress goes to stderr.
 ///
-/// Exit codes: 0 no action needed; 1 notifications were parked for an operator; 2 the work could not be
-/// done; 64 the configuration is invalid.
+/// With --full it never sends. It compares the providers' whole logs with the ledger, settles what they prove, applies
+/// delivery states, and reports discrepancies.
+///
+/// Exit codes: 0 no action needed; 1 notifications were parked for an operator, or --full found discrepancies; 2 the
+/// work could not be done, or the comparison is incomplete; 64 the configuration is invalid.
 #[derive(clap::Args)]
 pub struct ReconcileArgs {
     /// Keep running, and repeat after this time, such as 30s. Without it, run once.
@@ -35,6 +39,12 @@ pub struct ReconcileArgs {
     /// Print the report as JSON.
     #[arg(long)]
     json: bool,
+    /// Compare a period of the providers' logs with the ledger, in both directions. An interrupted run resumes when the
+    /// same command is repeated.
+    #[arg(long, conflicts_with = "every")]
+    full: bool,
+    #[command(flatten)]
+    comparison: FullArgs,
 }
 
 /// How often a long run reports its progress.
@@ -51,6 +61,10 @@ pub async fn run(config: &Config, args: &ReconcileArgs) -> ExitCode {
         && let Err(error) = resolver.ledger.check_reachable().await
     {
         return fail(&error);
+    }
+    if args.full {
+        let (comparison, dry_run) = (&args.comparison, args.dry_run);
+        return full_reconcile::run(config, &resolver, comparison, dry_run, args.json).await;
     }
     let stop = stop_on_signal();
     // A pause must also reach a run that is in progress.

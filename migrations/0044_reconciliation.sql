@@ -73,7 +73,6 @@ create unlogged table if not exists reconcile_record (
     recipient    text,
     content      text,
     sender       text,
-    country      text,
     at           timestamptz not null,
     delivery     delivery,
     delivery_at  timestamptz not null,

@@ -211,6 +211,12 @@ fn format_plan(plan: &ErasurePlan, to: &str) -> String {
     if !plan.quarantined.is_empty() {
         let _ = writeln!(text, "\nIn quarantine: {}.", plan.quarantined.len());
     }
+    if let records @ 1.. = plan.log_records {
+        let _ = writeln!(
+            text,
+            "\nLog records in an unfinished reconciliation: {records}."
+        );
+    }
     if let others @ 1.. = plan.quarantined_for_others {
         let _ = writeln!(
             text,

@@ -39,8 +39,8 @@ pub struct Reconciliation {
     pub findings_omitted: u64,
 }
 
-/// The summary of a run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The summary of a run, from best to worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReconciliationStatus {
     /// Everything was compared, and there is no discrepancy.

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use super::capability::{Capability, Lookup};
+use super::matching::Pairing;
 use super::outcome::{Doubt, LookupResult, Outcome};
 use super::phase::Phase;
 use super::policy::Policy;
@@ -282,7 +283,7 @@ fn found(case: &Case, ids: &[String]) -> Verdict {
     };
     if case.capability.look_up.proves_absence() {
         sent(Source::LookUp)
-    } else if ids.len() == 1 {
+    } else if Pairing::of(1, ids.len(), 0) == Pairing::Unique {
         sent(Source::Inferred)
     } else if case.is_over() {
         Verdict::Unconfirmed

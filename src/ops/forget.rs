@@ -32,12 +32,14 @@ pub(crate) struct ErasurePlan {
     pub(crate) quarantined: Vec<i64>,
     /// Quarantined messages to other recipients that mention this one. They are kept.
     pub(crate) quarantined_for_others: usize,
+    /// Records of a provider's log, in a reconciliation that is in progress or was interrupted.
+    pub(crate) log_records: i64,
     pub(crate) earlier: Vec<Erasure>,
 }
 
 impl ErasurePlan {
     pub(crate) fn is_empty(&self) -> bool {
-        self.notifications.is_empty() && self.quarantined.is_empty()
+        self.notifications.is_empty() && self.quarantined.is_empty() && self.log_records == 0
     }
 }
 
@@ -90,6 +92,7 @@ pub(crate) async fn plan(
             .extend(ids.into_iter().filter(|id| !others.contains(id)));
         cursor = next;
     }
+    plan.log_records = ledger.staged_records_of(to, false).await?;
     plan.earlier = ledger.erasures_of(to).await?;
     Ok(plan)
 }
@@ -125,6 +128,7 @@ pub(crate) async fn apply(
         counts.dropped_from_quarantine += ledger.erase_quarantined(page, &action).await?;
     }
     ledger.erase_receipts(&pattern(request.recipient)).await?;
+    ledger.staged_records_of(request.recipient, true).await?;
     counts.left = (ids.len() as u64).saturating_sub(counts.erased);
     ledger
         .record_erasure(

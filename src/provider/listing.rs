@@ -44,6 +44,15 @@ pub struct ListingProperties {
     pub is_paid: bool,
 }
 
+/// The settings of continuous reconciliation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReconcileSchedule {
+    /// The pause between two runs.
+    pub every: Duration,
+    /// How far back each run compares.
+    pub window: Duration,
+}
+
 /// One page of a period.
 #[derive(Clone, Copy, Debug)]
 pub struct PageQuery<'a> {

@@ -9,6 +9,7 @@ use clap::Args;
 use serde::Serialize;
 use uuid::Uuid;
 
+pub(crate) use self::proof_file::ExportFormatArgs;
 use self::proof_file::ProofFileArgs;
 use super::explain::{not_found, render_details};
 use super::filter::NotificationFilterArgs;

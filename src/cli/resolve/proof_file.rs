@@ -41,6 +41,13 @@ pub(super) struct ProofFileArgs {
     /// in that period to check it against.
     #[arg(long, requires = "proof_file")]
     proof_complete: bool,
+    #[command(flatten)]
+    format: ExportFormatArgs,
+}
+
+// How to read a provider's export. The command must have an argument with the id `proof_file`.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct ExportFormatArgs {
     /// How far the file's times may differ from those of the requests. [default: 1m]
     #[arg(long, value_name = "DURATION", requires = "proof_file", value_parser = tolerance)]
     proof_tolerance: Option<TimeDelta>,
@@ -65,6 +72,21 @@ pub(super) struct ProofFileArgs {
     encoding: Option<&'static Encoding>,
 }
 
+impl ExportFormatArgs {
+    pub(crate) fn options(&self) -> ProofOptions {
+        ProofOptions {
+            columns: self.proof_column.clone(),
+            statuses: self.proof_status.iter().cloned().collect(),
+            zone: self.proof_zone,
+            order: self.proof_dates,
+            region: self.region,
+            encoding: self.encoding,
+            tolerance: self.proof_tolerance,
+            ..ProofOptions::default()
+        }
+    }
+}
+
 impl ProofFileArgs {
     pub(super) fn read(
         &self,
@@ -80,16 +102,9 @@ impl ProofFileArgs {
                 .map_err(|error| OpsError::Usage(format!("{name}: {error}")))?,
             name,
             hints: ProofOptions {
-                columns: self.proof_column.clone(),
-                statuses: self.proof_status.iter().cloned().collect(),
-                zone: self.proof_zone,
-                order: self.proof_dates,
-                region: self.region,
-                encoding: self.encoding,
-                made_at: None,
                 lines: self.proof_lines,
-                tolerance: self.proof_tolerance,
                 is_complete: self.proof_complete,
+                ..self.format.options()
             },
             made: self.proof_made,
             rest: self.rest.unwrap_or_default(),

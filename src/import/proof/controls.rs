@@ -3,7 +3,7 @@
 
 use chrono::{DateTime, Utc};
 
-use super::matching::{ExportVerdicts, RequestedNotification, late, request_period};
+use super::verdicts::{ExportVerdicts, RequestedNotification, late, request_period};
 use super::{Covers, Period, ProofFile};
 use crate::ledger::query::row::Row;
 

@@ -4,9 +4,10 @@
 use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
-use super::matching::{MAX_CLOCK_SKEW, request_period};
 use super::recipients::normalize_recipient;
+use super::verdicts::request_period;
 use super::{ProofFile, ProofOptions};
+use crate::domain::matching::MAX_CLOCK_SKEW;
 use crate::ledger::query::row::Row;
 
 /// A file's sort order, which shows where it may be truncated.

@@ -1,21 +1,22 @@
 //! Reads a provider's message export (a proof file) as evidence for notifications in doubt.
 //!
-//! [`table`] reads the file, [`columns`] assigns roles, [`matching`] matches lines to notifications, and [`coverage`]
+//! [`table`] reads the file, [`columns`] assigns roles, [`mod@verdicts`] matches lines to notifications, and [`coverage`]
 //! determines what the file covers. A missing message counts as not sent only if [`controls`] or the operator show that
-//! the file is complete.
+//! the file is complete. [`stream`] reads the same files page by page, for the reconciliation of a whole log.
 
-mod by_recipient;
 mod columns;
 mod controls;
 mod coverage;
-mod matching;
 mod recipients;
 mod status_columns;
 mod statuses;
+mod stream;
 mod table;
 #[cfg(test)]
 mod tests;
 mod times;
+mod unnamed;
+mod verdicts;
 
 use std::collections::BTreeMap;
 use std::io::BufRead;
@@ -28,20 +29,20 @@ use uuid::Uuid;
 use self::columns::ExportColumns;
 pub(crate) use self::columns::{ColumnRole, role};
 pub(crate) use self::controls::Controls;
-pub(crate) use self::matching::{
-    ExportVerdict, ExportVerdicts, LedgerContext, RequestedNotification, request_period, verdicts,
-};
 pub(crate) use self::statuses::{ExportStatus, StatusDefinitions, parse_status_definition};
+pub(crate) use self::stream::{ExportFormat, ExportStream};
 use self::table::{ExportTable, send_key};
 pub(crate) use self::times::{DateOrder, Zone, zone};
 use self::times::{TimeParts, order_of, parse_time_parts};
+pub(crate) use self::verdicts::{
+    ExportVerdict, ExportVerdicts, LedgerContext, RequestedNotification, request_period, verdicts,
+};
+use crate::domain::matching::MAX_CLOCK_SKEW;
+pub(crate) use crate::domain::matching::Period;
 use crate::ledger::query::row::Row;
 pub(crate) use coverage::{Coverage, Covers};
 use recipients::KnownRecipients;
 pub(crate) use recipients::normalize_recipient;
-
-/// Start and end, both included.
-pub(crate) type Period = (DateTime<Utc>, DateTime<Utc>);
 
 /// The operator's options for reading a file.
 #[derive(Clone, Debug, Default)]
@@ -125,12 +126,7 @@ impl ProofFile {
         let people = KnownRecipients::of(recipients, hints.region);
         let columns = ExportColumns::of(&table, hints, &people, direction)?;
         let times = TimeReader::of(&table, &columns, hints, rows);
-        if columns.key.is_none() && columns.ids.is_empty() && columns.to.is_none() {
-            return Err(format!(
-                "has neither ids nor recipients that can be recognized: select a column, such as --proof-column id=1. There are {}",
-                table.columns
-            ));
-        }
+        columns.require_identity(&table)?;
         let statuses = columns.statuses.read(&table, hints)?;
         let lines = table.rows.iter().zip(statuses).map(|(row, status)| {
             let text = |index: usize| row.cell(index).to_owned();
@@ -163,20 +159,11 @@ impl ProofFile {
             }),
             without_times,
             broken: table.broken.clone(),
-            times_are_late: columns
-                .time
-                .iter()
-                .any(|index| columns::time_rank(&table.name(*index)) == 3),
-            has_ids: columns.ids.first().is_some_and(|index| {
-                columns::id_rank(&table.name(*index)) < 3
-                    || hints
-                        .columns
-                        .iter()
-                        .any(|(role, _)| *role == ColumnRole::Id)
-            }),
+            times_are_late: columns.times_are_late(&table),
+            has_ids: columns.has_ids(&table, hints),
             has_subjects: columns.subject.is_some(),
             inbound: total - lines.len(),
-            tolerance: hints.tolerance.unwrap_or(matching::MAX_CLOCK_SKEW),
+            tolerance: hints.tolerance.unwrap_or(MAX_CLOCK_SKEW),
             lines,
         })
     }
@@ -209,6 +196,35 @@ impl ProofFile {
     /// Whether any line has a text or a subject to compare.
     pub(crate) fn has_texts(&self) -> bool {
         self.lines.iter().any(|line| line.text.is_some())
+    }
+}
+
+impl ExportColumns {
+    /// Fails if no column could tie a line to a notification.
+    fn require_identity(&self, table: &ExportTable) -> Result<(), String> {
+        match self.key.is_none() && self.ids.is_empty() && self.to.is_none() {
+            true => Err(format!(
+                "has neither ids nor recipients that can be recognized: select a column, such as --proof-column id=1. There are {}",
+                table.columns
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// See [`ProofFile::times_are_late`].
+    fn times_are_late(&self, table: &ExportTable) -> bool {
+        let mut names = self.time.iter().map(|index| table.name(*index));
+        names.any(|name| columns::time_rank(&name) == 3)
+    }
+
+    /// See [`ProofFile::has_ids`].
+    fn has_ids(&self, table: &ExportTable, hints: &ProofOptions) -> bool {
+        let is_given = hints
+            .columns
+            .iter()
+            .any(|(role, _)| *role == ColumnRole::Id);
+        let first = self.ids.first();
+        first.is_some_and(|index| is_given || columns::id_rank(&table.name(*index)) < 3)
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::domain::matching::plain;
+
 /// The status of a message in an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ExportStatus {
@@ -199,14 +201,6 @@ pub(super) fn is_status_word(text: &str, defined: &StatusDefinitions) -> bool {
         .iter()
         .any(|list| list.contains(&word))
         || (defined.contains_key(&text) && text.contains(char::is_alphabetic))
-}
-
-/// Lower case, with single spaces between words.
-pub(super) fn plain(text: &str) -> String {
-    let text = text.to_lowercase();
-    let words = text.split(|c: char| !c.is_alphanumeric() && c != '\'');
-    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
-    words.join(" ")
 }
 
 /// Whether a heading names a status column.

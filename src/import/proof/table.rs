@@ -35,6 +35,15 @@ pub(super) struct ExportTable {
     pub(super) broken: Vec<u64>,
 }
 
+/// The rows after those in an [`ExportTable`].
+pub(super) struct RemainingRows<'a> {
+    reader: RowReader<'a>,
+    header: Option<Vec<String>>,
+    /// The most filled cells in a row.
+    fullest: usize,
+    pub(super) is_finished: bool,
+}
+
 impl ExportTable {
     /// # Errors
     /// If the file is unreadable or too long.
@@ -42,19 +51,24 @@ impl ExportTable {
         file: Box<dyn BufRead + '_>,
         encoding: Option<&'static Encoding>,
     ) -> io::Result<Self> {
+        let (table, rest) = Self::open(file, encoding, MAX_LINES)?;
+        match rest.is_finished {
+            true => Ok(table),
+            false => Err(io::Error::other(format!("has more than {MAX_LINES} lines"))),
+        }
+    }
+
+    /// Reads the first `limit` rows.
+    pub(super) fn open<'a>(
+        file: Box<dyn BufRead + 'a>,
+        encoding: Option<&'static Encoding>,
+        limit: usize,
+    ) -> io::Result<(Self, RemainingRows<'a>)> {
         let lines = Lines::new(file, encoding)?;
         let mut reader = RowReader::new(lines, &|cell| is_datum(cell), |cell| {
             send_key(cell).is_some()
         })?;
-        let mut rows: Vec<SheetRow> = Vec::new();
-        while let Some(row) = reader.next()? {
-            if rows.len() == MAX_LINES {
-                return Err(io::Error::other(format!("has more than {MAX_LINES} lines")));
-            }
-            if row.filled() > 0 {
-                rows.push(row);
-            }
-        }
+        let (mut rows, is_finished) = take_rows(&mut reader, limit)?;
         let sample = &rows[..rows.len().min(SAMPLE)];
         let fullest = sample
             .iter()
@@ -72,27 +86,46 @@ impl ExportTable {
         let titles = rows.drain(..first);
         let titles = titles.filter(|row| header.as_ref() != Some(&row.cells));
         let titles = titles.map(|row| row.cells.join(" ")).collect();
-        // Concatenated files repeat the header.
-        rows.retain(|row| header.as_ref() != Some(&row.cells));
-        // Footers such as "Total;639".
-        while rows
-            .last()
-            .is_some_and(|row| (fullest > 3 && row.filled() <= 2) || is_total(row))
-        {
-            rows.pop();
-        }
-        let width = header.map_or(columns.len(), |header| header.len());
-        let is_broken = |row: &&SheetRow| {
-            let beyond = row.cells.iter().skip(width);
-            row.has_open_quote || beyond.into_iter().any(|cell| !cell.trim().is_empty())
+        let rest = RemainingRows {
+            reader,
+            header,
+            fullest,
+            is_finished,
         };
-        let broken = rows.iter().filter(is_broken).map(|row| row.line).collect();
-        Ok(Self {
+        let mut table = Self {
             titles,
             columns,
             rows,
-            broken,
-        })
+            broken: Vec::new(),
+        };
+        table.clean(&rest);
+        Ok((table, rest))
+    }
+
+    /// Replaces the rows with the next `limit`.
+    pub(super) fn refill(&mut self, rest: &mut RemainingRows<'_>, limit: usize) -> io::Result<()> {
+        (self.rows, rest.is_finished) = take_rows(&mut rest.reader, limit)?;
+        self.clean(rest);
+        Ok(())
+    }
+
+    /// Removes headers and footers, and finds the broken lines.
+    fn clean(&mut self, rest: &RemainingRows<'_>) {
+        let header = rest.header.as_ref();
+        // Concatenated files repeat the header.
+        self.rows.retain(|row| header != Some(&row.cells));
+        // Footers such as "Total;639".
+        let is_footer = |row: &SheetRow| (rest.fullest > 3 && row.filled() <= 2) || is_total(row);
+        while rest.is_finished && self.rows.last().is_some_and(is_footer) {
+            self.rows.pop();
+        }
+        let width = header.map_or(self.columns.len(), Vec::len);
+        let is_broken = |row: &&SheetRow| {
+            let mut beyond = row.cells.iter().skip(width);
+            row.has_open_quote || beyond.any(|cell| !cell.trim().is_empty())
+        };
+        let broken = self.rows.iter().filter(is_broken);
+        self.broken = broken.map(|row| row.line).collect();
     }
 
     /// The heading of a column in lower case.
@@ -158,6 +191,21 @@ impl ExportTable {
         let times = self.titles.iter().filter_map(alone);
         times.filter(|at| now.is_none_or(|now| *at <= now)).max()
     }
+}
+
+/// Up to `limit` non-blank rows, and whether they are the last.
+fn take_rows(reader: &mut RowReader<'_>, limit: usize) -> io::Result<(Vec<SheetRow>, bool)> {
+    let mut rows = Vec::new();
+    while let Some(row) = reader.next()? {
+        if rows.len() == limit {
+            reader.push_back(vec![row]);
+            return Ok((rows, false));
+        }
+        if row.filled() > 0 {
+            rows.push(row);
+        }
+    }
+    Ok((rows, true))
 }
 
 /// Parses one of nuncio's send keys.

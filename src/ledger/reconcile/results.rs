@@ -102,6 +102,6 @@ impl Ledger {
     }
 }
 
-pub(super) fn decode<T: DeserializeOwned>(json: &str) -> Result<T, sqlx::Error> {
+fn decode<T: DeserializeOwned>(json: &str) -> Result<T, sqlx::Error> {
     serde_json::from_str(json).map_err(|error| sqlx::Error::Decode(error.into()))
 }

@@ -1,1 +1,311 @@
-//! Reconciliation of a provider's whole log with the ledger.
+//! Reconciliation of a provider's whole log with the ledger. It never sends.
+//!
+//! | step | module | |
+//! |---|---|---|
+//! | stage | `collect`, `pager`, `export` | the period's notifications and the log go into working tables, with a checkpoint after each page |
+//! | match | `assign` | records are assigned to notifications by [`crate::domain::matching`] |
+//! | decide | `judge`, `scope` | what each notification's records prove, and what their absence means |
+//! | apply | `apply` | fenced transitions, and delivery states through the receipt recorder |
+//! | report | `tally` | counts, totals and findings |
+//!
+//! The last four steps work on one page of recipients at a time. They are idempotent, so a resumed run repeats them.
+
+mod apply;
+mod assign;
+mod checkpoint;
+mod collect;
+mod continuous;
+mod export;
+mod judge;
+mod pager;
+mod scope;
+mod tally;
+#[cfg(test)]
+mod tests;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use thiserror::Error;
+
+use self::checkpoint::Checkpoint;
+pub use self::export::ExportPages;
+use self::pager::LogPager;
+pub(crate) use self::scope::LISTING_MARGIN;
+use self::scope::Scope;
+use self::tally::Tally;
+use crate::config::Channel;
+use crate::domain::reconciliation::{Finding, Limitation, LimitationReason, Reconciliation};
+use crate::ledger::reconcile::pages::END_POSITION;
+use crate::ledger::reconcile::runs::{NewRun, RUN_LEASE, RunClaim, RunResult};
+use crate::ledger::{Ledger, LedgerError};
+use crate::provider::Provider;
+use crate::provider::client::Client;
+use crate::receipts::record::ReceiptRecorder;
+use crate::telemetry::metrics::Metrics;
+use crate::worker::limiter::Limiters;
+
+/// Compares providers' logs with the ledger. Cheap to clone.
+#[derive(Clone)]
+pub struct Reconciler {
+    ledger: Ledger,
+    client: Client,
+    limiters: Limiters,
+    metrics: Arc<Metrics>,
+    channels: Vec<Arc<Channel>>,
+}
+
+/// What to compare, and for whom.
+#[derive(Clone, Debug)]
+pub struct ReconcileRequest {
+    /// An interrupted run with this name is resumed, with its own period.
+    name: String,
+    period: Range<DateTime<Utc>>,
+    purpose: Purpose,
+    /// Notifications accepted earlier are compared only if a record names them.
+    scan_from: DateTime<Utc>,
+    /// A longer listing is truncated.
+    max_pages: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    Manual,
+    DryRun,
+    Continuous(Duration),
+    /// For the resolver, which needs no report.
+    Settle,
+}
+
+/// Where the log's records come from.
+pub enum RecordSource {
+    /// The provider's API.
+    Listing,
+    /// The provider's export.
+    Export(ExportPages),
+}
+
+/// How far a run has come.
+#[derive(Clone, Copy, Debug)]
+pub enum ReconcileProgress {
+    /// It is reading the ledger.
+    Scanning,
+    /// It has read this many records.
+    Listed(u64),
+    /// It has compared this many percent.
+    Compared(i64),
+}
+
+/// Why a run has no result. A listing that fails is a result: see [`LimitationReason::ListingFailed`].
+#[derive(Debug, Error)]
+pub enum ReconcileError {
+    /// The database failed. The run can be resumed.
+    #[error(transparent)]
+    Ledger(#[from] LedgerError),
+    /// The claim on the run was lost.
+    #[error("another process took the run over, or the database restarted")]
+    TakenOver,
+    /// The export is unreadable or ambiguous. Nothing was changed.
+    #[error("{0}")]
+    File(String),
+}
+
+/// A claimed run.
+struct Run<'r> {
+    reconciler: &'r Reconciler,
+    provider: &'r Provider,
+    purpose: Purpose,
+    claim: RunClaim,
+}
+
+impl ReconcileRequest {
+    /// An operator's request.
+    #[must_use]
+    pub fn manual(period: Range<DateTime<Utc>>, dry_run: bool) -> Self {
+        Self {
+            name: format!("{period:?} {dry_run}"),
+            period,
+            purpose: match dry_run {
+                true => Purpose::DryRun,
+                false => Purpose::Manual,
+            },
+            scan_from: DateTime::UNIX_EPOCH,
+            max_pages: u32::MAX,
+        }
+    }
+
+    /// Names the run, so that a relative period such as "the last day" can be resumed.
+    #[must_use]
+    pub fn named(self, name: String) -> Self {
+        Self { name, ..self }
+    }
+}
+
+impl Reconciler {
+    /// `limiters` must be those of the process's resolver, if it has one.
+    #[must_use]
+    pub fn new(
+        ledger: Ledger,
+        client: Client,
+        limiters: Limiters,
+        metrics: Arc<Metrics>,
+        channels: &[Arc<Channel>],
+    ) -> Self {
+        Self {
+            ledger,
+            client,
+            limiters,
+            metrics,
+            channels: channels.to_vec(),
+        }
+    }
+
+    /// Compares one provider's log with the ledger. `None` if a background run is not due, or another process has it.
+    /// If the future is dropped, the run can be resumed.
+    pub async fn run(
+        &self,
+        provider: &Provider,
+        request: ReconcileRequest,
+        source: RecordSource,
+        progress: &impl Fn(ReconcileProgress),
+    ) -> Result<Option<(Reconciliation, Vec<Finding>)>, ReconcileError> {
+        let now = self.ledger.now().await?;
+        let (is_listing, purpose) = (matches!(source, RecordSource::Listing), request.purpose);
+        let mut report = Reconciliation {
+            provider: provider.name.to_string(),
+            from_file: matches!(source, RecordSource::Export(_)),
+            since: request.period.start,
+            until: request.period.end,
+            finished_at: now,
+            dry_run: purpose == Purpose::DryRun,
+            ..Reconciliation::default()
+        };
+        if is_listing && provider.adapter.listing().is_none() {
+            report.not_compared.push(Limitation {
+                reason: LimitationReason::NoListing,
+                messages: 0,
+                detail: tally::explain(LimitationReason::NoListing).to_owned(),
+            });
+            return Ok(Some((report, Vec::new())));
+        }
+        let fresh = Checkpoint::new(provider, &request, &source, now);
+        let claimed = self
+            .ledger
+            .claim_run(NewRun {
+                provider: &provider.name,
+                name: &request.name,
+                preempts: matches!(purpose, Purpose::Manual | Purpose::DryRun),
+                resumes: is_listing && purpose != Purpose::Settle,
+                every: match purpose {
+                    Purpose::Continuous(every) => Some(every),
+                    Purpose::Manual | Purpose::DryRun | Purpose::Settle => None,
+                },
+                checkpoint: &fresh.to_json(),
+            })
+            .await?;
+        let Some((claim, stored)) = claimed else {
+            return Ok(None);
+        };
+        let stored = stored.and_then(|json| serde_json::from_str::<Checkpoint>(&json).ok());
+        report.resumed = stored.is_some();
+        let run = Run {
+            reconciler: self,
+            provider,
+            purpose,
+            claim,
+        };
+        let result = tokio::select! {
+            result = run.complete(report, stored.unwrap_or(fresh), source, progress) => result,
+            () = run.keep_lease() => Err(ReconcileError::TakenOver),
+        };
+        if let Err(ReconcileError::File(_)) = result {
+            self.ledger.finish_run(claim, None).await?;
+        }
+        // After a failure, the next run or `nuncio prune` cleans up.
+        while let Ok(true) = self.ledger.prune_runs().await {}
+        result.map(Some)
+    }
+
+    /// Lists at most `max_pages` of a period and settles what is present, without storing a result. `None` if another
+    /// process is doing that.
+    pub async fn settle_present(
+        &self,
+        provider: &Provider,
+        period: Range<DateTime<Utc>>,
+        max_pages: u32,
+    ) -> Result<Option<Reconciliation>, ReconcileError> {
+        let start = period.start - LISTING_MARGIN;
+        let earliest = self.ledger.earliest_open_request(start).await?;
+        let request = ReconcileRequest {
+            name: "resolver".to_owned(),
+            period,
+            purpose: Purpose::Settle,
+            max_pages,
+            scan_from: earliest.map_or(start, |at| at.min(start)) - LISTING_MARGIN,
+        };
+        let source = RecordSource::Listing;
+        let result = self.run(provider, request, source, &|_| {}).await?;
+        Ok(result.map(|(report, _)| report))
+    }
+}
+
+impl Run<'_> {
+    async fn complete(
+        &self,
+        mut report: Reconciliation,
+        mut state: Checkpoint,
+        source: RecordSource,
+        progress: &impl Fn(ReconcileProgress),
+    ) -> Result<(Reconciliation, Vec<Finding>), ReconcileError> {
+        let ledger = &self.reconciler.ledger;
+        self.collect(&mut state, source, progress).await?;
+        let mut gaps = ledger.gaps().await?;
+        gaps.retain(|gap| !gap.nothing_lost);
+        let scope = Scope {
+            pruned_before: ledger.pruned_before().await?,
+            gaps: gaps
+                .iter()
+                .map(|it| (it.gap.since, it.gap.sends_end))
+                .collect(),
+            ..state.scope(self.provider, ledger.now().await?)
+        };
+        // With its own registry, so that listed states do not hide that receipts have stopped.
+        let recorder = ReceiptRecorder {
+            ledger: ledger.clone(),
+            metrics: Arc::new(Metrics::new()),
+        };
+        let (mut tally, mut position) = (Tally::new(&scope), 0);
+        while position < END_POSITION {
+            progress(ReconcileProgress::Compared(position * 100 / END_POSITION));
+            let page = ledger.staged_page(self.claim, position).await?;
+            position = page.next;
+            self.compare(page, &scope, &recorder, &mut tally).await?;
+        }
+        report.finished_at = ledger.now().await?;
+        let findings = tally.finish(&mut report);
+        let result = RunResult {
+            report: &report,
+            findings: &findings,
+            is_continuous: self.purpose != Purpose::Manual,
+            scan_from: state.earliest,
+        };
+        let is_stored = matches!(self.purpose, Purpose::Manual | Purpose::Continuous(_));
+        let result = is_stored.then_some(result);
+        match ledger.finish_run(self.claim, result).await? {
+            true => Ok((report, findings)),
+            false => Err(ReconcileError::TakenOver),
+        }
+    }
+
+    /// Returns when the claim is lost. The run itself reports an unreachable database.
+    async fn keep_lease(&self) {
+        loop {
+            tokio::time::sleep(RUN_LEASE / 3).await;
+            if let Ok(false) = self.reconciler.ledger.renew_run(self.claim, None).await {
+                return;
+            }
+        }
+    }
+}

@@ -1,24 +1,18 @@
-//! Matches the lines of an export to notifications. Pure.
-//!
-//! A send key identifies a notification, and so does a provider id that the ledger knows. The other lines are matched
-//! [by recipient](super::by_recipient).
+//! What an export shows about each notification in doubt, by the rules of [`crate::domain::matching`]. Pure.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
-use super::by_recipient;
-use super::{ExportLine, ExportStatus, ProofFile};
+use super::{ExportLine, ExportStatus, ProofFile, unnamed};
 use crate::domain::identity::{generation_of, notification_of};
+use crate::domain::matching::identify;
 use crate::domain::phase::Phase;
 use crate::ledger::query::row::Row;
 
-/// How far a provider's clock may be from the database's.
-pub(super) const MAX_CLOCK_SKEW: TimeDelta = TimeDelta::seconds(60);
-
 /// How long after its request a message may be delivered, where the file has only that time.
-const DELIVERED_WITHIN: TimeDelta = TimeDelta::hours(1);
+pub(super) const DELIVERED_WITHIN: TimeDelta = TimeDelta::hours(1);
 
 /// What the ledger knows about notifications that are not in doubt.
 #[derive(Debug, Default)]
@@ -102,9 +96,8 @@ pub(crate) fn verdicts(file: &ProofFile, rows: &[Row], others: &LedgerContext) -
     let mut named: BTreeMap<Uuid, ExportedMessage<'_>> = BTreeMap::new();
     let mut left: Vec<&ExportLine> = Vec::new();
     for line in &file.lines {
-        let by_key = line.key.map(notification_of);
         let by_id = || line.ids.iter().find_map(|id| others.by_provider_id.get(id));
-        match by_key.filter(exists).or_else(|| by_id().copied()) {
+        match identify(line.key, exists, || by_id().copied()) {
             Some(id) => match in_doubt
                 .get(&id)
                 .map(|row| is_current_generation(file, row, line))
@@ -131,7 +124,7 @@ pub(crate) fn verdicts(file: &ProofFile, rows: &[Row], others: &LedgerContext) -
         }
         found.of_rows.insert(*id, verdict(file, message));
     }
-    by_recipient::match_lines(file, rows, others, &left, &named, &mut found);
+    unnamed::add_verdicts(file, rows, others, &left, &named, &mut found);
     found.delay = median_delay(file, rows, &found);
     found.unmatched.sort_unstable();
     found

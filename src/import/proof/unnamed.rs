@@ -1,0 +1,145 @@
+//! The verdicts from lines without a known key or id. Pure.
+//!
+//! A line that matches nothing makes its recipient's notifications unclear, unless it is certainly someone else's.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use uuid::Uuid;
+
+use super::recipients::{fuzzy, normalize_recipient};
+use super::verdicts::{
+    ExportVerdict, ExportVerdicts, ExportedMessage, LedgerContext, late, record_line,
+    request_period, verdict,
+};
+use super::{ExportLine, ExportStatus, Period, ProofFile};
+use crate::domain::matching::{Candidate, Pairing, Senders, UnnamedRecord, by_recipient};
+use crate::ledger::query::row::Row;
+
+pub(super) fn add_verdicts(
+    file: &ProofFile,
+    rows: &[Row],
+    others: &LedgerContext,
+    lines: &[&ExportLine],
+    named: &BTreeMap<Uuid, ExportedMessage<'_>>,
+    found: &mut ExportVerdicts,
+) {
+    let (ids, candidates) = candidates(file, rows, others, named);
+    let records = lines.iter().map(|line| UnnamedRecord {
+        to: line.to.as_deref().unwrap_or_default(),
+        from: line.from.as_deref(),
+        text: line.text.as_deref(),
+        at: line.at,
+        has_reference: line.key.is_some(),
+    });
+    let records: Vec<UnnamedRecord<'_>> = records.collect();
+    let own = named.values().map(|message| message.outcome().0);
+    let all = file.lines.iter();
+    let senders = Senders {
+        own: own.filter_map(|line| line.from.as_deref()).collect(),
+        all: all.filter_map(|line| line.from.as_deref()).collect(),
+    };
+    let matches = by_recipient(&records, &candidates, senders);
+    for group in &matches.groups {
+        let members = group.candidates.iter();
+        let members: Vec<(Uuid, bool)> = members
+            .map(|index| (ids[*index], candidates[*index].is_in_doubt))
+            .collect();
+        let lines = group.records.iter().map(|index| lines[*index]);
+        settle(file, &members, lines.collect(), found);
+    }
+    let unmatched = matches.foreign.iter().chain(&matches.unexplained);
+    found
+        .unmatched
+        .extend(unmatched.map(|index| lines[*index].number));
+    let unexplained = matches.unexplained.iter().rev();
+    let unexplained: HashMap<&str, u64> = unexplained
+        .map(|index| (fuzzy(records[*index].to), lines[*index].number))
+        .collect();
+    for row in rows.iter().filter(|row| !named.contains_key(&row.id)) {
+        if let Some(&line) = unexplained.get(fuzzy(&normalize_recipient(&row.recipient)))
+            && !matches!(found.of_rows.get(&row.id), Some(ExportVerdict::Sent { .. }))
+        {
+            found
+                .of_rows
+                .insert(row.id, ExportVerdict::Unclear { line });
+        }
+    }
+}
+
+/// The candidates, and the id of each.
+fn candidates<'a>(
+    file: &ProofFile,
+    rows: &'a [Row],
+    others: &'a LedgerContext,
+    named: &BTreeMap<Uuid, ExportedMessage<'_>>,
+) -> (Vec<Uuid>, Vec<Candidate<'a>>) {
+    let (mut ids, mut all) = (Vec::new(), Vec::new());
+    let mut add = |to: &'a str, id: Uuid, is_in_doubt, (first, last): Period| {
+        ids.push(id);
+        all.push(Candidate {
+            to,
+            text: others.texts.get(&id).map(String::as_str),
+            period: (first - file.tolerance, last + late(file)),
+            is_in_doubt,
+        });
+    };
+    for row in rows {
+        if !named.contains_key(&row.id) {
+            add(&row.recipient, row.id, true, request_period(row));
+        }
+        // The file also lists what was sent under an earlier key.
+        if row.generation > 1 {
+            let earlier = (row.accepted_at, request_period(row).0);
+            add(&row.recipient, row.id, false, earlier);
+        }
+    }
+    let in_doubt: HashSet<Uuid> = rows.iter().map(|row| row.id).collect();
+    for sent in &others.sent {
+        if !named.contains_key(&sent.id) && !in_doubt.contains(&sent.id) {
+            add(&sent.to, sent.id, false, sent.between);
+        }
+    }
+    (ids, all)
+}
+
+/// `group` has the id of each candidate, and whether it is in doubt.
+fn settle(
+    file: &ProofFile,
+    group: &[(Uuid, bool)],
+    lines: Vec<&ExportLine>,
+    found: &mut ExportVerdicts,
+) {
+    let Some(first) = lines.first().map(|line| line.number) else {
+        return;
+    };
+    let has = |status| lines.iter().any(|line| line.status == status);
+    // Without ids, "accepted" and "failed" may be two events of one message.
+    let may_be_events = !file.has_ids && has(ExportStatus::Accepted) && has(ExportStatus::Failed);
+    let mut messages = BTreeMap::new();
+    for line in lines {
+        let id = line.ids.first().filter(|_| file.has_ids);
+        record_line(file, &mut messages, id.ok_or(line.number), line);
+    }
+    let mut messages: Vec<&ExportedMessage<'_>> = messages.values().collect();
+    messages.sort_by_key(|message| {
+        let (line, status) = message.outcome();
+        (status == ExportStatus::Failed, line.at)
+    });
+    let sent = messages.partition_point(|one| one.outcome().1 != ExportStatus::Failed);
+    let pairing = Pairing::of(group.len(), sent, messages.len() - sent);
+    let is_clear = !may_be_events && pairing != Pairing::Unclear;
+    for (index, &(id, is_in_doubt)) in group.iter().enumerate() {
+        if !is_in_doubt {
+            found.listed.insert(id);
+            continue;
+        }
+        if sent > group.len() {
+            found.twice.push(id);
+        }
+        let message = messages.get(index).filter(|_| is_clear);
+        let verdict = message.map_or(ExportVerdict::Unclear { line: first }, |message| {
+            verdict(file, message)
+        });
+        found.of_rows.insert(id, verdict);
+    }
+}

@@ -1,0 +1,273 @@
+//! Reads a run's records, and the current state of its notifications, in pages of whole recipients.
+
+use std::ops::Range;
+
+use chrono::{DateTime, Utc};
+use uuid::Uuid;
+
+use super::runs::RunClaim;
+use crate::domain::phase::Phase;
+use crate::domain::receipt::Delivery;
+use crate::ledger::claim::content::read_content;
+use crate::ledger::{Ledger, LedgerError, count};
+
+/// The most notifications, and the most records, in a page. It bounds the memory of a run.
+const PAGE: i64 = 5000;
+
+/// The bits of a position that vary for one recipient: see `reconcile_position` in the schema.
+const WITHIN_RECIPIENT: i64 = 0xffff_ffff;
+
+/// One more than the highest position.
+pub const END_POSITION: i64 = 1 << 52;
+
+/// Notifications, and all records that could belong to them.
+#[derive(Clone, Debug, Default)]
+pub struct StagedPage {
+    /// The notifications.
+    pub rows: Vec<ComparedRow>,
+    /// The records.
+    pub records: Vec<StagedRecord>,
+    /// The page has only part of a recipient with very many messages, so nothing can be matched by recipient.
+    pub is_partial: bool,
+    /// Where the next page starts.
+    pub next: i64,
+}
+
+/// A notification as it is now.
+#[derive(Clone, Debug)]
+pub struct ComparedRow {
+    /// Its id.
+    pub id: Uuid,
+    /// Its channel.
+    pub channel: String,
+    /// Its key.
+    pub key: String,
+    /// Empty if it was erased.
+    pub recipient: String,
+    /// The text of an SMS. The subjects of emails are loaded only on demand.
+    pub text: Option<String>,
+    /// Its phase.
+    pub phase: Phase,
+    /// The fencing token for a transition.
+    pub attempt: u32,
+    /// Requests that were or may have been made.
+    pub sends: u32,
+    /// The generation of its send key.
+    pub generation: u32,
+    /// Earlier generations were undelivered, and an operator has resent it.
+    pub first_generation: u32,
+    /// Resends while in doubt.
+    pub possible_duplicates: u32,
+    /// The provider of the last attempt.
+    pub provider: String,
+    /// That provider's id for it.
+    pub provider_id: Option<String>,
+    /// Its delivery status.
+    pub delivery: Option<Delivery>,
+    /// An attempt's outcome is unknown.
+    pub is_in_doubt: bool,
+    /// A worker holds the claim.
+    pub is_held: bool,
+    /// The response to its last request proved it sent.
+    pub is_answered: bool,
+    /// It was erased during the run, so its records may be on another page.
+    pub is_displaced: bool,
+    /// When the ledger accepted it.
+    pub accepted_at: DateTime<Utc>,
+    /// The first request under its send key.
+    pub first_request_at: Option<DateTime<Utc>>,
+    /// The last moment at which a request can have been made.
+    pub last_request_at: Option<DateTime<Utc>>,
+}
+
+/// All records of one message, merged.
+#[derive(Clone, Debug, Default)]
+pub struct StagedRecord {
+    /// The provider's id.
+    pub provider_id: Option<String>,
+    /// See [`crate::domain::log_record::LogRecord::rejected`].
+    pub is_rejected: bool,
+    /// The send key.
+    pub reference: Option<Uuid>,
+    /// The notification that had its send key or id when it was staged.
+    pub owner: Option<Uuid>,
+    /// In lower case. Only without an owner.
+    pub recipient: Option<String>,
+    /// The text or subject. Only without an owner.
+    pub content: Option<String>,
+    /// The sender.
+    pub sender: Option<String>,
+    /// The time of its first record.
+    pub at: DateTime<Utc>,
+    /// The highest delivery status.
+    pub delivery: Option<Delivery>,
+    /// The time of the record with that status.
+    pub delivery_at: DateTime<Utc>,
+    /// The error code of that record.
+    pub error_code: Option<String>,
+    /// The time of the last record with an opt-out.
+    pub opted_out_at: Option<DateTime<Utc>>,
+    /// SMS segments.
+    pub segments: Option<i32>,
+    /// The price, in millionths.
+    pub cost_micros: Option<i64>,
+    /// Its currency.
+    pub currency: Option<String>,
+}
+
+impl Ledger {
+    /// The page that starts at a position. The first starts at 0, and the last ends at [`END_POSITION`].
+    pub async fn staged_page(
+        &self,
+        claim: RunClaim,
+        start: i64,
+    ) -> Result<StagedPage, LedgerError> {
+        let limit = self.run(async |connection| {
+            sqlx::query_scalar!(
+                "select least(
+                    (select position from reconcile_row where run = $1 and position >= $2
+                        order by position offset $3 limit 1),
+                    (select position from reconcile_record where run = $1 and position >= $2
+                        order by position offset $3 limit 1))",
+                claim.id,
+                start,
+                PAGE,
+            )
+            .fetch_one(connection)
+            .await
+        });
+        let end = page_end(start, limit.await?.unwrap_or(END_POSITION));
+        let is_split = (start | end) & WITHIN_RECIPIENT != 0;
+        Ok(StagedPage {
+            records: self.staged_records(claim, start..end).await?,
+            rows: self.compared_rows(claim, start..end).await?,
+            is_partial: is_split && self.has_staged_rows(claim, start).await?,
+            next: end,
+        })
+    }
+
+    /// Whether the recipient at this position has any notification.
+    async fn has_staged_rows(&self, claim: RunClaim, position: i64) -> Result<bool, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query_scalar!(
+                r#"select exists (select from reconcile_row where run = $1 and position between $2 and $3) as "has!""#,
+                claim.id,
+                position & !WITHIN_RECIPIENT,
+                position | WITHIN_RECIPIENT,
+            )
+            .fetch_one(connection)
+            .await
+        })
+        .await
+    }
+
+    async fn staged_records(
+        &self,
+        claim: RunClaim,
+        positions: Range<i64>,
+    ) -> Result<Vec<StagedRecord>, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query_as!(
+                StagedRecord,
+                r#"select case when has_id then identity end as "provider_id?", is_rejected, reference, owner, recipient,
+                    content, sender, at, delivery as "delivery?: Delivery", delivery_at, error_code, opted_out_at,
+                    segments, cost_micros, currency
+                   from reconcile_record where run = $1 and position >= $2 and position < $3 order by at"#,
+                claim.id,
+                positions.start,
+                positions.end,
+            )
+            .fetch_all(connection)
+            .await
+        })
+        .await
+    }
+
+    async fn compared_rows(
+        &self,
+        claim: RunClaim,
+        positions: Range<i64>,
+    ) -> Result<Vec<ComparedRow>, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query!(
+                r#"
+                select n.id as "id!", n.channel as "channel!", n.key as "key!", n.recipient as "recipient!",
+                    case when n.recipient <> '' and n.recipient not like '%@%' then n.content end as "content?",
+                    n.phase as "phase!: Phase", n.attempt as "attempt!", n.sends as "sends!",
+                    n.generation as "generation!", n.possible_duplicates as "possible_duplicates!",
+                    coalesce((select generation from sent_again where notification_id = n.id), 1) as "first_generation!",
+                    n.provider as "provider!", n.provider_id as "provider_id?", n.delivery as "delivery?: Delivery",
+                    n.doubt_since is not null as "is_in_doubt!",
+                    -- Claims put the last possible request at the end of the lease.
+                    coalesce(n.phase = 'sending' and n.last_request_at > now()
+                        and coalesce(n.due_at, n.last_request_at) = n.last_request_at, false) as "is_held!",
+                    coalesce(n.settled_by = 'answer', false) as "is_answered!",
+                    n.recipient = '' and r.position <> reconcile_position('', n.id::text) as "is_displaced!",
+                    n.accepted_at as "accepted_at!", n.first_request_at as "first_request_at?",
+                    case when n.last_request_at is not null
+                        then least(n.last_request_at, n.settled_at, now()) end as "last_request_at?"
+                from reconcile_row r
+                -- The offset keeps the planner from starting with all of `entry`.
+                cross join lateral (select * from notification where id = r.notification_id offset 0) n
+                where r.run = $1 and r.position >= $2 and r.position < $3
+                "#,
+                claim.id,
+                positions.start,
+                positions.end,
+            )
+            .map(|row| ComparedRow {
+                id: row.id,
+                channel: row.channel,
+                key: row.key,
+                recipient: row.recipient,
+                text: row.content.and_then(|bytes| read_content(&bytes).ok()?.text),
+                phase: row.phase,
+                attempt: count(row.attempt),
+                sends: count(row.sends),
+                generation: count(row.generation),
+                first_generation: count(row.first_generation),
+                possible_duplicates: count(row.possible_duplicates),
+                provider: row.provider,
+                provider_id: row.provider_id,
+                delivery: row.delivery,
+                is_in_doubt: row.is_in_doubt,
+                is_held: row.is_held,
+                is_answered: row.is_answered,
+                is_displaced: row.is_displaced,
+                accepted_at: row.accepted_at,
+                first_request_at: row.first_request_at,
+                last_request_at: row.last_request_at,
+            })
+            .fetch_all(connection)
+            .await
+        })
+        .await
+    }
+}
+
+/// Ends a page before `limit`, and between two recipients unless one of them fills it alone.
+fn page_end(start: i64, limit: i64) -> i64 {
+    let next_recipient = (start | WITHIN_RECIPIENT) + 1;
+    if limit < next_recipient {
+        limit.max(start + 1)
+    } else if start & WITHIN_RECIPIENT != 0 {
+        next_recipient
+    } else {
+        limit & !WITHIN_RECIPIENT
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_recipient_that_fills_a_page_is_split() {
+        let at = |recipient: i64, id: i64| (recipient << 32) | id;
+        assert_eq!(page_end(0, at(7, 5)), at(7, 0));
+        assert_eq!(page_end(at(7, 0), at(7, 5)), at(7, 5));
+        assert_eq!(page_end(at(7, 5), at(7, 5)), at(7, 6));
+        assert_eq!(page_end(at(7, 6), at(9, 1)), at(8, 0));
+        assert_eq!(page_end(at(8, 0), END_POSITION), END_POSITION);
+    }
+}

@@ -1,0 +1,234 @@
+//! Starting, resuming and finishing a run. Every write is fenced by the owner's token.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use sqlx::Connection as _;
+use uuid::Uuid;
+
+use crate::domain::reconciliation::{Finding, Reconciliation};
+use crate::ledger::{Ledger, LedgerError, seconds};
+
+/// How long a run belongs to its process after the last renewal.
+pub const RUN_LEASE: Duration = Duration::from_secs(30);
+
+/// How long an interrupted run can be resumed. A daily job must not continue yesterday's period.
+const RESUMABLE_FOR: Duration = Duration::from_secs(6 * 3600);
+
+/// Working rows deleted per statement.
+const DELETE_BATCH: i64 = 20_000;
+
+/// A run to start.
+#[derive(Clone, Copy, Debug)]
+pub struct NewRun<'a> {
+    /// The provider.
+    pub provider: &'a str,
+    /// A provider has at most one run with each name. Never empty: that marks a run that is over.
+    pub name: &'a str,
+    /// Whether to take the name over from a process that still holds its lease.
+    pub preempts: bool,
+    /// Whether to continue an interrupted run of that name.
+    pub resumes: bool,
+    /// Start only if the last continuous run finished at least this long ago.
+    pub every: Option<Duration>,
+    /// The initial state, as JSON.
+    pub checkpoint: &'a str,
+}
+
+/// A process's claim on a run.
+#[derive(Clone, Copy, Debug)]
+pub struct RunClaim {
+    pub(super) id: Uuid,
+    pub(super) owner: Uuid,
+}
+
+/// A result to store.
+#[derive(Clone, Copy, Debug)]
+pub struct RunResult<'a> {
+    /// The report.
+    pub report: &'a Reconciliation,
+    /// Its findings, in order.
+    pub findings: &'a [Finding],
+    /// Whether `nuncio run` started it.
+    pub is_continuous: bool,
+    /// See [`super::results::PreviousRun::scan_from`].
+    pub scan_from: Option<DateTime<Utc>>,
+}
+
+impl Ledger {
+    /// Claims a run, and returns the checkpoint if it resumes one. `None` if it is not due, or another process has it.
+    pub async fn claim_run(
+        &self,
+        new: NewRun<'_>,
+    ) -> Result<Option<(RunClaim, Option<String>)>, LedgerError> {
+        self.run(async |connection| {
+            let mut transaction = connection.begin().await?;
+            sqlx::query!(
+                "select pg_advisory_xact_lock(hashtextextended('reconcile/' || $1, 0))::text",
+                new.provider,
+            )
+            .fetch_one(&mut *transaction)
+            .await?;
+            let claimed = sqlx::query!(
+                r#"
+                with may as (
+                    select where ($3 or not exists (
+                            select from reconcile_run where provider = $1 and name = $2 and lease_ends > now()))
+                        and not exists (select from reconciliation where provider = $1 and is_continuous
+                            and finished_at > now() - make_interval(secs => $5))
+                ), earlier as (
+                    update reconcile_run set
+                        name = case when $4 and lease_ends > now() - make_interval(secs => $8) then name else '' end,
+                        owner = gen_random_uuid(),
+                        lease_ends = now() + make_interval(secs => $7)
+                    from may where provider = $1 and name = $2
+                    returning id, owner, name, checkpoint::text
+                ), started as (
+                    insert into reconcile_run (id, provider, name, owner, lease_ends, checkpoint)
+                    select gen_random_uuid(), $1, $2, gen_random_uuid(), now() + make_interval(secs => $7), $6::text::json
+                    from may where not exists (select from earlier where name <> '')
+                    returning id, owner
+                )
+                select id as "id!", owner as "owner!", checkpoint as "checkpoint?" from earlier where name <> ''
+                union all select id, owner, null from started
+                "#,
+                new.provider,
+                new.name,
+                new.preempts,
+                new.resumes,
+                new.every.map(seconds),
+                new.checkpoint,
+                seconds(RUN_LEASE),
+                seconds(RESUMABLE_FOR),
+            )
+            .fetch_optional(&mut *transaction)
+            .await?;
+            transaction.commit().await?;
+            Ok(claimed.map(|row| {
+                let (id, owner) = (row.id, row.owner);
+                (RunClaim { id, owner }, row.checkpoint)
+            }))
+        })
+        .await
+    }
+
+    /// Renews the lease, and stores a checkpoint if one is given. Returns whether the claim is still valid.
+    pub async fn renew_run(
+        &self,
+        claim: RunClaim,
+        checkpoint: Option<&str>,
+    ) -> Result<bool, LedgerError> {
+        self.run(async |connection| {
+            let renewed = sqlx::query!(
+                "update reconcile_run set lease_ends = now() + make_interval(secs => $3),
+                    checkpoint = coalesce($4::text::json, checkpoint)
+                 where id = $1 and owner = $2",
+                claim.id,
+                claim.owner,
+                seconds(RUN_LEASE),
+                checkpoint,
+            )
+            .execute(connection)
+            .await?;
+            Ok(renewed.rows_affected() > 0)
+        })
+        .await
+    }
+
+    /// Ends a run, and stores its result if one is given. Returns whether the claim was still valid.
+    pub async fn finish_run(
+        &self,
+        claim: RunClaim,
+        result: Option<RunResult<'_>>,
+    ) -> Result<bool, LedgerError> {
+        // Serializing strings and numbers cannot fail.
+        let report = result.map(|it| serde_json::to_string(it.report).unwrap_or_default());
+        let findings = result.map(|it| serde_json::to_string(it.findings).unwrap_or_default());
+        self.run(async |connection| {
+            sqlx::query_scalar!(
+                r#"
+                with ended as (
+                    update reconcile_run set name = '' where id = $1 and owner = $2 returning provider
+                ), stored as (
+                    insert into reconciliation (id, provider, is_continuous, scan_from, report)
+                    select $1, provider, $5, $6, $3::text::json from ended where $3 is not null
+                    returning provider
+                ), listed as (
+                    insert into reconciliation_finding (reconciliation_id, number, kind, notification_id, finding)
+                    select $1, number, finding->>'kind', (finding->>'notification_id')::uuid, (finding - 'key')::json
+                    from stored, jsonb_array_elements($4::text::jsonb) with ordinality as f(finding, number)
+                ), earlier as (
+                    select r.*, (report->'counts'->>'contradicted')::bigint > 0 as is_contradicted
+                    from reconciliation r join stored using (provider)
+                ), outdated as (
+                    delete from reconciliation_finding where reconciliation_id = any(array(select id from earlier))
+                ), replaced as (
+                    delete from reconciliation where id = any(array(
+                        select id from earlier where is_continuous = $5 and id is distinct from (
+                            select id from earlier where is_contradicted order by finished_at desc limit 1)))
+                )
+                select exists (select from ended) as "is_valid!"
+                "#,
+                claim.id,
+                claim.owner,
+                report.as_deref(),
+                findings.as_deref(),
+                result.is_some_and(|it| it.is_continuous),
+                result.and_then(|it| it.scan_from),
+            )
+            .fetch_one(connection)
+            .await
+        })
+        .await
+    }
+
+    /// Deletes some of the working state of runs that are over, or too old to resume. Returns whether there may be
+    /// more.
+    pub async fn prune_runs(&self) -> Result<bool, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query_scalar!(
+                r#"
+                with over as (
+                    select id from reconcile_run where name = '' or lease_ends < now() - make_interval(secs => $1)
+                    limit 1 for update skip locked
+                ), of_ledger as (
+                    delete from reconcile_row where ctid = any(array(
+                        select ctid from reconcile_row where run = (select id from over) order by position limit $2))
+                    returning 1
+                ), of_log as (
+                    delete from reconcile_record where ctid = any(array(
+                        select ctid from reconcile_record where run = (select id from over) order by position limit $2))
+                    returning 1
+                ), emptied as (
+                    delete from reconcile_run where id = (select id from over)
+                        and (select count(*) from of_ledger) < $2 and (select count(*) from of_log) < $2
+                )
+                select exists (select from over) as "more!"
+                "#,
+                seconds(RESUMABLE_FOR),
+                DELETE_BATCH,
+            )
+            .fetch_one(connection)
+            .await
+        })
+        .await
+    }
+
+    /// Deletes results that are older than `age`, and the working state of runs that are over.
+    pub async fn prune_reconciliations(&self, age: Duration) -> Result<(), LedgerError> {
+        while self.prune_runs().await? {}
+        self.run(async |connection| {
+            sqlx::query!(
+                "with old as (
+                    delete from reconciliation where finished_at < now() - make_interval(secs => $1) returning id
+                 )
+                 delete from reconciliation_finding where reconciliation_id = any(array(select id from old))",
+                seconds(age),
+            )
+            .execute(connection)
+            .await?;
+            Ok(())
+        })
+        .await
+    }
+}

@@ -1,0 +1,142 @@
+//! Compares one page, and writes what it proves.
+
+use std::collections::{HashMap, HashSet};
+
+use uuid::Uuid;
+
+use super::assign::{Basis, Link, assign};
+use super::judge::{Judgement, judge};
+use super::scope::Scope;
+use super::tally::Tally;
+use super::{Purpose, Run};
+use crate::domain::phase::Phase;
+use crate::domain::settle::Source;
+use crate::ledger::LedgerError;
+use crate::ledger::receipt::IncomingReceipt;
+use crate::ledger::reconcile::pages::{ComparedRow, StagedPage};
+use crate::ledger::transition::Move;
+use crate::receipts::record::ReceiptRecorder;
+use crate::telemetry::metrics::result;
+
+/// Rows per write, which keeps their locks short.
+const WRITE_BATCH: usize = 500;
+
+/// Emails read per statement. Each may have 256 KiB.
+const CONTENT_BATCH: usize = 100;
+
+impl Run<'_> {
+    pub(super) async fn compare(
+        &self,
+        mut page: StagedPage,
+        scope: &Scope,
+        recorder: &ReceiptRecorder,
+        tally: &mut Tally<'_>,
+    ) -> Result<(), LedgerError> {
+        self.load_subjects(&mut page).await?;
+        let assignment = assign(scope, &page);
+        let rows = assignment.rows.into_iter();
+        let mut judgements: Vec<Judgement<'_>> = rows.map(|row| judge(scope, row)).collect();
+        if self.purpose != Purpose::DryRun {
+            for batch in judgements.chunks_mut(WRITE_BATCH) {
+                self.write(batch, recorder).await?;
+            }
+        }
+        for judgement in &judgements {
+            tally.add_row(judgement);
+        }
+        for (record, excuse) in assignment.unassigned {
+            tally.add_record(record, excuse);
+        }
+        Ok(())
+    }
+
+    /// Loads the subjects of the emails that a record may match by recipient.
+    async fn load_subjects(&self, page: &mut StagedPage) -> Result<(), LedgerError> {
+        let with_text = page.records.iter().filter(|it| it.content.is_some());
+        let recipients: HashSet<&str> =
+            with_text.filter_map(|it| it.recipient.as_deref()).collect();
+        let is_wanted = |row: &&ComparedRow| {
+            row.recipient.contains('@') && recipients.contains(&*row.recipient.to_ascii_lowercase())
+        };
+        let ids: Vec<Uuid> = page.rows.iter().filter(is_wanted).map(|it| it.id).collect();
+        let mut subjects = HashMap::new();
+        for ids in ids.chunks(CONTENT_BATCH) {
+            subjects.extend(self.reconciler.ledger.content_field(ids, "subject").await?);
+        }
+        for row in &mut page.rows {
+            row.text = subjects.remove(&row.id).or(row.text.take());
+        }
+        Ok(())
+    }
+
+    /// Settles rows and records delivery states. Removes from the judgements what did not take effect.
+    async fn write(
+        &self,
+        batch: &mut [Judgement<'_>],
+        recorder: &ReceiptRecorder,
+    ) -> Result<(), LedgerError> {
+        let (ledger, provider) = (&self.reconciler.ledger, &self.provider.name);
+        let moves = batch
+            .iter()
+            .filter_map(|it| self.to_sent(it.row, it.proof?));
+        let moves: Vec<Move> = moves.collect();
+        let settled = ledger.apply(&moves).await?;
+        let moves: HashMap<Uuid, Move> = moves.into_iter().map(|it| (it.id(), it)).collect();
+        let writes = batch
+            .iter()
+            .filter(|it| it.proof.is_some() || it.receipt.is_some());
+        let ids: Vec<Uuid> = writes.map(|it| it.row.id).collect();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let resent = ledger.resent_generations(&ids).await?;
+        let mut receipts = Vec::new();
+        for judgement in batch {
+            let row = judgement.row;
+            let lost = judgement.proof.take_if(|_| !settled.contains(&row.id));
+            let was_resent = resent
+                .get(&row.id)
+                .is_some_and(|it| *it > row.first_generation);
+            if was_resent || lost.is_some_and(|proof| proof.basis != Basis::Named) {
+                judgement.receipt = None;
+            } else if let Some(receipt) = judgement.receipt.clone() {
+                let provider = provider.clone();
+                receipts.push(IncomingReceipt { provider, receipt });
+            } else if lost.is_some() {
+                // Another decision was written meanwhile, but the proof still counts.
+                receipts.extend(moves.get(&row.id).and_then(|it| it.as_evidence(provider)));
+            }
+            if judgement.proof.is_some() {
+                let label = result(&row.channel.as_str().into(), "sent");
+                self.reconciler.metrics.verdicts.get_or_create(&label).inc();
+            }
+        }
+        if !receipts.is_empty() {
+            recorder.record(&receipts).await?;
+        }
+        Ok(())
+    }
+
+    fn to_sent(&self, row: &ComparedRow, proof: Link<'_>) -> Option<Move> {
+        let provider = &self.provider.name;
+        let id = proof.record.provider_id.as_deref();
+        let (source, id, how) = match proof.basis {
+            Basis::Named => (Source::LookUp, id, "under its send key or id"),
+            Basis::Inferred => (Source::Inferred, id, "by recipient and time"),
+            Basis::Interchangeable => (
+                Source::Inferred,
+                None,
+                "by recipient and time, with one message for each similar notification",
+            ),
+        };
+        let detail = format!(
+            "listed the log of {provider} and found it {how}{}: it was sent",
+            id.map(|id| format!(" ({id})")).unwrap_or_default()
+        );
+        let id = id
+            .filter(|_| *row.provider == **provider)
+            .map(str::to_owned);
+        let sent = Move::new(row.id, row.attempt, row.phase, Phase::Sent).ok()?;
+        Some(sent.proof(source, id).note("resolver", "look-up", detail))
+    }
+}

@@ -1,0 +1,307 @@
+//! Assigns the records of a page to its notifications. Pure.
+
+use std::collections::HashMap;
+
+use uuid::Uuid;
+
+use super::scope::{Scope, request_period};
+use crate::domain::identity::generation_of;
+use crate::domain::matching::{
+    Candidate, MatchGroup, Pairing, Period, RecipientMatches, Senders, UnnamedRecord, by_recipient,
+    identify,
+};
+use crate::domain::phase::Phase;
+use crate::domain::receipt::Delivery;
+use crate::domain::reconciliation::LimitationReason;
+use crate::ledger::reconcile::pages::{ComparedRow, StagedPage, StagedRecord};
+
+/// Why a message belongs to a notification.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Basis {
+    /// It has the send key or the provider's id.
+    Named,
+    /// No other notification fits its recipient, time and text.
+    Inferred,
+    /// It is one of a group with a message for each notification, so its id and status may be another's.
+    Interchangeable,
+}
+
+/// A message of a notification.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Link<'p> {
+    pub(super) record: &'p StagedRecord,
+    pub(super) basis: Basis,
+    /// It is neither an inferred copy nor a message that an operator has since resent.
+    pub(super) is_current: bool,
+}
+
+/// A notification and its messages.
+#[derive(Clone, Debug)]
+pub(super) struct Assigned<'p> {
+    pub(super) row: &'p ComparedRow,
+    pub(super) links: Vec<Link<'p>>,
+    /// The log may have a message of it that could not be assigned.
+    pub(super) is_ambiguous: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Assignment<'p> {
+    pub(super) rows: Vec<Assigned<'p>>,
+    /// Each with the reason why it may belong to a notification after all.
+    pub(super) unassigned: Vec<(&'p StagedRecord, Option<LimitationReason>)>,
+}
+
+/// Messages that a notification may still have in the log.
+#[derive(Clone, Copy)]
+struct Slot {
+    row: usize,
+    capacity: usize,
+    is_current: bool,
+    period: Period,
+}
+
+/// How many messages the ledger accounts for: the first, resends in doubt, and an operator's resends.
+pub(super) fn counted_messages(row: &ComparedRow) -> usize {
+    (row.possible_duplicates + row.first_generation) as usize
+}
+
+pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> {
+    let has_ids = page.records.iter().any(|it| it.provider_id.is_some());
+    let rows = page.rows.iter().map(|row| {
+        let needs_recipient = row.provider_id.is_none() || !has_ids;
+        let lacks_recipient = row.recipient.is_empty() || page.is_partial;
+        Assigned {
+            row,
+            links: Vec::new(),
+            is_ambiguous: row.is_displaced || (needs_recipient && lacks_recipient),
+        }
+    });
+    let mut all = Assignment {
+        rows: rows.collect(),
+        unassigned: Vec::new(),
+    };
+    let mut left = all.link_named(scope, &page.records);
+    if page.is_partial {
+        let ambiguous = Some(LimitationReason::Ambiguous);
+        all.unassigned
+            .extend(left.drain(..).map(|it| (it, ambiguous)));
+    }
+    let anonymous = left.extract_if(.., |record| record.recipient.is_none());
+    all.unassigned.extend(anonymous.map(|it| (it, None)));
+    if left.is_empty() {
+        return all;
+    }
+    let own = all.rows.iter().flat_map(|row| &row.links);
+    let senders = Senders {
+        own: own.filter_map(|it| it.record.sender.as_deref()).collect(),
+        all: (page.records.iter().filter_map(|it| it.sender.as_deref())).collect(),
+    };
+    let slots = all.open_slots(scope, has_ids);
+    let found = all.group(scope, &slots, &left, senders.clone());
+    for group in &found.groups {
+        all.link_group(scope, group, &slots, &left);
+    }
+    let rest = found.unexplained.iter().chain(&found.foreign);
+    let left: Vec<&StagedRecord> = rest.map(|index| left[*index]).collect();
+    all.link_copies(scope, &left, senders);
+    all
+}
+
+impl<'p> Assignment<'p> {
+    /// Links the records that name a notification, and returns the others.
+    fn link_named(&mut self, scope: &Scope, records: &'p [StagedRecord]) -> Vec<&'p StagedRecord> {
+        let rows: Vec<&ComparedRow> = self.rows.iter().map(|it| it.row).collect();
+        let indexes: HashMap<Uuid, usize> = rows.iter().map(|row| row.id).zip(0..).collect();
+        let mut by_id: HashMap<&str, Vec<&ComparedRow>> = HashMap::new();
+        for row in &rows {
+            if let Some(id) = &row.provider_id {
+                by_id.entry(id).or_default().push(row);
+            }
+        }
+        let mut left = Vec::new();
+        for record in records {
+            let exists = |id: &Uuid| indexes.contains_key(id);
+            let by_provider_id = || {
+                // Two providers may use the same id for different messages.
+                let to = record.recipient.as_deref().unwrap_or_default();
+                let mut rows = by_id.get(record.provider_id.as_deref()?)?.iter();
+                rows.find(|it| {
+                    it.provider == scope.provider || it.recipient.eq_ignore_ascii_case(to)
+                })
+                .map(|row| row.id)
+            };
+            let by_provider_id = || record.owner.filter(exists).or_else(by_provider_id);
+            let Some(id) = identify(record.reference, exists, by_provider_id) else {
+                left.extend((!record.is_rejected).then_some(record));
+                continue;
+            };
+            let Assigned { row, links, .. } = &mut self.rows[indexes[&id]];
+            let has_its_id = record.provider_id.is_some() && record.provider_id == row.provider_id;
+            if record.is_rejected && !(has_its_id && row.phase == Phase::Sent) {
+                continue;
+            }
+            let generation = record.reference.map_or(1, generation_of);
+            links.push(Link {
+                record,
+                basis: Basis::Named,
+                is_current: has_its_id || generation >= row.first_generation,
+            });
+        }
+        left
+    }
+
+    /// The messages that the ledger expects and that no record names.
+    fn open_slots(&self, scope: &Scope, has_ids: bool) -> Vec<Slot> {
+        let mut slots = Vec::new();
+        for (index, Assigned { row, links, .. }) in self.rows.iter().enumerate() {
+            let (first, last) = request_period(row);
+            let may_be_sent = row.is_in_doubt || matches!(row.phase, Phase::Sent | Phase::Sending);
+            // Its record would have its id. The ids in an export may have another format.
+            let would_be_named = row.provider_id.is_some()
+                && row.phase == Phase::Sent
+                && has_ids
+                && !(scope.from_file && row.provider == scope.provider);
+            let has_current = links.iter().any(|link| link.is_current);
+            let mut expected = counted_messages(row) - usize::from(!may_be_sent);
+            expected = expected.saturating_sub(links.len());
+            if may_be_sent && !has_current {
+                let capacity = match would_be_named {
+                    true => 1,
+                    false => 1 + row.possible_duplicates as usize,
+                };
+                expected = expected.saturating_sub(capacity);
+                let was_resent = row.first_generation > 1;
+                let start = row.first_request_at.filter(|_| was_resent).unwrap_or(first);
+                slots.extend((!would_be_named).then_some(Slot {
+                    row: index,
+                    capacity,
+                    is_current: true,
+                    period: (start, last),
+                }));
+            }
+            slots.extend((expected > 0).then_some(Slot {
+                row: index,
+                capacity: expected,
+                is_current: false,
+                period: (first, last),
+            }));
+        }
+        slots
+    }
+
+    fn group(
+        &self,
+        scope: &Scope,
+        slots: &[Slot],
+        records: &[&'p StagedRecord],
+        senders: Senders<'p>,
+    ) -> RecipientMatches {
+        let records = records.iter().map(|record| UnnamedRecord {
+            to: record.recipient.as_deref().unwrap_or_default(),
+            from: record.sender.as_deref(),
+            text: record.content.as_deref(),
+            at: Some(record.at),
+            has_reference: record.reference.is_some(),
+        });
+        let (early, late) = scope.tolerance;
+        let candidates = slots.iter().map(|slot| {
+            let row = self.rows[slot.row].row;
+            Candidate {
+                to: &row.recipient,
+                text: row.text.as_deref(),
+                period: (slot.period.0 - early, slot.period.1 + late),
+                is_in_doubt: row.phase != Phase::Sent,
+            }
+        });
+        let (records, candidates): (Vec<_>, Vec<_>) = (records.collect(), candidates.collect());
+        by_recipient(&records, &candidates, senders)
+    }
+
+    /// Links a group's records if that needs no guess.
+    fn link_group(
+        &mut self,
+        scope: &Scope,
+        group: &MatchGroup,
+        slots: &[Slot],
+        records: &[&'p StagedRecord],
+    ) {
+        let slots: Vec<Slot> = group.candidates.iter().map(|it| slots[*it]).collect();
+        let records: Vec<&StagedRecord> = group.records.iter().map(|it| records[*it]).collect();
+        let is_failed =
+            |it: &&&StagedRecord| scope.from_file && it.delivery == Some(Delivery::Undelivered);
+        let failed = records.iter().filter(is_failed).count();
+        let capacity: usize = slots.iter().map(|slot| slot.capacity).sum();
+        // Without ids, several records may be events of one message.
+        let are_copies = group.by_text && records.iter().all(|it| it.provider_id.is_some());
+        let pairing = Pairing::of(slots.len(), records.len() - failed, failed);
+        let basis = match (&slots[..], pairing) {
+            ([_], _) if records.len() <= capacity => Some(Basis::Inferred),
+            // As after a lookup, a surplus does not settle doubt.
+            ([only], _) => {
+                let is_sent = self.rows[only.row].row.phase == Phase::Sent;
+                (is_sent && are_copies).then_some(Basis::Inferred)
+            }
+            (_, Pairing::Interchangeable) => {
+                (capacity == slots.len()).then_some(Basis::Interchangeable)
+            }
+            (_, Pairing::Unique | Pairing::Surplus | Pairing::Unclear) => None,
+        };
+        // Doubt is settled only by the log of the row's own provider, and only if no similar message can be unseen.
+        let is_whole = !scope.truncated && scope.failure.is_none();
+        let stays_in_doubt = |slot: &Slot| {
+            let row = self.rows[slot.row].row;
+            let may_settle = is_whole && row.provider == scope.provider;
+            slot.is_current && row.phase != Phase::Sent && !may_settle
+        };
+        if let Some(basis) = basis.filter(|_| !slots.iter().any(stays_in_doubt)) {
+            for (record, slot) in records.into_iter().zip(slots.iter().cycle()) {
+                self.rows[slot.row].links.push(Link {
+                    record,
+                    basis,
+                    is_current: slot.is_current,
+                });
+            }
+            return;
+        }
+        let reason = match slots.iter().any(|slot| self.rows[slot.row].row.is_held) {
+            true => LimitationReason::SettleTime,
+            false => LimitationReason::Ambiguous,
+        };
+        for slot in slots.iter().filter(|slot| slot.is_current) {
+            self.rows[slot.row].is_ambiguous = true;
+        }
+        let ambiguous = records.into_iter().map(|record| (record, Some(reason)));
+        self.unassigned.extend(ambiguous);
+    }
+
+    /// Links unexpected messages to the only notification with their recipient, time and text.
+    fn link_copies(&mut self, scope: &Scope, records: &[&'p StagedRecord], senders: Senders<'p>) {
+        let requested = self.rows.iter().enumerate();
+        let requested = requested.filter(|(_, it)| it.row.last_request_at.is_some());
+        let slots = requested.map(|(row, it)| Slot {
+            row,
+            capacity: 0,
+            is_current: it.row.phase.certainly_not_sent(),
+            period: request_period(it.row),
+        });
+        let slots: Vec<Slot> = slots.collect();
+        let found = self.group(scope, &slots, records, senders);
+        let mut rest = [found.unexplained, found.foreign].concat();
+        for group in found.groups {
+            let has_ids = (group.records.iter()).all(|it| records[*it].provider_id.is_some());
+            match group.candidates[..] {
+                [only] if group.by_text && has_ids => {
+                    let links = group.records.iter().map(|index| Link {
+                        record: records[*index],
+                        basis: Basis::Inferred,
+                        is_current: slots[only].is_current,
+                    });
+                    self.rows[slots[only].row].links.extend(links);
+                }
+                _ => rest.extend(group.records),
+            }
+        }
+        let rest = rest.into_iter().map(|index| (records[index], None));
+        self.unassigned.extend(rest);
+    }
+}

@@ -1,0 +1,128 @@
+//! The state of a run, which is stored after each page.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use serde::{Deserialize, Serialize};
+
+use super::scope::{LISTING_MARGIN, Scope, before};
+use super::{Purpose, ReconcileRequest, RecordSource};
+use crate::domain::matching::{MAX_CLOCK_SKEW, Period};
+use crate::provider::Provider;
+
+/// The settle time of a provider that does not declare one, as for proof files.
+const DEFAULT_SETTLE: Duration = Duration::from_secs(300);
+
+/// Everything that a resumed run needs to know.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Checkpoint {
+    pub(super) period: Range<DateTime<Utc>>,
+    /// The period with its margins.
+    pub(super) listed: Range<DateTime<Utc>>,
+    pub(super) started_at: DateTime<Utc>,
+    /// Where the scan of the ledger continues. `None` once it is complete.
+    pub(super) scan: Option<DateTime<Utc>>,
+    /// See [`crate::ledger::reconcile::staging::ScannedPage::earliest`].
+    pub(super) earliest: Option<DateTime<Utc>>,
+    pub(super) cursor: Option<String>,
+    pub(super) pages_left: u32,
+    pub(super) is_listed: bool,
+    pub(super) records: u64,
+    pub(super) unreadable: u64,
+    pub(super) truncated: bool,
+    pub(super) failure: Option<String>,
+    #[serde(skip)]
+    pub(super) export: Option<ExportCoverage>,
+}
+
+/// What an export covers. A file is read again instead of resumed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ExportCoverage {
+    tolerance: (TimeDelta, TimeDelta),
+    is_complete: bool,
+    /// The times of its earliest and latest line.
+    pub(super) lines: Option<Period>,
+}
+
+impl Checkpoint {
+    pub(super) fn new(
+        provider: &Provider,
+        request: &ReconcileRequest,
+        source: &RecordSource,
+        now: DateTime<Utc>,
+    ) -> Self {
+        let export = match source {
+            RecordSource::Export(file) => Some(ExportCoverage {
+                tolerance: file.format.tolerance,
+                is_complete: file.is_complete,
+                lines: None,
+            }),
+            RecordSource::Listing => None,
+        };
+        let (early, late) = export.map(|it| it.tolerance).unwrap_or_default();
+        let period = request.period.clone();
+        // A continuous run applies the newest delivery states too, although it cannot compare those messages yet.
+        let end = match request.purpose {
+            Purpose::Continuous(_) => now + MAX_CLOCK_SKEW,
+            Purpose::Manual | Purpose::DryRun | Purpose::Settle => {
+                (period.end + LISTING_MARGIN).min(now + MAX_CLOCK_SKEW)
+            }
+        };
+        let retained = retained_from(provider, now).filter(|_| export.is_none());
+        let start = period.start - LISTING_MARGIN - early;
+        Self {
+            listed: retained.map_or(start, |at| at.max(start))..end + late,
+            period,
+            started_at: now,
+            pages_left: request.max_pages,
+            scan: Some(request.scan_from),
+            export,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn to_json(&self) -> String {
+        // Serializing strings and numbers cannot fail.
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// What the staged records cover, given that the listing has ended by `now`.
+    pub(super) fn scope(&self, provider: &Provider, now: DateTime<Utc>) -> Scope {
+        let skew = (MAX_CLOCK_SKEW, MAX_CLOCK_SKEW);
+        let (early, late) = self.export.map_or(skew, |export| export.tolerance);
+        let mut covered = (self.listed.start + early, self.listed.end - late);
+        if let Some(export) = self.export.filter(|export| !export.is_complete) {
+            let (first, last) = export.lines.unwrap_or_default();
+            covered = (covered.0.max(first + early), covered.1.min(last - late));
+        }
+        Scope {
+            provider: provider.name.to_string(),
+            period: self.period.clone(),
+            covered,
+            tolerance: (early, late),
+            settled_before: before(self.started_at, settle_time(provider)),
+            retained_from: retained_from(provider, now).filter(|_| self.export.is_none()),
+            from_file: self.export.is_some(),
+            unreadable: self.unreadable,
+            truncated: self.truncated,
+            failure: self.failure.clone(),
+            pruned_before: None,
+            gaps: Vec::new(),
+        }
+    }
+}
+
+/// How long a message may take to appear in the provider's log.
+pub(super) fn settle_time(provider: &Provider) -> Duration {
+    let listed = provider.adapter.listing().map(|it| it.properties().settle);
+    let looked_up = provider.adapter.capability().look_up.times();
+    let settle = listed.or(looked_up.map(|(settle, _)| settle));
+    settle.unwrap_or(DEFAULT_SETTLE)
+}
+
+/// The time of the oldest record that the log still has.
+pub(super) fn retained_from(provider: &Provider, now: DateTime<Utc>) -> Option<DateTime<Utc>> {
+    let retention = provider.adapter.listing()?.properties().retention;
+    Some(before(now, retention))
+}

@@ -1,0 +1,198 @@
+//! Stages the period's notifications and the log's records.
+
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
+
+use sha2::{Digest, Sha256};
+
+use super::checkpoint::Checkpoint;
+use super::scope::LISTING_MARGIN;
+use super::{LogPager, Purpose, ReconcileError, ReconcileProgress, RecordSource, Run};
+use crate::domain::error_code;
+use crate::domain::identity::notification_of;
+use crate::domain::log_record::LogRecord;
+use crate::domain::matching::MAX_CLOCK_SKEW;
+use crate::domain::sanitize::sanitize;
+use crate::ledger::reconcile::staging::{NewRecord, RowSelection};
+use crate::provider::listing::{LogPage, PageQuery};
+
+/// The longest id, address or sender, in bytes.
+const MAX_NAME: usize = 320;
+
+/// The characters of a text that are compared: more than the longest SMS.
+const MAX_TEXT: usize = 2000;
+
+impl Run<'_> {
+    /// Stages whatever the checkpoint lacks.
+    pub(super) async fn collect(
+        &self,
+        state: &mut Checkpoint,
+        source: RecordSource,
+        progress: &impl Fn(ReconcileProgress),
+    ) -> Result<(), ReconcileError> {
+        self.scan(state, progress).await?;
+        match source {
+            RecordSource::Listing => self.list(state, progress).await?,
+            RecordSource::Export(mut file) => {
+                while let Some(page) = file.next().await.map_err(ReconcileError::File)? {
+                    self.stage(state, page).await?;
+                    progress(ReconcileProgress::Listed(state.records));
+                }
+            }
+        }
+        // The log may have messages that were accepted while it was listed.
+        state.scan = Some(state.started_at - MAX_CLOCK_SKEW);
+        self.scan(state, progress).await
+    }
+
+    async fn scan(
+        &self,
+        state: &mut Checkpoint,
+        progress: &impl Fn(ReconcileProgress),
+    ) -> Result<(), ReconcileError> {
+        let (channels, period) = (self.related_channels(), state.listed.clone());
+        let selection = RowSelection {
+            provider: &self.provider.name,
+            channels: &channels,
+            // A log's retention must not hide that notifications were not compared.
+            period: &(period.start.min(state.period.start) - LISTING_MARGIN..period.end),
+        };
+        while let Some(after) = state.scan {
+            progress(ReconcileProgress::Scanning);
+            let ledger = &self.reconciler.ledger;
+            let page = ledger.stage_rows(self.claim, selection, after).await?;
+            state.scan = page.next;
+            state.earliest = state.earliest.or(page.earliest);
+            self.save(state).await?;
+        }
+        Ok(())
+    }
+
+    /// The channels of the provider's kinds. Their messages reach its log by failover, or through a shared account.
+    fn related_channels(&self) -> Vec<String> {
+        let all = || self.reconciler.channels.iter();
+        let own = all().filter(|it| it.providers.iter().any(|it| it.name == self.provider.name));
+        let kinds: Vec<_> = own.map(|channel| channel.kind).collect();
+        let related = all().filter(|channel| kinds.is_empty() || kinds.contains(&channel.kind));
+        related.map(|channel| channel.name.to_string()).collect()
+    }
+
+    async fn list(
+        &self,
+        state: &mut Checkpoint,
+        progress: &impl Fn(ReconcileProgress),
+    ) -> Result<(), ReconcileError> {
+        let Some(limiter) = self.reconciler.limiters.log(&self.provider.name) else {
+            state.failure = Some("the provider is not configured".to_owned());
+            return Ok(());
+        };
+        let pager = LogPager {
+            client: &self.reconciler.client,
+            provider: self.provider,
+            limiter,
+        };
+        let mut cursors = HashSet::new();
+        while !state.is_listed && !state.listed.is_empty() {
+            progress(ReconcileProgress::Listed(state.records));
+            let query = PageQuery {
+                period: &state.listed,
+                cursor: state.cursor.as_deref(),
+            };
+            let page = match cursors.insert(query.cursor.map(Sha256::digest)) {
+                true => pager.page(&query).await,
+                false => Err("the provider returned the same cursor twice".to_owned()),
+            };
+            match page {
+                Ok(mut page) => {
+                    state.cursor = page.next.take();
+                    self.stage(state, page).await?;
+                }
+                Err(error) => (state.cursor, state.failure) = (None, Some(sanitize(error, 300))),
+            }
+            state.pages_left = state.pages_left.saturating_sub(1);
+            state.truncated |= state.pages_left == 0 && state.cursor.take().is_some();
+            state.is_listed = state.cursor.is_none();
+            self.save(state).await?;
+            // Leaves at least half of a limited rate to the resolver's lookups.
+            if let (Purpose::Continuous(_), Some(rate)) = (self.purpose, limiter.rate())
+                && !state.is_listed
+            {
+                let pause = Duration::try_from_secs_f64(2.0 / rate).unwrap_or_default();
+                tokio::time::sleep(pause).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn stage(&self, state: &mut Checkpoint, page: LogPage) -> Result<(), ReconcileError> {
+        state.unreadable += u64::from(page.unreadable);
+        state.truncated |= page.truncated;
+        // A statement can merge each identity only once, so repeats go into later rounds.
+        let mut rounds: Vec<Vec<NewRecord>> = Vec::new();
+        let mut repeats: HashMap<String, usize> = HashMap::new();
+        for record in page.records {
+            state.records += 1;
+            if let Some(export) = &mut state.export {
+                let (first, last) = export.lines.unwrap_or((record.at, record.at));
+                export.lines = Some((first.min(record.at), last.max(record.at)));
+            }
+            if !state.listed.contains(&record.at) {
+                continue;
+            }
+            let record = new_record(record, state.export.map(|_| state.records));
+            let round = repeats.entry(record.identity.clone()).or_default();
+            rounds.resize_with(rounds.len().max(*round + 1), Vec::new);
+            rounds[*round].push(record);
+            *round += 1;
+        }
+        let (ledger, provider) = (&self.reconciler.ledger, &self.provider.name);
+        for records in &rounds {
+            ledger.stage_records(self.claim, provider, records).await?;
+        }
+        Ok(())
+    }
+
+    async fn save(&self, state: &Checkpoint) -> Result<(), ReconcileError> {
+        let (ledger, json) = (&self.reconciler.ledger, state.to_json());
+        match ledger.renew_run(self.claim, Some(&json)).await? {
+            true => Ok(()),
+            false => Err(ReconcileError::TakenOver),
+        }
+    }
+}
+
+/// Without an id or reference, each `line` of an export is a message, and equal records of a listing are repeats.
+fn new_record(record: LogRecord, line: Option<u64>) -> NewRecord {
+    let name = |name: &Option<String>| {
+        let name = name.as_ref().map(|name| sanitize(name, MAX_NAME));
+        name.filter(|name| !name.is_empty())
+    };
+    let id = name(&record.provider_id);
+    let identity = match (&id, record.reference, line) {
+        (Some(id), ..) => id.clone(),
+        (None, Some(reference), _) => reference.to_string(),
+        (None, None, Some(line)) => format!("line {line}"),
+        (None, None, None) => {
+            let fields = format!("{:?}", (&record.to, &record.text, record.at));
+            hex::encode(&Sha256::digest(fields)[..16])
+        }
+    };
+    let storable = |text: &String| text.chars().filter(|c| *c != '\0').take(MAX_TEXT).collect();
+    NewRecord {
+        identity,
+        has_id: id.is_some(),
+        is_rejected: record.rejected,
+        reference: record.reference,
+        named: record.reference.map(notification_of),
+        recipient: name(&record.to).map(|to| to.to_ascii_lowercase()),
+        content: record.text.as_ref().map(storable),
+        sender: name(&record.from),
+        at: record.at,
+        delivery: record.delivery.map(|delivery| delivery.as_str()),
+        error_code: record.error_code.as_deref().and_then(error_code::clean),
+        opted_out: record.opted_out,
+        segments: record.segments.and_then(|count| count.try_into().ok()),
+        cost_micros: record.cost.as_ref().map(|cost| cost.micros),
+        currency: record.cost.map(|cost| cost.currency),
+    }
+}

@@ -1,0 +1,80 @@
+//! Reconciles a provider in the background, for `reconcile_every`.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::checkpoint::{retained_from, settle_time};
+use super::scope::{LISTING_MARGIN, before};
+use super::{Purpose, ReconcileError, ReconcileRequest, Reconciler, RecordSource};
+use crate::domain::reconciliation::Reconciliation;
+use crate::provider::Provider;
+use crate::provider::listing::ReconcileSchedule;
+
+/// How often a process checks whether a run is due.
+const POLL_INTERVAL: Duration = Duration::from_secs(15);
+
+impl Reconciler {
+    /// Runs until `stop`. Of all processes, one at a time works on a provider.
+    pub async fn run_continuously(
+        self,
+        provider: Provider,
+        schedule: ReconcileSchedule,
+        stop: CancellationToken,
+    ) {
+        let name = provider.name.clone();
+        let repeat = async {
+            loop {
+                let started = Instant::now();
+                match self.run_if_due(&provider, schedule).await {
+                    Ok(Some(report)) => {
+                        let not_compared: Vec<_> =
+                            report.not_compared.iter().map(|it| it.reason).collect();
+                        tracing::info!(
+                            provider = %name, status = ?report.status, ?not_compared,
+                            messages = report.counts.log_messages, settled = report.counts.settled,
+                            deliveries = report.counts.deliveries, discrepancies = report.counts.discrepancies(),
+                            seconds = started.elapsed().as_secs(), "reconciled the provider's log"
+                        );
+                    }
+                    Ok(None) => {}
+                    Err(error) => {
+                        tracing::error!(provider = %name, %error, "a reconciliation failed")
+                    }
+                }
+                sleep(schedule.every.min(POLL_INTERVAL)).await;
+            }
+        };
+        stop.run_until_cancelled(repeat).await;
+    }
+
+    /// Compares the window that ends the log's settle time ago, and anything earlier that a downtime has skipped.
+    async fn run_if_due(
+        &self,
+        provider: &Provider,
+        schedule: ReconcileSchedule,
+    ) -> Result<Option<Reconciliation>, ReconcileError> {
+        let previous = self.ledger.previous_reconciliation(&provider.name).await?;
+        let now = self.ledger.now().await?;
+        let end = before(now, settle_time(provider));
+        let start = before(end, schedule.window);
+        let start = previous.map_or(start, |previous| previous.until.min(start));
+        // The oldest records must not expire during the run.
+        let retained = retained_from(provider, now).map(|at| at + (now - at) / 10);
+        let start = retained.map_or(start, |at| at.max(start)).min(end);
+        let scan_from = previous.map(|it| it.scan_from.map_or(start, |at| at.min(start)));
+        let request = ReconcileRequest {
+            name: "continuous".to_owned(),
+            period: start..end,
+            max_pages: u32::MAX,
+            purpose: Purpose::Continuous(schedule.every),
+            scan_from: scan_from
+                .map(|at| at - LISTING_MARGIN * 3)
+                .unwrap_or_default(),
+        };
+        let source = RecordSource::Listing;
+        let result = self.run(provider, request, source, &|_| {}).await?;
+        Ok(result.map(|(report, _)| report))
+    }
+}

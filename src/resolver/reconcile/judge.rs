@@ -1,0 +1,138 @@
+//! What a notification's messages prove, by the rules for receipts. Pure.
+
+use super::assign::{Assigned, Basis, Link, counted_messages};
+use super::scope::Scope;
+use crate::domain::identity::of_generation;
+use crate::domain::phase::Phase;
+use crate::domain::receipt::{Delivery, Receipt, ReceiptEffect, ReceiptScope};
+use crate::domain::reconciliation::LimitationReason;
+use crate::ledger::reconcile::pages::ComparedRow;
+
+/// The comparison of one notification with the log.
+#[derive(Clone, Debug)]
+pub(super) struct Judgement<'p> {
+    pub(super) row: &'p ComparedRow,
+    pub(super) links: Vec<Link<'p>>,
+    pub(super) presence: Presence,
+    /// The message that makes it `sent`.
+    pub(super) proof: Option<Link<'p>>,
+    /// What a receipt would have added.
+    pub(super) receipt: Option<Receipt>,
+    /// Its messages beyond the first.
+    pub(super) extra_copies: usize,
+    /// Those of them that the ledger did not count.
+    pub(super) uncounted_copies: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// It is in the log, and sent or in doubt.
+    Present,
+    /// It is in the log, and recorded as certainly not sent.
+    Contradicted,
+    /// It is sent, and should be in the log.
+    Missing,
+    /// It is in doubt, and stays so.
+    InDoubt,
+    /// Another provider sent it through the same account.
+    OtherProvider,
+    /// Neither its presence nor its absence is known.
+    NotCompared(LimitationReason),
+    /// The log is not expected to have it.
+    NotExpected,
+}
+
+pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> {
+    let Assigned {
+        row,
+        links,
+        is_ambiguous,
+    } = assigned;
+    let (is_own, is_sent) = (row.provider == scope.provider, row.phase == Phase::Sent);
+    let may_be_refusal =
+        |link: &&Link<'_>| scope.from_file && link.record.delivery == Some(Delivery::Undelivered);
+    let evidence = links.iter().filter(|link| link.is_current);
+    let evidence = evidence.filter(|link| is_sent || !may_be_refusal(link));
+    let best = evidence.max_by_key(|link| (link.record.delivery, link.basis == Basis::Named));
+    let messages = count_messages(&links);
+    let is_shared = match &row.provider_id {
+        Some(id) if links.iter().any(|it| it.record.provider_id.is_some()) => {
+            (links.iter()).any(|it| it.record.provider_id.as_ref() == Some(id))
+        }
+        Some(_) | None => best.is_some() && messages == 1,
+    };
+    let effect = ReceiptEffect::on(row.phase, row.is_in_doubt, row.is_held);
+    let presence = match (best, effect) {
+        _ if !is_own && is_sent && is_shared => Presence::OtherProvider,
+        _ if !is_own && is_sent => Presence::NotExpected,
+        (Some(_), ReceiptEffect::None | ReceiptEffect::Settles) => Presence::Present,
+        (Some(_), ReceiptEffect::Corrects | ReceiptEffect::Contradicts) => Presence::Contradicted,
+        (None, _) if !is_own => Presence::NotExpected,
+        (None, _) if row.is_held => Presence::NotCompared(LimitationReason::SettleTime),
+        (None, ReceiptEffect::Settles) => Presence::InDoubt,
+        (None, ReceiptEffect::Corrects | ReceiptEffect::Contradicts) => Presence::NotExpected,
+        (None, ReceiptEffect::None) => {
+            let ambiguous = is_ambiguous.then_some(LimitationReason::Ambiguous);
+            let excuse = scope.excuse_for_row(row).or(ambiguous);
+            excuse.map_or(Presence::Missing, Presence::NotCompared)
+        }
+    };
+    let extra_copies = match presence == Presence::OtherProvider {
+        true => 0,
+        false => {
+            // Each attempt before the last may have been refused.
+            let refusals = links.iter().filter(may_be_refusal).count();
+            let earlier_attempts = (row.sends as usize).saturating_sub(counted_messages(row));
+            let elsewhere = usize::from(!is_own && is_sent);
+            (messages + elsewhere).saturating_sub(1 + refusals.min(earlier_attempts))
+        }
+    };
+    let applies = matches!(presence, Presence::Present | Presence::Contradicted) && !row.is_held;
+    let best = best.copied().filter(|_| applies);
+    Judgement {
+        row,
+        presence,
+        proof: best.filter(|_| effect.proves_sent()),
+        receipt: best.and_then(|best| receipt(row, best, &links, effect)),
+        extra_copies,
+        uncounted_copies: (extra_copies + 1).saturating_sub(counted_messages(row)),
+        links,
+    }
+}
+
+/// A record without an id may be an event of a message that has one.
+fn count_messages(links: &[Link<'_>]) -> usize {
+    match (links.iter().filter(|it| it.record.provider_id.is_some())).count() {
+        0 => links.len(),
+        with_ids => with_ids,
+    }
+}
+
+/// The receipt for the message with the highest status, if it would change anything.
+fn receipt(
+    row: &ComparedRow,
+    best: Link<'_>,
+    links: &[Link<'_>],
+    effect: ReceiptEffect,
+) -> Option<Receipt> {
+    let contradicts = effect == ReceiptEffect::Contradicts;
+    if best.basis == Basis::Interchangeable || (contradicts && best.basis != Basis::Named) {
+        return None;
+    }
+    let delivery = best.record.delivery.unwrap_or(Delivery::Accepted);
+    let is_news = Some(delivery) > row.delivery && (delivery > Delivery::Accepted || contradicts);
+    let opt_outs = links.iter().filter_map(|link| link.record.opted_out_at);
+    let opted_out_at = opt_outs.max();
+    (is_news || opted_out_at.is_some()).then(|| Receipt {
+        reference: Some(of_generation(row.id, row.generation)),
+        // A second id is reported as a copy instead.
+        provider_id: (best.record.provider_id.clone()).filter(|_| row.provider_id.is_none()),
+        delivery,
+        opted_out: opted_out_at.is_some(),
+        // Never the current time: a recipient who was released since the event must not be suppressed again.
+        at: opted_out_at.or(Some(best.record.delivery_at)),
+        text: "found in its log".to_owned(),
+        error_code: best.record.error_code.clone(),
+        beyond: ReceiptScope::Nothing,
+    })
+}

@@ -1,0 +1,88 @@
+//! Fetches one page of a provider's log within its rate limit.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::domain::limit::Feedback;
+use crate::output::format;
+use crate::provider::Provider;
+use crate::provider::client::Client;
+use crate::provider::listing::{LogPage, PageQuery};
+use crate::worker::limiter::Limiter;
+
+/// A page takes longer than a send, so `request_timeout` is raised to this.
+const MIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The pause after the first failure of a page. It doubles with each further one.
+const FIRST_BACKOFF: Duration = Duration::from_millis(250);
+
+/// Failures of one page that are retried, which bridges an outage of about 30 s.
+const MAX_RETRIES: u32 = 7;
+
+/// Throttled requests for one page that are retried. The limiter slows down with each.
+const MAX_THROTTLED: u32 = 100;
+
+/// The longest `Retry-After` to wait for. Some limits are hourly.
+const MAX_PAUSE: Duration = Duration::from_secs(3600);
+
+/// Reads pages of a provider's log.
+#[derive(Clone, Copy)]
+pub(super) struct LogPager<'a> {
+    /// The HTTP client.
+    pub(super) client: &'a Client,
+    /// The provider.
+    pub(super) provider: &'a Provider,
+    /// The limiter of its log, which lookups share.
+    pub(super) limiter: &'a Arc<Limiter>,
+}
+
+impl LogPager<'_> {
+    /// Fetches a page with one permit per request. Throttling, server errors and timeouts are retried.
+    ///
+    /// # Errors
+    /// Why the page cannot be read, without recipients or secrets.
+    pub(super) async fn page(&self, query: &PageQuery<'_>) -> Result<LogPage, String> {
+        let listing = self.provider.adapter.listing();
+        let listing = listing.ok_or("the provider's log cannot be listed")?;
+        let timeout = self.provider.request_timeout.max(MIN_TIMEOUT);
+        let (mut failures, mut throttled) = (0, 0);
+        loop {
+            let pause = self.limiter.paused_for();
+            if pause > MAX_PAUSE {
+                let pause = format::duration(pause);
+                return Err(format!("the provider allows no request for {pause}"));
+            }
+            let request = listing.request(query)?;
+            let permit = self.limiter.acquire().await;
+            let error = match self.client.exchange(request, timeout).await {
+                Ok(response) => match (response.status, response.retry_after()) {
+                    (429, retry_after) | (503, retry_after @ Some(_)) => {
+                        permit.finish(Feedback::Throttled { retry_after });
+                        throttled += 1;
+                        if throttled > MAX_THROTTLED {
+                            return Err("the provider throttled every request".to_owned());
+                        }
+                        tokio::time::sleep(FIRST_BACKOFF * throttled.min(20)).await;
+                        continue;
+                    }
+                    (status @ (408 | 500..), _) => format!("HTTP {status}"),
+                    _ => {
+                        permit.finish(Feedback::Served);
+                        let page =
+                            catch_unwind(AssertUnwindSafe(|| listing.page(query, &response)));
+                        let panicked = "nuncio panicked while reading a page; this is a bug";
+                        return page.unwrap_or_else(|_| Err(panicked.to_owned()));
+                    }
+                },
+                Err(failure) => failure.to_string(),
+            };
+            drop(permit);
+            if failures == MAX_RETRIES {
+                return Err(error);
+            }
+            tokio::time::sleep(FIRST_BACKOFF * (1 << failures)).await;
+            failures += 1;
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! What a run's records cover, and so whether an absence on either side means anything. Pure.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+
+use crate::domain::matching::Period;
+use crate::domain::reconciliation::LimitationReason;
+use crate::ledger::reconcile::pages::ComparedRow;
+
+/// How far the listing extends beyond the period, so that a message at its edge is found despite clock skew, retries
+/// and the provider's own queue.
+pub(crate) const LISTING_MARGIN: TimeDelta = TimeDelta::minutes(10);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Scope {
+    pub(super) provider: String,
+    /// Notifications count by their last request, and other messages by their own time.
+    pub(super) period: Range<DateTime<Utc>>,
+    /// The log was read for all requests in this period.
+    pub(super) covered: Period,
+    /// How long before and after its request a record may be dated.
+    pub(super) tolerance: (TimeDelta, TimeDelta),
+    /// Later requests may not be in the log yet.
+    pub(super) settled_before: DateTime<Utc>,
+    /// The log has dropped earlier records.
+    pub(super) retained_from: Option<DateTime<Utc>>,
+    /// The ledger may have dropped earlier rows.
+    pub(super) pruned_before: Option<DateTime<Utc>>,
+    /// Periods whose rows a restore may have lost.
+    pub(super) gaps: Vec<Period>,
+    /// An export's "failed" may mean that the provider refused the request.
+    pub(super) from_file: bool,
+    pub(super) unreadable: u64,
+    pub(super) truncated: bool,
+    /// Why the listing ended early.
+    pub(super) failure: Option<String>,
+}
+
+impl Scope {
+    /// Why the log may lack a sent notification. `None` if it should be there.
+    pub(super) fn excuse_for_row(&self, row: &ComparedRow) -> Option<LimitationReason> {
+        let (first, last) = match row.is_answered && row.sends <= 1 {
+            true => (sent_at(row), sent_at(row)),
+            false => request_period(row),
+        };
+        let is_dropped = |retained: DateTime<Utc>| first - self.tolerance.0 < retained;
+        if self.failure.is_some() {
+            Some(LimitationReason::ListingFailed)
+        } else if self.truncated {
+            Some(LimitationReason::Truncated)
+        } else if self.retained_from.is_some_and(is_dropped) {
+            Some(LimitationReason::LogRetention)
+        } else if last >= self.settled_before {
+            Some(LimitationReason::SettleTime)
+        } else if first < self.covered.0 || last > self.covered.1 {
+            Some(LimitationReason::NotCovered)
+        } else {
+            None
+        }
+    }
+
+    /// Why the ledger may lack a message of this time. `None` if it should be there.
+    pub(super) fn excuse_for_record(&self, at: DateTime<Utc>) -> Option<LimitationReason> {
+        let (early, late) = self.tolerance;
+        let is_in = |(start, end): &Period| (*start - early..=*end + late).contains(&at);
+        if self.pruned_before.is_some_and(|horizon| at < horizon) {
+            Some(LimitationReason::LedgerRetention)
+        } else if self.gaps.iter().any(is_in) {
+            Some(LimitationReason::LedgerGap)
+        } else {
+            None
+        }
+    }
+
+    /// The limitations that apply even if no message is known to be affected.
+    pub(super) fn limitations(&self) -> impl Iterator<Item = LimitationReason> {
+        let cuts_period = |at: Option<DateTime<Utc>>| at.is_some_and(|at| at > self.period.start);
+        let all = [
+            (self.failure.is_some(), LimitationReason::ListingFailed),
+            (self.truncated, LimitationReason::Truncated),
+            (self.unreadable > 0, LimitationReason::Unreadable),
+            (
+                cuts_period(self.retained_from),
+                LimitationReason::LogRetention,
+            ),
+            (
+                cuts_period(self.pruned_before),
+                LimitationReason::LedgerRetention,
+            ),
+        ];
+        all.into_iter()
+            .filter_map(|(applies, reason)| applies.then_some(reason))
+    }
+}
+
+/// The time by which a notification belongs to a period.
+pub(super) fn sent_at(row: &ComparedRow) -> DateTime<Utc> {
+    row.last_request_at.unwrap_or(row.accepted_at)
+}
+
+/// The period of a notification's requests under all its send keys.
+pub(super) fn request_period(row: &ComparedRow) -> Period {
+    let first = row.first_request_at.filter(|_| row.generation == 1);
+    let first = first.unwrap_or(row.accepted_at);
+    (first, sent_at(row).max(first))
+}
+
+/// `duration` before `time`, but not before 1970.
+pub(super) fn before(time: DateTime<Utc>, duration: Duration) -> DateTime<Utc> {
+    let delta = TimeDelta::from_std(duration).ok();
+    let earlier = delta.and_then(|delta| time.checked_sub_signed(delta));
+    earlier.unwrap_or_default().max(DateTime::UNIX_EPOCH)
+}

@@ -1,0 +1,263 @@
+//! Sums a run's judgements up into its report, in bounded memory. Pure.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
+
+use super::assign::counted_messages;
+use super::judge::{Judgement, Presence};
+use super::scope::{Scope, sent_at};
+use crate::domain::country;
+use crate::domain::phase::Phase;
+use crate::domain::receipt::Delivery;
+use crate::domain::reconciliation::{
+    Finding, FindingKind, Limitation, LimitationReason, Reconciliation, ReconciliationCounts,
+    ReconciliationStatus, ReconciliationTotal,
+};
+use crate::domain::segments::segments;
+use crate::ledger::reconcile::pages::StagedRecord;
+
+/// The most findings of each kind that are listed. All are counted.
+pub(super) const MAX_FINDINGS: usize = 10_000;
+
+/// The most provider ids in a finding.
+const MAX_IDS: usize = 20;
+
+type Country = Option<&'static str>;
+
+pub(super) struct Tally<'s> {
+    scope: &'s Scope,
+    counts: ReconciliationCounts,
+    limitations: BTreeMap<LimitationReason, u64>,
+    /// By channel and country.
+    totals: BTreeMap<(Option<String>, Country), ReconciliationTotal>,
+    findings: BTreeMap<FindingKind, Vec<Finding>>,
+    /// By hour, sender and country.
+    only_in_log: BTreeMap<(DateTime<Utc>, Option<String>, Country), Finding>,
+    omitted: u64,
+}
+
+impl<'s> Tally<'s> {
+    pub(super) fn new(scope: &'s Scope) -> Self {
+        let mut limitations: BTreeMap<_, _> = scope.limitations().map(|it| (it, 0)).collect();
+        limitations
+            .entry(LimitationReason::Unreadable)
+            .and_modify(|count| *count = scope.unreadable);
+        Self {
+            scope,
+            counts: ReconciliationCounts::default(),
+            limitations,
+            totals: BTreeMap::new(),
+            findings: BTreeMap::new(),
+            only_in_log: BTreeMap::new(),
+            omitted: 0,
+        }
+    }
+
+    /// Changes always count. The rest counts if the notification belongs to the period, or an unexpected message does.
+    pub(super) fn add_row(&mut self, judged: &Judgement<'_>) {
+        let (row, period) = (judged.row, &self.scope.period);
+        let delivery = judged.receipt.as_ref().map(|receipt| receipt.delivery);
+        self.counts.deliveries += u64::from(delivery > row.delivery.max(Some(Delivery::Accepted)));
+        let is_unexpected =
+            judged.presence == Presence::Contradicted || judged.uncounted_copies > 0;
+        let is_in_period = period.contains(&sent_at(row))
+            || (is_unexpected && judged.links.iter().any(|it| period.contains(&it.record.at)));
+        if judged.proof.is_some() {
+            self.counts.settled += 1;
+            self.add_finding(FindingKind::Settled, judged);
+        }
+        if !is_in_period {
+            return;
+        }
+        let is_sent = row.phase == Phase::Sent || judged.proof.is_some();
+        let is_sent = is_sent && row.provider == self.scope.provider;
+        match judged.presence {
+            Presence::Present => self.counts.matched += u64::from(is_sent),
+            Presence::Contradicted => {
+                self.counts.contradicted += 1;
+                self.add_finding(FindingKind::Contradicted, judged);
+            }
+            Presence::Missing => {
+                self.counts.missing += 1;
+                self.add_finding(FindingKind::Missing, judged);
+            }
+            Presence::InDoubt => self.counts.in_doubt += 1,
+            Presence::OtherProvider => self.counts.other_provider += judged.links.len() as u64,
+            Presence::NotCompared(reason) => *self.limitations.entry(reason).or_default() += 1,
+            Presence::NotExpected => {}
+        }
+        self.counts.extra_copies += judged.extra_copies as u64;
+        self.counts.uncounted_copies += judged.uncounted_copies as u64;
+        if judged.uncounted_copies > 0 {
+            self.add_finding(FindingKind::UncountedCopies, judged);
+        }
+        if !is_sent && judged.links.is_empty() {
+            return;
+        }
+        let key = (Some(row.channel.clone()), country::of(&row.recipient));
+        let total = self.totals.entry(key).or_default();
+        if is_sent {
+            let text = row.text.as_deref().filter(|_| !row.recipient.contains('@'));
+            total.ledger_messages += 1;
+            total.ledger_segments += u64::from(text.map_or(0, segments));
+        }
+        for link in &judged.links {
+            add_message(total, link.record);
+        }
+    }
+
+    /// Adds a message that belongs to no notification.
+    pub(super) fn add_record(&mut self, record: &StagedRecord, excuse: Option<LimitationReason>) {
+        if !self.scope.period.contains(&record.at) {
+            return;
+        }
+        let country = record.recipient.as_deref().and_then(country::of);
+        add_message(self.totals.entry((None, country)).or_default(), record);
+        if let Some(reason) = excuse.or_else(|| self.scope.excuse_for_record(record.at)) {
+            *self.limitations.entry(reason).or_default() += 1;
+            return;
+        }
+        self.counts.only_in_log += 1;
+        let hour = record.at.duration_trunc(TimeDelta::hours(1));
+        let key = (hour.unwrap_or(record.at), record.sender.clone(), country);
+        if self.only_in_log.len() == MAX_FINDINGS && !self.only_in_log.contains_key(&key) {
+            self.omitted += 1;
+            return;
+        }
+        let group = self.only_in_log.entry(key);
+        let group = group.or_insert_with_key(|(at, sender, _)| Finding {
+            kind: FindingKind::OnlyInLog,
+            at: *at,
+            notification_id: None,
+            channel: None,
+            key: None,
+            phase: None,
+            sender: sender.clone(),
+            country: country.map(str::to_owned),
+            messages: 0,
+            expected: 0,
+            provider_ids: Vec::new(),
+        });
+        group.messages += 1;
+        if group.provider_ids.len() < MAX_IDS {
+            group.provider_ids.extend(record.provider_id.clone());
+        }
+    }
+
+    fn add_finding(&mut self, kind: FindingKind, judged: &Judgement<'_>) {
+        let list = self.findings.entry(kind).or_default();
+        if list.len() == MAX_FINDINGS {
+            self.omitted += 1;
+            return;
+        }
+        let row = judged.row;
+        let listed = judged.links.iter().map(|link| &link.record.provider_id);
+        let mut ids: Vec<String> = listed.flatten().take(MAX_IDS).cloned().collect();
+        // That of a missing message, or of the copy at another provider.
+        let recorded = row.provider_id.clone().filter(|id| !ids.contains(id));
+        ids.extend(recorded);
+        let is_expected = judged.presence != Presence::Contradicted;
+        list.push(Finding {
+            kind,
+            at: sent_at(row),
+            notification_id: Some(row.id),
+            channel: Some(row.channel.clone()),
+            key: Some(row.key.clone()),
+            phase: Some(row.phase.to_string()),
+            sender: None,
+            country: country::of(&row.recipient).map(str::to_owned),
+            messages: judged
+                .links
+                .len()
+                .max(judged.extra_copies + usize::from(judged.extra_copies > 0))
+                as u64,
+            expected: counted_messages(row) as u64 - u64::from(!is_expected),
+            provider_ids: ids,
+        });
+    }
+
+    /// Completes the report, and returns the findings by kind and time.
+    pub(super) fn finish(self, report: &mut Reconciliation) -> Vec<Finding> {
+        let scope = self.scope;
+        (report.since, report.until) = (scope.period.start, scope.period.end);
+        (report.counts, report.findings_omitted) = (self.counts, self.omitted);
+        for ((channel, country), total) in self.totals {
+            report.counts.ledger_messages += total.ledger_messages;
+            report.counts.log_messages += total.log_messages;
+            report.totals.push(ReconciliationTotal {
+                channel,
+                country: country.map(str::to_owned),
+                ..total
+            });
+        }
+        for (reason, messages) in self.limitations {
+            let detail = match (reason, &scope.failure) {
+                (LimitationReason::ListingFailed, Some(why)) => {
+                    format!("{} {why}", explain(reason))
+                }
+                _ => explain(reason).to_owned(),
+            };
+            report.not_compared.push(Limitation {
+                reason,
+                messages,
+                detail,
+            });
+        }
+        report.status = match (report.counts.discrepancies(), report.not_compared.len()) {
+            (1.., _) => ReconciliationStatus::Discrepancies,
+            (0, 1..) => ReconciliationStatus::Incomplete,
+            (0, 0) => ReconciliationStatus::Matches,
+        };
+        let findings = self.findings.into_values().flatten();
+        let mut findings: Vec<Finding> = findings.chain(self.only_in_log.into_values()).collect();
+        findings.sort_by_key(|finding| (finding.kind, finding.at));
+        findings
+    }
+}
+
+fn add_message(total: &mut ReconciliationTotal, record: &StagedRecord) {
+    total.log_messages += 1;
+    if let Some(segments) = record.segments {
+        *total.log_segments.get_or_insert(0) += u64::from(segments.unsigned_abs());
+    }
+    if let (Some(micros), Some(currency)) = (record.cost_micros, &record.currency) {
+        let sum = total.cost_micros.entry(currency.clone()).or_default();
+        *sum = sum.saturating_add(micros);
+        total.priced_messages += 1;
+    }
+}
+
+/// The cause of a limitation, and its remedy.
+pub(super) const fn explain(reason: LimitationReason) -> &'static str {
+    match reason {
+        LimitationReason::NoListing => {
+            "This provider's log cannot be listed. Compare its export with --file."
+        }
+        LimitationReason::ListingFailed => "The log could not be read to its end:",
+        LimitationReason::Truncated => {
+            "The provider did not return all records. Use a shorter period, or its export."
+        }
+        LimitationReason::Unreadable => {
+            "Some records could not be parsed. Their notifications may be reported as missing."
+        }
+        LimitationReason::LogRetention => {
+            "The provider's log no longer has the start of the period. Use a later start, or its export."
+        }
+        LimitationReason::LedgerRetention => {
+            "The ledger has been pruned beyond the start of the period. Use a later start."
+        }
+        LimitationReason::LedgerGap => {
+            "Messages in the log fall into a gap of the ledger, which may have lost their rows."
+        }
+        LimitationReason::SettleTime => {
+            "Messages are in flight, or too recent to be in the log. Run it again later, or use an earlier end."
+        }
+        LimitationReason::NotCovered => {
+            "Notifications were requested outside the time that the records cover. Use a wider period, or --proof-complete for an export that has all of it."
+        }
+        LimitationReason::Ambiguous => {
+            "Messages have no known key or id, and their recipient and time do not identify one notification."
+        }
+    }
+}

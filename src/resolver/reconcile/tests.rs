@@ -1,0 +1,326 @@
+//! The pure steps, from a page to its report.
+
+use chrono::{DateTime, TimeDelta, Utc};
+
+use super::assign::{Basis, assign};
+use super::judge::{Judgement, judge};
+use super::scope::Scope;
+use super::tally::{MAX_FINDINGS, Tally};
+use crate::domain::identity::{notification_id, of_generation};
+use crate::domain::phase::Phase;
+use crate::domain::receipt::Delivery;
+use crate::domain::reconciliation::LimitationReason as Reason;
+use crate::domain::reconciliation::{Reconciliation, ReconciliationStatus};
+use crate::ledger::reconcile::pages::{ComparedRow, StagedPage, StagedRecord};
+
+const TO: &str = "+33612345678";
+
+fn minute(minute: i64) -> DateTime<Utc> {
+    DateTime::UNIX_EPOCH + TimeDelta::days(20_000) + TimeDelta::minutes(minute)
+}
+
+/// The first hour, completely listed.
+fn scope() -> Scope {
+    Scope {
+        provider: "p".into(),
+        period: minute(0)..minute(60),
+        covered: (minute(-9), minute(69)),
+        tolerance: (TimeDelta::minutes(1), TimeDelta::minutes(1)),
+        settled_before: minute(100),
+        ..Scope::default()
+    }
+}
+
+/// Requested at minute 30. If it is sent, its provider id is its key.
+fn row(key: &str, phase: Phase) -> ComparedRow {
+    ComparedRow {
+        id: notification_id("sms", key),
+        channel: "sms".into(),
+        key: key.into(),
+        recipient: TO.into(),
+        text: Some("Your code".into()),
+        phase,
+        attempt: 1,
+        sends: 1,
+        generation: 1,
+        first_generation: 1,
+        possible_duplicates: 0,
+        provider: "p".into(),
+        provider_id: (phase == Phase::Sent).then(|| key.into()),
+        delivery: None,
+        is_in_doubt: matches!(phase, Phase::Parked | Phase::Unconfirmed),
+        is_held: false,
+        is_answered: phase == Phase::Sent,
+        is_displaced: false,
+        accepted_at: minute(30),
+        first_request_at: Some(minute(30)),
+        last_request_at: Some(minute(30)),
+    }
+}
+
+/// A delivered message without a reference.
+fn record(id: &str) -> StagedRecord {
+    StagedRecord {
+        provider_id: Some(id.into()),
+        recipient: Some(TO.into()),
+        content: Some("Your code".into()),
+        at: minute(30),
+        delivery: Some(Delivery::Delivered),
+        delivery_at: minute(30),
+        ..StagedRecord::default()
+    }
+}
+
+fn referenced(id: &str, key: &str, generation: u32) -> StagedRecord {
+    StagedRecord {
+        reference: Some(of_generation(notification_id("sms", key), generation)),
+        ..record(id)
+    }
+}
+
+fn page(rows: &[ComparedRow], records: &[StagedRecord]) -> StagedPage {
+    StagedPage {
+        rows: rows.to_vec(),
+        records: records.to_vec(),
+        ..StagedPage::default()
+    }
+}
+
+fn judgements(page: &StagedPage) -> Vec<Judgement<'_>> {
+    let rows = assign(&scope(), page).rows.into_iter();
+    rows.map(|row| judge(&scope(), row)).collect()
+}
+
+fn report(scope: &Scope, rows: &[ComparedRow], records: &[StagedRecord]) -> Reconciliation {
+    let (page, mut tally) = (page(rows, records), Tally::new(scope));
+    let assignment = assign(scope, &page);
+    for row in assignment.rows {
+        tally.add_row(&judge(scope, row));
+    }
+    for (record, excuse) in assignment.unassigned {
+        tally.add_record(record, excuse);
+    }
+    let mut report = Reconciliation::default();
+    tally.finish(&mut report);
+    report
+}
+
+/// The non-zero counts and the limitations.
+fn summary(scope: &Scope, rows: &[ComparedRow], records: &[StagedRecord]) -> String {
+    let report = report(scope, rows, records);
+    let counts = serde_json::to_value(report.counts).expect("JSON");
+    let counts = counts.as_object().expect("an object").iter();
+    let counts = counts.filter(|(name, count)| **count != 0 && !name.ends_with("_messages"));
+    let mut parts: Vec<String> = counts.map(|(name, n)| format!("{name} {n}")).collect();
+    parts.sort();
+    let limitations = report.not_compared.iter();
+    parts.extend(limitations.map(|it| format!("{:?} {}", it.reason, it.messages)));
+    parts.join(", ")
+}
+
+#[test]
+fn each_phase_is_compared_as_a_receipt_would_be() {
+    for (phase, present, absent) in [
+        (Phase::Sent, "deliveries 1, matched 1", "missing 1"),
+        (
+            Phase::Parked,
+            "deliveries 1, matched 1, settled 1",
+            "in_doubt 1",
+        ),
+        (
+            Phase::Unconfirmed,
+            "deliveries 1, matched 1, settled 1",
+            "in_doubt 1",
+        ),
+        (Phase::Queued, "contradicted 1, deliveries 1, settled 1", ""),
+        (Phase::Failed, "contradicted 1, deliveries 1", ""),
+        (Phase::Cancelled, "contradicted 1, deliveries 1", ""),
+    ] {
+        let rows = [row("a", phase)];
+        assert_eq!(
+            summary(&scope(), &rows, &[referenced("a", "a", 1)]),
+            present
+        );
+        assert_eq!(summary(&scope(), &rows, &[]), absent, "{phase}");
+    }
+}
+
+#[test]
+fn a_held_claim_is_left_alone() {
+    let mut held = row("a", Phase::Sending);
+    held.is_held = true;
+    assert_eq!(summary(&scope(), &[held.clone()], &[]), "SettleTime 1");
+    assert_eq!(summary(&scope(), &[held], &[referenced("x", "a", 1)]), "");
+}
+
+#[test]
+fn a_record_that_fits_two_notifications_settles_neither() {
+    let rows = [row("a", Phase::Parked), row("b", Phase::Parked)];
+    let found = summary(&scope(), &rows, &[record("x")]);
+    assert_eq!(found, "in_doubt 2, Ambiguous 1");
+    let found = summary(&scope(), &rows[..1], &[record("x"), record("y")]);
+    assert_eq!(found, "in_doubt 1, Ambiguous 2");
+    let mut rows = [row("a", Phase::Parked), row("b", Phase::Sent)];
+    assert_eq!(
+        summary(&scope(), &rows, &[record("b")]),
+        "deliveries 1, in_doubt 1, matched 1"
+    );
+    rows[1].possible_duplicates = 1;
+    let found = summary(&scope(), &rows, &[record("b"), record("x")]);
+    assert_eq!(found, "deliveries 1, in_doubt 1, matched 1, Ambiguous 1");
+}
+
+#[test]
+fn interchangeable_messages_prove_presence_but_no_delivery_state() {
+    let rows = [row("a", Phase::Parked), row("b", Phase::Parked)];
+    let page = page(&rows, &[record("x"), record("y")]);
+    for judged in judgements(&page) {
+        assert_eq!(
+            judged.proof.map(|it| it.basis),
+            Some(Basis::Interchangeable)
+        );
+        assert_eq!(judged.receipt, None);
+    }
+}
+
+#[test]
+fn only_copies_that_the_ledger_did_not_count_are_discrepancies() {
+    let mut sent = row("a", Phase::Sent);
+    for copy in [referenced("x", "a", 1), record("x")] {
+        let records = [record("a"), copy];
+        sent.possible_duplicates = 0;
+        let found = summary(&scope(), &[sent.clone()], &records);
+        assert_eq!(
+            found,
+            "deliveries 1, extra_copies 1, matched 1, uncounted_copies 1"
+        );
+        sent.possible_duplicates = 1;
+        let found = summary(&scope(), &[sent.clone()], &records);
+        assert_eq!(found, "deliveries 1, extra_copies 1, matched 1");
+    }
+}
+
+#[test]
+fn a_message_that_an_operator_has_resent_is_no_evidence() {
+    let mut queued = row("a", Phase::Queued);
+    (queued.generation, queued.first_generation) = (2, 2);
+    for old in [referenced("x", "a", 1), record("x")] {
+        assert_eq!(summary(&scope(), &[queued.clone()], &[old]), "");
+    }
+    let mut sent = row("a", Phase::Sent);
+    (sent.generation, sent.first_generation) = (2, 2);
+    let records = [referenced("x", "a", 1), referenced("a", "a", 2)];
+    assert_eq!(
+        summary(&scope(), &[sent.clone()], &records[..1]),
+        "missing 1"
+    );
+    let found = summary(&scope(), &[sent], &records);
+    assert_eq!(found, "deliveries 1, extra_copies 1, matched 1");
+}
+
+#[test]
+fn a_shared_account_is_told_from_a_copy_after_a_failover() {
+    let mut other = row("a", Phase::Sent);
+    other.provider = "q".into();
+    let rows = [other];
+    assert_eq!(summary(&scope(), &rows, &[]), "");
+    assert_eq!(summary(&scope(), &rows, &[record("a")]), "other_provider 1");
+    let found = summary(&scope(), &rows, &[referenced("x", "a", 1)]);
+    assert_eq!(found, "extra_copies 1, uncounted_copies 1");
+}
+
+#[test]
+fn a_rejected_record_applies_only_to_the_row_that_has_its_id() {
+    let mut rejected = record("a");
+    (rejected.is_rejected, rejected.delivery) = (true, Some(Delivery::Undelivered));
+    for (phase, expected) in [
+        (Phase::Sent, "deliveries 1, matched 1"),
+        (Phase::Parked, "in_doubt 1"),
+        (Phase::Failed, ""),
+    ] {
+        assert_eq!(
+            summary(&scope(), &[row("a", phase)], &[rejected.clone()]),
+            expected
+        );
+    }
+}
+
+#[test]
+fn an_erased_row_matches_only_by_id_or_reference() {
+    let mut erased = row("a", Phase::Sent);
+    (erased.recipient, erased.text) = (String::new(), None);
+    let found = summary(&scope(), &[erased.clone()], &[record("a")]);
+    assert_eq!(found, "deliveries 1, matched 1");
+    erased.provider_id = None;
+    let found = summary(&scope(), &[erased], &[record("a")]);
+    assert_eq!(found, "only_in_log 1, Ambiguous 1");
+}
+
+#[test]
+fn an_absence_with_an_excuse_is_incomplete_and_no_discrepancy() {
+    type Change = fn(&mut Scope);
+    let cases: [(Change, Reason, bool); 7] = [
+        (
+            |it| it.failure = Some("HTTP 401".into()),
+            Reason::ListingFailed,
+            true,
+        ),
+        (|it| it.truncated = true, Reason::Truncated, true),
+        (
+            |it| it.retained_from = Some(minute(40)),
+            Reason::LogRetention,
+            true,
+        ),
+        (
+            |it| it.settled_before = minute(29),
+            Reason::SettleTime,
+            true,
+        ),
+        (|it| it.covered.1 = minute(29), Reason::NotCovered, true),
+        (
+            |it| it.pruned_before = Some(minute(40)),
+            Reason::LedgerRetention,
+            false,
+        ),
+        (
+            |it| it.gaps = vec![(minute(20), minute(40))],
+            Reason::LedgerGap,
+            false,
+        ),
+    ];
+    for (change, reason, is_in_ledger) in cases {
+        let mut scope = scope();
+        change(&mut scope);
+        let report = match is_in_ledger {
+            true => report(&scope, &[row("a", Phase::Sent)], &[]),
+            false => report(&scope, &[], &[record("x")]),
+        };
+        assert_eq!(
+            report.status,
+            ReconciliationStatus::Incomplete,
+            "{reason:?}"
+        );
+        let limitation = &report.not_compared[0];
+        assert_eq!((limitation.reason, limitation.messages), (reason, 1));
+    }
+}
+
+#[test]
+fn a_message_at_the_edge_counts_on_both_sides_or_on_neither() {
+    for (requested, logged, expected) in [(0, -1, 1), (-1, 0, 0), (59, 60, 1), (60, 59, 0)] {
+        let (mut row, mut record) = (row("a", Phase::Sent), record("a"));
+        (row.last_request_at, record.at) = (Some(minute(requested)), minute(logged));
+        let report = report(&scope(), &[row], &[record]);
+        let counts = (report.counts.ledger_messages, report.counts.log_messages);
+        assert_eq!(counts, (expected, expected));
+        assert_eq!(report.status, ReconciliationStatus::Matches);
+    }
+}
+
+#[test]
+fn findings_are_bounded_and_counts_are_not() {
+    let rows = (0..MAX_FINDINGS + 3).map(|n| row(&n.to_string(), Phase::Sent));
+    let report = report(&scope(), &rows.collect::<Vec<_>>(), &[]);
+    assert_eq!(report.counts.missing, MAX_FINDINGS as u64 + 3);
+    assert_eq!(report.findings_omitted, 3);
+}

@@ -1,0 +1,147 @@
+//! Throttling, crashes, large logs and continuous runs.
+
+use nuncio::domain::receipt::Delivery;
+use nuncio::sandbox::FaultPlan;
+use serde_json::{Value, json};
+
+use super::{FULL, count, reconcile, send, sms};
+use crate::harness::{World, wait_until};
+
+async fn plan(world: &World, plan: Value) {
+    world
+        .sandbox
+        .plan(serde_json::from_value(plan).unwrap())
+        .await;
+}
+
+#[tokio::test]
+async fn a_listing_survives_throttling_and_server_errors() {
+    let world = World::new().await;
+    let config = world.config().channel(sms());
+    send(&world, &config, "worker", &["a"]).await;
+    for fail in ["429", "500"] {
+        plan(&world, json!({"log": {"fail": fail, "times": 2}})).await;
+        let (code, report) = reconcile(&world, &config, &[]).await;
+        assert_eq!(
+            (code, &report["counts"]["matched"]),
+            (0, &json!(1)),
+            "{fail}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_killed_run_resumes_at_its_page_and_forget_reaches_its_records() {
+    let world = World::new().await;
+    let mut channel = sms();
+    channel.page_size = 5;
+    let config = world.config().channel(channel);
+    send(&world, &config, "worker", &["a"]).await;
+    let to = "+33612345678";
+    world.sandbox.foreign(json!({"count": 199, "to": to})).await;
+    plan(&world, json!({"log_latency": "300ms"})).await;
+    let mut killed = world.begin(&config, &FULL);
+    let staged = async || (count(&world, "reconcile_record").await >= 20).then_some(());
+    wait_until("four pages are staged", staged).await;
+    killed.kill().await;
+
+    let of_recipient = "reconcile_record where recipient is not null";
+    assert!(count(&world, of_recipient).await > 0);
+    let forget = ["forget", to, "--reason", "ticket 7", "--by", "ann", "--yes"];
+    let ended = world.nuncio(&config, &forget).await;
+    assert_eq!(
+        count(&world, of_recipient).await,
+        0,
+        "{}{}",
+        ended.stdout,
+        ended.stderr
+    );
+
+    world.sandbox.plan(FaultPlan::default()).await;
+    let (_, report) = reconcile(&world, &config, &[]).await;
+    assert_eq!(report["resumed"], true);
+    assert_eq!(report["counts"]["log_messages"], 200);
+    // 40 pages, perhaps an empty last one, and the one that was in flight.
+    let pages = world.sandbox.summary().await["listings"].as_u64().unwrap();
+    assert!(pages <= 42, "{pages}");
+}
+
+#[tokio::test]
+async fn a_log_of_many_pages_is_counted_exactly() {
+    let world = World::new().await;
+    let config = world.config().channel(sms());
+    send(&world, &config, "worker", &["a", "b"]).await;
+    for to in ["+336123#####", "+4915112345678"] {
+        world
+            .sandbox
+            .foreign(json!({"count": 5100, "to": to}))
+            .await;
+    }
+    let (_, report) = reconcile(&world, &config, &[]).await;
+    assert_eq!(report["counts"]["only_in_log"], 10_200);
+    assert_eq!(report["counts"]["matched"], 2);
+}
+
+#[tokio::test]
+async fn continuous_runs_bring_delivery_states_without_receipts() {
+    let world = World::new().await;
+    let mut channel = sms();
+    channel.more_of_provider = "reconcile_every = \"200ms\"".into();
+    let config = world.config().channel(channel).pool(1);
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    for key in ["a", "b"] {
+        publisher.send("sms", key).await;
+        world
+            .row_when("delivered", "sms", key, |row| {
+                row.delivery == Some(Delivery::Delivered)
+            })
+            .await;
+    }
+    let matching = "reconciliation where is_continuous and report->>'status' = 'matches'
+        and report->'counts'->>'matched' = '2'";
+    let is_stored = async || (count(&world, matching).await == 1).then_some(());
+    wait_until("a run has compared both", is_stored).await;
+    assert_eq!(count(&world, "reconciliation").await, 1);
+    assert_eq!(worker.stop().await.code, Some(0));
+}
+
+#[tokio::test]
+async fn one_process_at_a_time_runs_and_a_preempted_one_is_fenced() {
+    use std::time::Duration;
+
+    use nuncio::domain::reconciliation::Reconciliation;
+    use nuncio::ledger::Ledger;
+    use nuncio::ledger::reconcile::runs::{NewRun, RunResult};
+
+    let world = World::new().await;
+    let ledger = Ledger::open(&world.database.url.as_str().into(), 1, false).unwrap();
+    ledger.migrate().await.unwrap();
+    let new = NewRun {
+        provider: "p",
+        name: "continuous",
+        preempts: false,
+        resumes: true,
+        every: Some(Duration::from_secs(3600)),
+        checkpoint: "1",
+    };
+    let (first, _) = ledger.claim_run(new).await.unwrap().unwrap();
+    assert!(ledger.claim_run(new).await.unwrap().is_none());
+    assert!(ledger.renew_run(first, Some("2")).await.unwrap());
+    let preempting = NewRun {
+        preempts: true,
+        ..new
+    };
+    let (second, checkpoint) = ledger.claim_run(preempting).await.unwrap().unwrap();
+    assert_eq!(checkpoint.as_deref(), Some("2"));
+    let result = RunResult {
+        report: &Reconciliation::default(),
+        findings: &[],
+        is_continuous: true,
+        scan_from: None,
+    };
+    assert!(!ledger.renew_run(first, None).await.unwrap());
+    assert!(!ledger.finish_run(first, Some(result)).await.unwrap());
+    assert!(ledger.finish_run(second, Some(result)).await.unwrap());
+    assert!(ledger.claim_run(new).await.unwrap().is_none(), "not due");
+}
