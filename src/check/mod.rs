@@ -124,6 +124,22 @@ fn guarantees(channel: &Channel) -> ChannelGuarantees {
     }
 }
 
+/// The settings in use that released versions do not know.
+fn settings_since_releases(config: &Config) -> Vec<&'static str> {
+    type IsSet = fn(&Channel) -> bool;
+    let settings: &[(&str, IsSet)] = &[
+        ("`regions`", |c| {
+            c.limits.regions.is_some() || c.routes_by_region()
+        }),
+        ("`per_recipient`", |c| c.limits.per_recipient.is_some()),
+        ("`budget`", |c| c.limits.budget.is_some()),
+        ("`send_window`", |c| c.limits.send_window.is_some()),
+    ];
+    let in_use = settings.iter();
+    let in_use = in_use.filter(|(_, is_set)| config.channels.iter().any(|channel| is_set(channel)));
+    in_use.map(|(name, _)| *name).collect()
+}
+
 async fn database(config: &Config, report: &mut CheckReport) -> Result<(), String> {
     let database = &config.database;
     let ledger = Ledger::open(&database.url, 1, database.pgbouncer).map_err(|e| e.to_string())?;
@@ -155,6 +171,20 @@ async fn database(config: &Config, report: &mut CheckReport) -> Result<(), Strin
         .await
         .unwrap_or_default()
         .pauses;
+    let unenforced = settings_since_releases(config).join(", ");
+    if !unenforced.is_empty() {
+        // The first release's schema has no process registry, and a warning about it is already recorded.
+        let older = ledger
+            .older_processes()
+            .await
+            .unwrap_or_default()
+            .join(", ");
+        if !older.is_empty() {
+            report.warnings.push(format!(
+                "an older version of nuncio is running and does not enforce {unenforced}: upgrade {older}"
+            ));
+        }
+    }
     let missing = ledger.missing_indexes().await.map_err(|e| e.to_string())?;
     if !missing.is_empty() {
         let missing = missing.join(", ");

@@ -13,7 +13,6 @@ use crate::domain::limit::Priority;
 use crate::domain::notification::Kind;
 use crate::domain::only_to::OnlyTo;
 use crate::domain::policy::Policy;
-use crate::domain::sanitize::is_invisible;
 use crate::domain::schedule::{Resends, Schedule};
 use crate::domain::stream::Ordering;
 use crate::domain::{mailbox, recipient};
@@ -114,6 +113,9 @@ fn read(
         .unwrap_or(RESOLVE_WITHIN);
     for listed in &listed {
         check_kind(&section, kind, listed.carries);
+        if let Some((kind, provider)) = kind.zip(listed.provider.as_ref()) {
+            check_provider(&section, kind, provider);
+        }
     }
     if !listed.is_empty() {
         check_lease(&section, lease, request_timeout);
@@ -143,6 +145,8 @@ fn read(
     let from = sender(&section, kind, &listed, from);
     let default_region = section.optional("default_region", region);
     let max_segments = section.optional("max_segments", integer(1..=255));
+    let max_segments = max_segments.unwrap_or(MAX_SEGMENTS);
+    let limits = super::limits::read(&mut section, kind, max_segments);
     let only_to = only_to(&mut section, kind, default_region);
     let same_text_within = section.optional("same_text_within", duration);
     let ignores_suppression = section.optional("ignores_suppression", boolean);
@@ -150,7 +154,7 @@ fn read(
         recipient::load_plans();
     }
     if kind == Some(Kind::Email) {
-        for name in ["default_region", "max_segments"] {
+        for name in ["default_region", "max_segments", "regions"] {
             if section.was_given(name) {
                 section.error(name, "only applies to channels of kind \"sms\"");
             }
@@ -175,7 +179,8 @@ fn read(
         resolve_within,
         expires_after,
         default_region,
-        max_segments: max_segments.unwrap_or(MAX_SEGMENTS),
+        max_segments,
+        limits,
         from,
         only_to,
         same_text_within,
@@ -221,40 +226,38 @@ fn names(value: ValueInner<'_>) -> Result<Vec<String>, String> {
     items.into_iter().map(|item| string(inner(item))).collect()
 }
 
-/// Validates `from`. On an email channel it becomes a header, so the rules for a message's `from` apply.
+/// Validates `from`.
 fn sender(
     section: &Section<'_, '_>,
     kind: Option<Kind>,
     listed: &[&ProviderEntry],
     from: Option<String>,
 ) -> Option<String> {
-    let from = strip_invisible(&from?);
-    if from.is_empty() {
-        section.error("from", "has no visible character");
-        return None;
-    }
-    if kind != Some(Kind::Email) {
-        return Some(from);
-    }
     let smtputf8 = listed.iter().all(|listed| listed.smtputf8);
-    match mailbox::mailbox(&from, smtputf8) {
-        _ if mailbox::breaks_header(&from) => {
-            section.error("from", "has a line break or an encoded word (=?...?=)");
-            None
-        }
-        Ok(canonical) => Some(canonical),
-        Err(error) => {
-            section.error("from", error);
-            None
-        }
-    }
+    let from = mailbox::sender(kind.unwrap_or(Kind::Sms), &from?, smtputf8);
+    from.map_err(|error| section.error("from", error)).ok()
 }
 
-/// Removes the invisible characters that come with a sender copied from a contact or a web page.
-fn strip_invisible(from: &str) -> String {
-    let is_mark = |c: &char| is_invisible(*c) || *c == '\u{ad}';
-    let seen: String = from.chars().filter(|c| !is_mark(c)).collect();
-    seen.trim().to_owned()
+/// A provider that carries both kinds can have settings that suit only the other.
+fn check_provider(section: &Section<'_, '_>, kind: Kind, provider: &Provider) {
+    let name = &provider.name;
+    if kind == Kind::Email && provider.regions.is_some() {
+        section.error(
+            "providers",
+            format!("{name} has `regions`, which only apply to SMS"),
+        );
+    }
+    if kind == Kind::Email
+        && provider
+            .from
+            .as_deref()
+            .is_some_and(|from| Kind::of(from) != kind)
+    {
+        section.error(
+            "providers",
+            format!("the `from` of {name} is not an email address"),
+        );
+    }
 }
 
 fn only_to(

@@ -9,6 +9,7 @@ mod copies;
 mod events;
 mod file;
 pub mod intake;
+pub mod limits;
 pub mod outbox;
 mod outline;
 mod preview;

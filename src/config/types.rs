@@ -177,6 +177,8 @@ pub struct Channel {
     pub default_region: Option<Region>,
     /// SMS: the maximum of segments, 1 to 255.
     pub max_segments: u32,
+    /// Limits on regions, volume and time of day.
+    pub limits: super::limits::SendLimits,
     /// The default sender.
     pub from: Option<String>,
     /// The recipient allowlist. `None` allows everyone.
@@ -192,6 +194,21 @@ impl Channel {
     #[must_use]
     pub fn suppression(&self) -> Option<Kind> {
         (!self.ignores_suppression).then_some(self.kind)
+    }
+
+    /// Whether any of its providers is limited to `regions`.
+    #[must_use]
+    pub fn routes_by_region(&self) -> bool {
+        let mut providers = self.providers.iter();
+        providers.any(|provider| provider.regions.is_some())
+    }
+
+    /// The index of the first provider that can send a notification, or 0.
+    #[must_use]
+    pub fn first_provider_for(&self, notification: &Notification) -> usize {
+        let mut providers = self.providers.iter();
+        let first = providers.position(|provider| provider.serves(notification));
+        first.unwrap_or_default()
     }
 
     /// Whether every provider accepts non-ASCII local parts. Otherwise such an email could not fail over.

@@ -111,6 +111,11 @@ pub fn health_signal(outcome: &Outcome) -> HealthSignal {
             | NotSent::Paused
             | NotSent::ProviderLeft
             | NotSent::NotInOnlyTo
+            | NotSent::OutsideRegions
+            | NotSent::OverRecipientLimit
+            | NotSent::OverBudget
+            | NotSent::OutsideWindow
+            | NotSent::NoRoute
             | NotSent::SameText
             | NotSent::SameTextInFlight
             | NotSent::Suppressed

@@ -3,8 +3,11 @@
 //! To add a guard, add a row to [`GUARDS`] and have [`crate::worker::gate`] collect its fact. The sender and the
 //! resolver both act on this table.
 
+use std::time::Duration;
+
 use super::outcome::{NotSent, Outcome};
 use super::phase::Phase;
+use super::regions::RegionFault;
 
 /// How a notification comes to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +65,23 @@ pub const GUARDS: &[Guard] = &[
         blocks: |facts| when(facts.not_in_only_to, NOT_IN_ONLY_TO),
     },
     Guard {
+        cause: NotSent::OutsideRegions,
+        paths: ALL,
+        ends_as: Some(Phase::Suppressed),
+        blocks: |facts| facts.region_fault.map(|fault| fault.to_string()),
+    },
+    Guard {
+        cause: NotSent::OverRecipientLimit,
+        paths: ALL,
+        ends_as: Some(Phase::Suppressed),
+        blocks: |facts| {
+            when(
+                facts.over_recipient_limit,
+                "the recipient has had as many messages as `per_recipient` allows",
+            )
+        },
+    },
+    Guard {
         cause: NotSent::SameText,
         paths: ALL,
         ends_as: Some(Phase::Suppressed),
@@ -71,6 +91,12 @@ pub const GUARDS: &[Guard] = &[
                 "the recipient was sent the same text under the key {key:?} (`same_text_within`)"
             ))
         },
+    },
+    Guard {
+        cause: NotSent::OutsideWindow,
+        paths: ALL,
+        ends_as: None,
+        blocks: |facts| when(facts.window_wait.is_some(), "`send_window` is closed"),
     },
     Guard {
         cause: NotSent::ShuttingDown,
@@ -113,6 +139,13 @@ pub const GUARDS: &[Guard] = &[
             )
         },
     },
+    Guard {
+        cause: NotSent::OverBudget,
+        // The original request was charged, and a replay adds no message.
+        paths: CLAIMS,
+        ends_as: None,
+        blocks: |facts| when(facts.over_budget, ""),
+    },
 ];
 
 /// What is known about a notification at one moment. The default passes every guard.
@@ -126,6 +159,14 @@ pub struct Facts<'a> {
     pub suppressed: bool,
     /// The channel has an `only_to` that excludes the recipient.
     pub not_in_only_to: bool,
+    /// The `regions` of the channel or its providers exclude the recipient.
+    pub region_fault: Option<RegionFault>,
+    /// Other notifications have used up the recipient's quota.
+    pub over_recipient_limit: bool,
+    /// It does not fit into the rest of the budget.
+    pub over_budget: bool,
+    /// The send window is closed: the time until it opens or the notification expires, whichever is first.
+    pub window_wait: Option<Duration>,
     /// The key of another notification that has, or may have, sent the same text.
     pub same_text_sent: Option<&'a str>,
     /// Another notification is about to send the same text.
@@ -147,13 +188,15 @@ pub struct Blocked {
     pub cause: NotSent,
     /// The text for the history.
     pub detail: String,
+    /// How long to wait, if the guard knows.
+    pub retry_after: Option<Duration>,
 }
 
 impl From<Blocked> for Outcome {
     fn from(blocked: Blocked) -> Self {
         Self::NotSent {
             cause: blocked.cause,
-            retry_after: None,
+            retry_after: blocked.retry_after,
             text: blocked.detail,
         }
     }
@@ -169,6 +212,7 @@ pub fn evaluate(path: Path, facts: &Facts<'_>) -> Result<(), Blocked> {
             return Err(Blocked {
                 cause: guard.cause,
                 detail,
+                retry_after: (facts.window_wait).filter(|_| guard.cause == NotSent::OutsideWindow),
             });
         }
     }

@@ -3,6 +3,7 @@
 use email_address::{EmailAddress, Options};
 use idna::uts46::{AsciiDenyList, DnsLength, Hyphens, Uts46};
 
+use crate::domain::notification::Kind;
 use crate::domain::sanitize::is_invisible;
 
 const NO_ADDRESS: &str = "is not a single email address, such as ann@example.org";
@@ -162,6 +163,24 @@ fn has_encoded_word(text: &str) -> bool {
             .any(|e| encoding.eq_ignore_ascii_case(e));
         !charset.is_empty() && encoded && ended
     })
+}
+
+/// The canonical form of a configured sender, without the invisible characters that come with one copied from a contact
+/// or a web page. For email it becomes a header, so the rules for a message's `from` apply.
+///
+/// # Errors
+/// The problem, phrased to follow the key.
+pub fn sender(kind: Kind, from: &str, smtputf8: bool) -> Result<String, String> {
+    let is_mark = |c: &char| is_invisible(*c) || *c == '\u{ad}';
+    let visible: String = from.chars().filter(|c| !is_mark(c)).collect();
+    match (kind, visible.trim()) {
+        (_, "") => Err("has no visible character".into()),
+        (Kind::Sms, from) => Ok(from.to_owned()),
+        (Kind::Email, from) if breaks_header(from) => {
+            Err("has a line break or an encoded word (=?...?=)".into())
+        }
+        (Kind::Email, from) => mailbox(from, smtputf8).map_err(Into::into),
+    }
 }
 
 #[cfg(test)]

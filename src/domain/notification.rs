@@ -77,6 +77,9 @@ pub struct Content {
     /// inside the metadata.
     #[serde(skip)]
     pub headers: BTreeMap<String, String>,
+    /// The recipient's time zone, kept only on channels with a `send_window`. Compared and stored like `headers`.
+    #[serde(skip)]
+    pub time_zone: Option<chrono_tz::Tz>,
 }
 
 impl Content {
@@ -98,6 +101,7 @@ impl Content {
             reply_to,
             metadata: _,
             headers: _,
+            time_zone: _,
         } = self;
         let values: [_; Self::FIELDS.len()] = [text, subject, html, from, reply_to];
         Self::FIELDS.into_iter().zip(values.map(Option::as_deref))

@@ -101,6 +101,17 @@ causes! {
         ProviderLeft = "provider_left",
         /// The channel's `only_to` excludes the recipient: no request was made.
         NotInOnlyTo = "not_in_only_to",
+        /// `regions` excludes the recipient: no request was made.
+        OutsideRegions = "outside_regions",
+        /// The recipient has had the messages that `per_recipient` allows: no request was made.
+        OverRecipientLimit = "over_recipient_limit",
+        /// The channel's `budget` is exhausted: no request was made.
+        OverBudget = "over_budget",
+        /// The channel's `send_window` is closed: no request was made.
+        OutsideWindow = "outside_send_window",
+        /// Every provider that could send this notification is unavailable, although others of the channel may not be:
+        /// no request was made.
+        NoRoute = "no_route",
         /// The recipient was sent the same text a moment ago, under another key: no request was made.
         SameText = "same_text",
         /// The same text is in flight to the same recipient under another key: no request was made.
@@ -155,7 +166,7 @@ impl NotSent {
     /// Whether the cause blocks all claims while it lasts, so that the row can stay due without a backoff.
     #[must_use]
     pub const fn blocks_all_claims(self) -> bool {
-        matches!(self, Self::Unavailable | Self::Paused)
+        matches!(self, Self::Unavailable | Self::Paused | Self::OverBudget)
     }
 
     /// Whether the cause is specific to this provider, so that another might succeed.
@@ -301,7 +312,12 @@ fn describe_not_sent(cause: NotSent) -> &'static str {
         NotSent::Unavailable => "not sent, the provider is unavailable",
         NotSent::Paused => "not sent, the channel is paused",
         NotSent::ProviderLeft => "not sent again",
+        NotSent::OverBudget => "not sent, the channel's budget is exhausted",
+        NotSent::NoRoute => "not sent, every provider that can send it is unavailable",
         NotSent::NotInOnlyTo
+        | NotSent::OutsideRegions
+        | NotSent::OverRecipientLimit
+        | NotSent::OutsideWindow
         | NotSent::SameText
         | NotSent::SameTextInFlight
         | NotSent::Suppressed

@@ -60,7 +60,7 @@ pub struct Case {
     pub superseded: bool,
     /// A guard of the [gate](super::gate) suppresses it.
     pub suppressed: bool,
-    /// An operator has paused the channel: no request may be made now.
+    /// The channel is paused, or its send window is closed: no request may be made now.
     pub paused: bool,
     /// The request, built again, has the bytes that were claimed.
     pub request_unchanged: bool,

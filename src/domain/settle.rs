@@ -75,6 +75,17 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
     // The numbers that a gap skipped were not attempts.
     let tries = attempt.number % FENCE.unsigned_abs();
     let pause = |retry_after| Some(schedule.pause(tries, retry_after, chance));
+    let wait_for = |cause: NotSent, retry_after: Option<Duration>| {
+        if cause.blocks_all_claims() {
+            // It stays due, since nothing is claimed while the cause lasts.
+            Some(Duration::ZERO)
+        } else if cause == NotSent::OutsideWindow {
+            // Exactly until the opening, however far away.
+            retry_after.or(pause(None))
+        } else {
+            pause(retry_after)
+        }
+    };
     // The resolver takes over after that.
     let stays_in_doubt = |retry_after| Change {
         wait: pause(retry_after),
@@ -117,12 +128,7 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
             } else {
                 // The decision to send it again stands.
                 Change {
-                    // It is not claimed while the provider is unavailable or the channel paused.
-                    wait: if cause.blocks_all_claims() {
-                        Some(Duration::ZERO)
-                    } else {
-                        pause(*retry_after)
-                    },
+                    wait: wait_for(*cause, *retry_after),
                     uncounted: true,
                     doubt: DoubtAfter::Kept,
                     ..Change::to(Phase::Queued)
@@ -144,12 +150,11 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
                 };
             }
             let (wait, provider) = match attempt.another {
-                _ if *cause == NotSent::Paused => (Some(Duration::ZERO), attempt.provider),
-                _ if !cause.is_provider_specific() => (pause(*retry_after), attempt.provider),
+                _ if !cause.is_provider_specific() => {
+                    (wait_for(*cause, *retry_after), attempt.provider)
+                }
                 Some(another) => (Some(Duration::ZERO), another),
-                // It is due as soon as any provider is available again.
-                None if *cause == NotSent::Unavailable => (Some(Duration::ZERO), 0),
-                None => (pause(*retry_after), 0),
+                None => (wait_for(*cause, *retry_after), 0),
             };
             let goes_to = (provider != attempt.provider).then_some(provider);
             Change {

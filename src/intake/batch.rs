@@ -131,8 +131,8 @@ impl Ingester {
             None => None,
         };
         let mut results = Vec::with_capacity(batch.len());
-        let mut own = Vec::with_capacity(batch.len());
-        let mut others: BTreeMap<usize, Vec<(usize, PreparedMessage)>> = BTreeMap::new();
+        // By whether they are only queued for the due-row poller, and by provider.
+        let mut groups: BTreeMap<(bool, usize), Vec<(usize, PreparedMessage)>> = BTreeMap::new();
         // A `reschedule` for it may be further back in the queue.
         let is_catching_up = lane.watermark.is_catching_up();
         let may_move = |readable: &PreparedMessage| {
@@ -141,21 +141,20 @@ impl Ingester {
         };
         for (index, message) in batch.iter().enumerate() {
             match read(lane, provider, message, now) {
-                Ok(readable) if readable.provider == provider && !may_move(&readable) => {
-                    own.push((index, readable))
-                }
                 Ok(readable) => {
-                    let those = others.entry(readable.provider).or_default();
-                    those.push((index, readable));
+                    // Slots may hold reservations at the limiter of `provider`.
+                    let has_slot = readable.provider == provider || lane.channel.routes_by_region();
+                    let is_queued = !has_slot || may_move(&readable);
+                    let group = groups.entry((is_queued, readable.provider)).or_default();
+                    group.push((index, readable));
                 }
                 Err(rejection) => results.push((index, Err(rejection))),
             }
         }
-        let sent = self.claim_for(lane, provider, own, slots.as_mut(), stop);
-        let mut claimed = vec![sent.await];
-        for (provider, readable) in others {
-            // These are queued for the due-row poller.
-            claimed.push(self.claim_for(lane, provider, readable, None, stop).await);
+        let mut claimed = Vec::new();
+        for ((is_queued, provider), readable) in groups {
+            let slots = slots.as_mut().filter(|_| !is_queued);
+            claimed.push(self.claim_for(lane, provider, readable, slots, stop).await);
         }
         for claimed in claimed {
             results.extend(claimed?);

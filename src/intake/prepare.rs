@@ -10,6 +10,7 @@ use super::decode::{DecodedMessage, Rejection, decode_message};
 use super::raw::RawMessage;
 use crate::config::Channel;
 use crate::domain::notification::Notification;
+use crate::domain::route;
 use crate::ledger::claim::NewClaim;
 use crate::ledger::claim::reschedule::RequestedTimes;
 use crate::ledger::quarantine::{self, Quarantined};
@@ -53,6 +54,11 @@ pub(super) fn read(
     if let (Some(after), Some(now)) = (channel.expires_after, now) {
         notification.set_default_expiry(after, now);
     }
+    let provider = match channel.providers[provider].serves(&notification) {
+        true => provider,
+        false => route::next(&lane.availabilities_for(&notification), None, false)
+            .unwrap_or_else(|| channel.first_provider_for(&notification)),
+    };
     let (provider, request) = render(channel, provider, &notification)?;
     let claim = NewClaim {
         notification: Arc::new(notification),
@@ -79,7 +85,8 @@ pub fn render(
         request.map(|request| (index, request))
     };
     let rendered = render(provider).or_else(|error| {
-        let others = (0..channel.providers.len()).filter(|index| *index != provider);
+        let others = (0..channel.providers.len())
+            .filter(|index| *index != provider && channel.providers[*index].serves(notification));
         let mut others = others.filter_map(|index| render(index).ok());
         others.next().ok_or(error)
     });

@@ -76,6 +76,11 @@ fn means(outcome: &Outcome) -> &'static str {
             | NotSent::Paused
             | NotSent::ProviderLeft
             | NotSent::NotInOnlyTo
+            | NotSent::OutsideRegions
+            | NotSent::OverRecipientLimit
+            | NotSent::OverBudget
+            | NotSent::OutsideWindow
+            | NotSent::NoRoute
             | NotSent::SameText
             | NotSent::SameTextInFlight
             | NotSent::Suppressed

@@ -19,7 +19,7 @@ use crate::intake::prepare::{render, unrenderable};
 
 use crate::provider::{Message, Provider, SERVICES};
 use crate::section::values::unknown_name;
-use crate::worker::gate::not_in_only_to;
+use crate::worker::gate::{not_in_only_to, region_fault};
 pub use classification::ResponsePreview;
 pub use request::{MessageSize, RequestPreview};
 
@@ -75,7 +75,12 @@ pub fn run(
                 let request = named.request(&Message::new(channel, &notification, 1));
                 request.map_err(|error| unrenderable(named, &error))
             }
-            None => render(channel, 0, &notification).map(|(index, request)| {
+            None => render(
+                channel,
+                channel.first_provider_for(&notification),
+                &notification,
+            )
+            .map(|(index, request)| {
                 provider = &channel.providers[index];
                 request
             }),
@@ -93,7 +98,7 @@ pub fn run(
     if provider.name != channel.providers[0].name && named.is_none() {
         let first = &channel.providers[0].name;
         notes.push(format!(
-            "no request can be built for {first}, so {} is used",
+            "{first} cannot send this message, so {} is used",
             provider.name
         ));
     }
@@ -158,5 +163,12 @@ fn notes(channel: &Channel, notification: &Notification) -> Vec<String> {
     let expired = expired.map(|end| format!("it would not be sent: it expired at {end}"));
     let later = notification.send_at.filter(|at| *at > now);
     let later = later.map(|at| format!("it would wait until {at}"));
-    barred.into_iter().chain(expired).chain(later).collect()
+    let excluded = region_fault(channel, notification);
+    let excluded = excluded.map(|fault| format!("it would not be sent: {fault}"));
+    let due = notification.send_at.map_or(now, |at| at.max(now));
+    let window = channel.limits.send_window.as_ref();
+    let opens = window.and_then(|window| window.next_opening(due, notification.content.time_zone));
+    let opens = opens.map(|at| format!("it would wait for `send_window` to open at {at}"));
+    let notes = [barred, excluded, expired, later, opens];
+    notes.into_iter().flatten().collect()
 }

@@ -139,11 +139,11 @@ impl<'a> LogReader<'a> {
     /// The next request, or the result.
     #[must_use]
     pub fn next_step(&self) -> LookupStep {
-        match self
-            .provider
-            .adapter
-            .look_up(self.question, &self.responses)
-        {
+        let query = LookupQuery {
+            message: self.provider.message(&self.question.message),
+            ..*self.question
+        };
+        match self.provider.adapter.look_up(&query, &self.responses) {
             LookupStep::Request(_) if self.responses.len() == MAX_REQUESTS => LookupStep::failed(
                 format!("the log could not be read completely in {MAX_REQUESTS} requests"),
             ),

@@ -34,9 +34,10 @@ use uuid::Uuid;
 
 use crate::domain::capability::Capability;
 use crate::domain::mailbox;
-use crate::domain::notification::{Content, Kind};
+use crate::domain::notification::{Content, Kind, Notification};
 use crate::domain::outcome::{LookupResult, Outcome};
 use crate::domain::rate::Rate;
+use crate::domain::regions::Regions;
 use crate::domain::sanitize::{redact, sanitize};
 
 pub use adapters::SERVICES;
@@ -256,6 +257,10 @@ pub struct Provider {
     pub lookup_rate: Option<Rate>,
     /// Whether it accepts email addresses with non-ASCII local parts.
     pub smtputf8: bool,
+    /// The regions that it sends SMS to. `None`: all.
+    pub regions: Option<Regions>,
+    /// Its default sender, which replaces the channel's.
+    pub from: Option<String>,
     /// Whether its emails have an `Auto-Submitted` header. Those of the first release did not.
     pub auto_submitted: bool,
     /// The request template, which is stored so that a replay survives a configuration change.
@@ -273,15 +278,33 @@ impl Provider {
         }
     }
 
+    /// Whether routing may choose it for this notification.
+    #[must_use]
+    pub fn serves(&self, notification: &Notification) -> bool {
+        self.serves_region_of(&notification.to)
+    }
+
+    /// Whether its `regions` allow this recipient.
+    #[must_use]
+    pub fn serves_region_of(&self, recipient: &str) -> bool {
+        (self.regions.as_ref()).is_none_or(|regions| regions.contains(recipient))
+    }
+
+    /// A message with this provider's settings applied.
+    fn message<'a>(&'a self, message: &Message<'a>) -> Message<'a> {
+        Message {
+            auto_submitted: self.auto_submitted,
+            default_from: self.from.as_deref().or(message.default_from),
+            ..*message
+        }
+    }
+
     /// Calls [`Adapter::request`]. A panic fails only this message.
     ///
     /// # Errors
     /// When no request can be built from the message.
     pub fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {
-        let message = &Message {
-            auto_submitted: self.auto_submitted,
-            ..*message
-        };
+        let message = &self.message(message);
         let request = catch_unwind(AssertUnwindSafe(|| self.adapter.request(message)));
         Ok(Request {
             own_sender: message.has_own_sender(),

@@ -9,9 +9,10 @@ use url::Url;
 use super::template::{RequestTemplate, as_json};
 use super::{Adapter, Provider, SERVICES};
 use crate::domain::capability::Capability;
+use crate::domain::mailbox;
 use crate::domain::notification::Kind;
 use crate::section::values::{
-    boolean, choice, duration, format_duration, name as check_name, rate,
+    boolean, choice, duration, format_duration, line, name as check_name, rate, regions,
 };
 #[cfg(test)]
 use crate::section::{self, ConfigErrors, ParseContext};
@@ -126,6 +127,15 @@ pub(super) fn read(
     let smtputf8 = section.optional("smtputf8", boolean).unwrap_or_default();
     let mails_only = service.is_some_and(|service| service.carries == [Kind::Email]);
     let auto_submitted = mails_only && section.optional(AUTO_SUBMITTED, boolean).unwrap_or(true);
+    let regions = section.optional("regions", regions);
+    if mails_only && regions.is_some() {
+        section.error("regions", "only applies to providers that send SMS");
+    }
+    let from = section.optional("from", line);
+    let from = from.and_then(|from| {
+        let from = mailbox::sender(Kind::of(&from), &from, smtputf8);
+        from.map_err(|error| section.error("from", error)).ok()
+    });
     let own = service.map(|service| (service.read)(&mut section, &common));
     let capability = own.as_ref().and_then(|own| own.capability);
     if let Some(capability) = capability {
@@ -147,6 +157,8 @@ pub(super) fn read(
             request_timeout: common.request_timeout,
             rate,
             smtputf8,
+            regions,
+            from,
             auto_submitted,
             template: Arc::default(),
         }),

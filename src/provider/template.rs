@@ -31,6 +31,7 @@ const EXCLUDED_KEYS: &[&str] = &[
     "rate",
     "receipts",
     "region",
+    "regions",
     "request_timeout",
     "retention",
     "settle",

@@ -57,6 +57,8 @@ async fn set_up() -> (ReceiptParser, Url, Arc<AtomicUsize>) {
         adapter: Arc::new(FetchingAdapter),
         request_timeout: Duration::from_secs(10),
         smtputf8: false,
+        regions: None,
+        from: None,
         auto_submitted: false,
         rate: None,
         lookup_rate: None,

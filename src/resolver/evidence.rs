@@ -54,7 +54,8 @@ impl Resolver {
         let mut requested = false;
         loop {
             case.since_read = since.elapsed();
-            case.paused = self.breakers.channel_paused(&channel.name).is_some();
+            case.paused = self.breakers.channel_paused(&channel.name).is_some()
+                || gate.window_wait().is_some();
             if let Some(phase) = gate.check().err().and_then(|b| final_phase(b.cause)) {
                 case.block(phase);
             }
@@ -217,6 +218,7 @@ impl Resolver {
         permit.ok_or_else(|| Blocked {
             cause: NotSent::LeaseTooShort,
             detail: "the provider's rate limit had no capacity for it".to_owned(),
+            retry_after: None,
         })
     }
 

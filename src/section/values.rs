@@ -8,7 +8,9 @@ use toml_span::value::ValueInner;
 
 use super::inner;
 use super::secret::{placeholder, variable};
+use crate::domain::country;
 use crate::domain::rate::{InvalidRate, Rate};
+use crate::domain::regions::Regions;
 use crate::duration;
 use crate::duration::DurationError;
 
@@ -123,6 +125,15 @@ pub(crate) fn rate(value: ValueInner<'_>) -> Result<Rate, String> {
     let text = string(value)?;
     text.parse()
         .map_err(|why: InvalidRate| format!("{why}, found {text:?}"))
+}
+
+/// One or more ISO region codes.
+pub(crate) fn regions(value: ValueInner<'_>) -> Result<Regions, String> {
+    let codes = one_or_more(value, |code| {
+        let code = string(code)?;
+        country::parse(&code).map_err(|why| format!("{why}, found {code:?}"))
+    });
+    Ok(Regions(codes?.into_iter().collect()))
 }
 
 /// Formats a duration in the largest unit that divides it.

@@ -22,7 +22,7 @@ use crate::reconnect::Reconnect;
 use crate::telemetry::metrics::result;
 
 /// `send_at` and `Retry-After` are honoured to the second.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The maximum number of rows in one claim.
 const MAX_CLAIM: usize = 200;
@@ -126,6 +126,7 @@ async fn pass(
     let channel = &lane.channel;
     release_unconfirmed(lane, ledger, unconfirmed).await?;
     if max == 0 {
+        lane.poll_budget().await?;
         lane.watermark.stall();
         return Ok(false);
     }
@@ -293,8 +294,10 @@ async fn prepare(
     let turn = providers
         .iter()
         .position(|provider| attempt > 1 && *provider.name == *row.provider);
-    let next = route::next(&lane.availabilities(), turn, in_doubt);
-    let index = next.or(turn).unwrap_or_default();
+    let next = route::next(&lane.availabilities_for(&row.notification), turn, in_doubt);
+    let current = turn.filter(|turn| in_doubt || providers[*turn].serves(&row.notification));
+    let first = || lane.channel.first_provider_for(&row.notification);
+    let index = next.or(current).unwrap_or_else(first);
     if in_doubt && turn.is_none() {
         let left = format!("{} is no longer a provider of this channel", row.provider);
         return (index, not_sent(NotSent::ProviderLeft, left));

@@ -29,11 +29,28 @@ pub(super) async fn finish(
     tried: AttemptResult,
     slot: OwnedSemaphorePermit,
 ) {
-    let AttemptResult { outcome, unread } = tried;
+    let AttemptResult {
+        mut outcome,
+        unread,
+    } = tried;
     let channel = &lane.channel;
     let provider = &channel.providers[index];
     if let Some(unclassified) = &unread {
         report_unclassified(&lane.metrics, provider, unclassified, notification);
+    }
+    let (mut another, mut first) = (None, 0);
+    if let Outcome::NotSent { cause, .. } = &mut outcome {
+        let availabilities = lane.availabilities_for(notification);
+        another = route::after(&availabilities, index);
+        first = channel.first_provider_for(notification).min(index);
+        // The channel keeps claiming for its other providers, so this row must back off.
+        if *cause == NotSent::Unavailable
+            && !claim.in_doubt
+            && route::next(&availabilities, None, false).is_none()
+            && !channel.providers.iter().all(|one| one.serves(notification))
+        {
+            *cause = NotSent::NoRoute;
+        }
     }
     count_segments(lane, notification, &outcome);
     lane.metrics
@@ -44,16 +61,14 @@ pub(super) async fn finish(
         id = %claim.id, channel = %channel.name, provider = %provider.name, attempt = claim.attempt,
         outcome = label(&outcome), "attempt finished"
     );
+    // Providers are counted from the first that serves it, so that a new round of failover begins there.
     let attempt = Attempt {
         number: claim.attempt,
         sends: claim.sends,
         max_sends: channel.max_sends,
         in_doubt: claim.in_doubt,
-        provider: index,
-        another: match outcome {
-            Outcome::NotSent { .. } => route::after(&lane.availabilities(), index),
-            Outcome::Accepted { .. } | Outcome::Refused { .. } | Outcome::Unknown { .. } => None,
-        },
+        provider: index - first,
+        another: another.map(|another| another - first),
     };
     let unread = unread.map(|unclassified| {
         Box::new(NewUnclassified {
@@ -71,7 +86,8 @@ pub(super) async fn finish(
         reason,
         address: notification.to.clone(),
     });
-    let decided = settle(attempt, &outcome, &channel.schedule, fastrand::f64());
+    let mut decided = settle(attempt, &outcome, &channel.schedule, fastrand::f64());
+    decided.goes_to = decided.goes_to.map(|next| next + first);
     let id = claim.id;
     match as_move(lane, claim, index, outcome, decided) {
         Ok(change) => {

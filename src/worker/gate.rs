@@ -12,7 +12,10 @@ use crate::config::Channel;
 use crate::domain::gate::{Blocked, Facts, Path, evaluate};
 use crate::domain::notification::Notification;
 use crate::domain::outcome::NotSent;
-use crate::ledger::claim::gate::{SameText, Snapshot};
+use crate::domain::quota::budget_units;
+use crate::domain::regions::RegionFault;
+use crate::domain::{country, recipient};
+use crate::ledger::claim::gate::{BudgetState, SameText, Snapshot};
 use crate::ledger::{Ledger, LedgerError};
 use crate::provider::Provider;
 use crate::telemetry::metrics::Metrics;
@@ -23,6 +26,26 @@ const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(1);
 /// Bounds how long after a pause a request can start. Pauses are polled every second, so this is exceeded only after
 /// trouble with the database.
 const MAX_PAUSES_AGE: Duration = Duration::from_secs(2);
+
+/// A statement that the gate may need.
+#[derive(Clone, Copy)]
+enum Step {
+    ReadClock,
+    ReserveText,
+    ReserveRecipient,
+    ChargeBudget,
+    RefreshSnapshot,
+}
+
+/// A notification that one step blocks uses up nothing of the later ones. The snapshot is last, so that it is fresh
+/// however long the others took.
+const STEPS: [Step; 5] = [
+    Step::ReadClock,
+    Step::ReserveText,
+    Step::ReserveRecipient,
+    Step::ChargeBudget,
+    Step::RefreshSnapshot,
+];
 
 /// The gate for one notification that this process holds.
 pub(crate) struct Gate<'a> {
@@ -44,18 +67,23 @@ impl Gate<'_> {
     /// Permits a request to start now. Call it again after every wait. Fails closed if the ledger is unreachable.
     pub async fn pass(&mut self) -> Result<(), Blocked> {
         self.check()?;
-        if self.text_to_reserve().is_none() && !self.is_stale() {
-            return Ok(());
+        for step in STEPS {
+            if self.needs(step) {
+                // Boxed, so that only tasks that need the ledger need the memory for it.
+                Box::pin(self.run(step)).await.map_err(|error| {
+                    self.metrics.ledger_errors.inc();
+                    Blocked {
+                        cause: NotSent::LeaseTooShort,
+                        detail: format!(
+                            "cannot check in the ledger whether it may be sent: {error}"
+                        ),
+                        retry_after: None,
+                    }
+                })?;
+                self.check()?;
+            }
         }
-        // Boxed, so that only tasks that need the ledger need the memory for it.
-        if let Err(error) = Box::pin(self.refresh()).await {
-            self.metrics.ledger_errors.inc();
-            return Err(Blocked {
-                cause: NotSent::LeaseTooShort,
-                detail: format!("cannot check in the ledger whether it may be sent: {error}"),
-            });
-        }
-        self.check()
+        Ok(())
     }
 
     /// Evaluates the guards without I/O. This can block a request, but only [`Gate::pass`] permits one.
@@ -67,6 +95,10 @@ impl Gate<'_> {
             superseded: snapshot.superseded && self.channel.ordering.is_some(),
             suppressed: snapshot.suppressed,
             not_in_only_to: not_in_only_to(self.channel, self.notification),
+            region_fault: region_fault(self.channel, self.notification),
+            over_recipient_limit: snapshot.within_quota.is_some_and(|(within, _)| !within),
+            over_budget: snapshot.budget == BudgetState::Exhausted,
+            window_wait: self.window_wait(),
             same_text_sent: match &snapshot.same_text {
                 SameText::Sent(key) => Some(key.as_str()),
                 SameText::Unreserved | SameText::Reserved | SameText::Pending => None,
@@ -84,6 +116,9 @@ impl Gate<'_> {
 
     /// Reads the facts that a claim does not, and reserves nothing: for a row that may never come to a request.
     pub async fn inspect(&mut self) -> Result<(), LedgerError> {
+        if self.needs(Step::ReadClock) {
+            self.run(Step::ReadClock).await?;
+        }
         if self.channel.same_text_within.is_some()
             && let Some(key) = self.ledger.find_same_text(self.notification).await?
         {
@@ -92,29 +127,70 @@ impl Gate<'_> {
         Ok(())
     }
 
-    async fn refresh(&mut self) -> Result<(), LedgerError> {
-        if let Some(within) = self.text_to_reserve() {
-            // The request may wait for the limiter for as long as the lease lasts.
-            let duration = within + self.channel.lease;
-            self.snapshot.same_text = self
-                .ledger
-                .reserve_text(self.notification, duration)
-                .await?;
-        }
-        if self.is_stale() {
-            let provider = self.provider.map(|provider| &*provider.name);
-            let list = self.channel.suppression();
-            self.ledger
-                .refresh_snapshot(&mut self.snapshot, self.notification, list, provider)
-                .await?;
-        }
-        Ok(())
+    /// While the send window is closed: the time until it opens, or until the notification expires.
+    pub fn window_wait(&self) -> Option<Duration> {
+        let window = self.channel.limits.send_window.as_ref()?;
+        let (clock, read_at) = self.snapshot.clock?;
+        let now = clock + read_at.elapsed();
+        let opens = window.next_opening(now, self.notification.content.time_zone)?;
+        let wait = (opens - now).to_std().unwrap_or_default();
+        let expires_in = |end: Instant| end.saturating_duration_since(Instant::now());
+        Some(self.expires.map_or(wait, |end| wait.min(expires_in(end))))
     }
 
-    fn text_to_reserve(&self) -> Option<Duration> {
-        self.channel
-            .same_text_within
-            .filter(|_| self.snapshot.same_text == SameText::Unreserved)
+    fn needs(&self, step: Step) -> bool {
+        let (limits, snapshot) = (&self.channel.limits, &self.snapshot);
+        match step {
+            Step::ReadClock => limits.send_window.is_some() && snapshot.clock.is_none(),
+            Step::ReserveText => {
+                self.channel.same_text_within.is_some()
+                    && snapshot.same_text == SameText::Unreserved
+            }
+            // Renewed after a wait, so that the notification counts from the time of its request.
+            Step::ReserveRecipient => {
+                let is_old = |(_, at): (bool, Instant)| at.elapsed() > MAX_SNAPSHOT_AGE;
+                limits.per_recipient.is_some() && snapshot.within_quota.is_none_or(is_old)
+            }
+            Step::ChargeBudget => {
+                limits.budget.is_some()
+                    && snapshot.budget == BudgetState::Uncharged
+                    && self.path != Path::Replay
+            }
+            Step::RefreshSnapshot => self.is_stale(),
+        }
+    }
+
+    async fn run(&mut self, step: Step) -> Result<(), LedgerError> {
+        let (ledger, channel, notification) = (self.ledger, self.channel, self.notification);
+        let (snapshot, began) = (&mut self.snapshot, Instant::now());
+        match step {
+            Step::ReadClock => snapshot.clock = Some((ledger.now().await?, began)),
+            Step::ReserveText => {
+                // The request may wait for the limiter for as long as the lease lasts.
+                let duration = channel.same_text_within.unwrap_or_default() + channel.lease;
+                snapshot.same_text = ledger.reserve_text(notification, duration).await?;
+            }
+            Step::ReserveRecipient => {
+                if let Some(quota) = channel.limits.per_recipient {
+                    let within = ledger.reserve_recipient(notification, quota).await?;
+                    snapshot.within_quota = Some((within, began));
+                }
+            }
+            Step::ChargeBudget => {
+                if let Some(budget) = channel.limits.budget {
+                    let units = budget_units(channel.kind, notification);
+                    let charge = ledger.charge_budget(&channel.name, budget, units).await?;
+                    snapshot.budget = charge.map_or(BudgetState::Exhausted, BudgetState::Charged);
+                }
+            }
+            Step::RefreshSnapshot => {
+                let provider = self.provider.map(|provider| &*provider.name);
+                ledger
+                    .refresh_snapshot(snapshot, notification, channel.suppression(), provider)
+                    .await?;
+            }
+        }
+        Ok(())
     }
 
     fn is_stale(&self) -> bool {
@@ -125,6 +201,23 @@ impl Gate<'_> {
         self.snapshot.read_at.elapsed() > MAX_SNAPSHOT_AGE
             || pauses_read_at.is_none_or(|at| at.elapsed() > MAX_PAUSES_AGE)
     }
+}
+
+/// Why the `regions` of the channel or its providers exclude the recipient, if they do.
+#[must_use]
+pub fn region_fault(channel: &Channel, notification: &Notification) -> Option<RegionFault> {
+    let to = &notification.to;
+    if let Some(regions) = &channel.limits.regions {
+        if !regions.contains(to) {
+            return Some(RegionFault::NotAllowed(country::of(to)));
+        }
+        if recipient::is_premium_rate(to) {
+            return Some(RegionFault::PremiumRate);
+        }
+    }
+    let mut providers = channel.providers.iter();
+    let is_served = providers.any(|provider| provider.serves_region_of(to));
+    (!is_served).then(|| RegionFault::NoProvider(country::of(to)))
 }
 
 /// Whether the channel has an `only_to` that excludes the recipient.

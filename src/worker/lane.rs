@@ -1,6 +1,7 @@
 //! The runtime state of one channel: send slots, claimed jobs and the route to its providers.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -32,7 +33,8 @@ pub enum Route {
     Available(usize),
     /// One may be claimed, to probe this provider.
     Probe(usize),
-    /// None may be claimed for at least this long: every provider is unavailable, or the channel is paused.
+    /// None may be claimed for at least this long: every provider is unavailable, the channel is paused, or its budget
+    /// is exhausted.
     Unavailable(Duration),
 }
 
@@ -98,6 +100,8 @@ pub struct Lane {
     pub due: Notify,
     /// How far the queue has been read.
     pub watermark: Watermark,
+    /// See [`super::budget`].
+    pub(super) over_budget: AtomicBool,
 }
 
 impl Lane {
@@ -139,6 +143,7 @@ impl Lane {
             streams: Arc::default(),
             due: Notify::new(),
             watermark: Watermark::default(),
+            over_budget: AtomicBool::new(false),
         }
     }
 
@@ -150,11 +155,25 @@ impl Lane {
             .collect()
     }
 
+    /// Like [`Lane::availabilities`], with the providers that cannot send this notification as unavailable.
+    #[must_use]
+    pub fn availabilities_for(&self, notification: &Notification) -> Vec<Availability> {
+        let each = self.channel.providers.iter();
+        each.map(|provider| match provider.serves(notification) {
+            true => self.breakers.availability(provider).0,
+            false => Availability::Unavailable,
+        })
+        .collect()
+    }
+
     /// Where a new notification would go.
     #[must_use]
     pub fn route(&self) -> Route {
         if let Some(left) = self.breakers.channel_paused(&self.channel.name) {
             return Route::Unavailable(left);
+        }
+        if self.is_over_budget() {
+            return Route::Unavailable(super::due::POLL_INTERVAL);
         }
         let mut unavailable_for = Duration::MAX;
         for (index, provider) in self.channel.providers.iter().enumerate() {
@@ -167,17 +186,23 @@ impl Lane {
         Route::Unavailable(unavailable_for)
     }
 
-    /// Whether operators have paused the channel or all its providers, so that sending nothing is not a fault.
+    /// Whether sending nothing is intended: operators have paused the channel or all its providers, or its budget is
+    /// exhausted.
     #[must_use]
     pub fn is_paused(&self) -> bool {
         let mut providers = self.channel.providers.iter();
         self.breakers.channel_paused(&self.channel.name).is_some()
+            || self.is_over_budget()
             || providers.all(|provider| self.breakers.is_paused(provider))
     }
 
-    /// The limiter of the provider that a new notification would go to, if it has a limit.
+    /// The limiter of the provider that a new notification would go to, if it has a limit. `None` if the provider
+    /// depends on the recipient, so that one provider's limit does not pace the others.
     #[must_use]
     pub fn limiter(&self) -> Option<&Arc<Limiter>> {
+        if self.channel.routes_by_region() {
+            return None;
+        }
         match self.route() {
             Route::Available(provider) | Route::Probe(provider) => {
                 Some(&self.limiters[provider]).filter(|limiter| limiter.is_limiting())

@@ -1,6 +1,7 @@
 //! The path from a claim to its outcome: slots, send gate, limiter, circuit breaker, request, settlement and retries.
 
 pub mod breakers;
+mod budget;
 pub mod due;
 mod finish;
 pub mod gate;

@@ -64,6 +64,9 @@ fn send<'l>(
                 AttemptResult { outcome, unread }
             }
         };
+        if lane.channel.limits.budget.is_some() {
+            Box::pin(lane.settle_budget(&gate, &tried.outcome)).await;
+        }
         let slot = job.slot.permit;
         finish(
             lane,

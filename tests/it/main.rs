@@ -33,6 +33,7 @@ mod kill;
 mod late;
 mod ledger;
 mod limiter;
+mod limits;
 mod on_call;
 mod ops;
 mod order;

@@ -211,6 +211,12 @@ pub fn is_mobile_number(canonical: &str) -> bool {
     parsed(canonical, None).is_ok_and(|number| is_mobile(&number))
 }
 
+/// Whether a number in canonical form is in a premium-rate range.
+#[must_use]
+pub fn is_premium_rate(canonical: &str) -> bool {
+    parsed(canonical, None).is_ok_and(|number| number.get_type() == PhoneNumberType::PremiumRate)
+}
+
 /// Loads the numbering plans, which takes 10 ms and 7 MB, before the first message has to wait for it.
 pub fn load_plans() {
     LazyLock::force(&PHONE_NUMBER_UTIL);

@@ -127,6 +127,7 @@ impl Wire {
             reply_to: take(&mut self.reply_to),
             metadata: self.metadata.take().unwrap_or_default(),
             headers: self.headers.take().unwrap_or_default(),
+            time_zone: None,
         }
     }
 }
@@ -292,7 +293,8 @@ fn accept(
         occurred_at: wire.occurred_at.as_deref(),
         time_zone: wire.time_zone.as_deref(),
     }
-    .read()?;
+    .read(channel.limits.send_window.is_some())?;
+    content.time_zone = times.window_zone;
     if let (Some(send_at), Some(end)) = (times.send_at, times.expires_at)
         && end <= send_at
         // A reschedule with an expiry in the past cancels a waiting notification.

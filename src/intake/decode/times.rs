@@ -34,6 +34,8 @@ pub(crate) struct MessageTimes {
     pub(crate) send_at: Option<DateTime<Utc>>,
     pub(crate) expires_at: Option<DateTime<Utc>>,
     pub(crate) occurred_at: Option<DateTime<Utc>>,
+    /// The zone in which the channel's `send_window` applies.
+    pub(crate) window_zone: Option<Tz>,
 }
 
 /// A parsed time, with or without an offset.
@@ -43,14 +45,14 @@ enum ParsedTime {
 }
 
 impl TimeFields<'_> {
-    /// Never guesses: a time without an offset needs a zone, and a zone needs such a time.
-    pub(crate) fn read(self) -> Result<MessageTimes, Rejection> {
+    /// Never guesses: a time without an offset needs a zone, and a zone needs such a time or a send window.
+    pub(crate) fn read(self, has_window: bool) -> Result<MessageTimes, Rejection> {
         let zone = self.time_zone.map(zone).transpose()?;
         let send_at = written("send_at", self.send_at)?;
         let expires_at = written("expires_at", self.expires_at)?;
         let given = || [&send_at, &expires_at].into_iter().flatten();
         let all_have_an_offset = given().all(|time| matches!(time, ParsedTime::Moment(_)));
-        if zone.is_some() && given().next().is_some() && all_have_an_offset {
+        if zone.is_some() && !has_window && given().next().is_some() && all_have_an_offset {
             return reject_field(
                 "bad_time",
                 "time_zone",
@@ -58,6 +60,7 @@ impl TimeFields<'_> {
             );
         }
         Ok(MessageTimes {
+            window_zone: zone.filter(|_| has_window),
             send_at: moment("send_at", send_at, zone)?,
             expires_at: moment("expires_at", expires_at, zone)?,
             // Needs an offset, so that it is unambiguous even when clocks go back.

@@ -12,6 +12,7 @@ use crate::ledger::retention::tombstone::Tombstone;
 /// The metadata key under which email headers are stored, as JSON. The first release rejects content with unknown
 /// fields and would send an empty email; this way it only omits the headers. Store any new field the same way.
 const HEADERS: &str = "\u{1}headers";
+const TIME_ZONE: &str = "\u{1}time_zone";
 
 /// A hash of the recipient and the content, without metadata and headers.
 pub(crate) fn hash(to: &str, content: &Content) -> [u8; 32] {
@@ -21,6 +22,7 @@ pub(crate) fn hash(to: &str, content: &Content) -> [u8; 32] {
     hash.update(stored(&Content {
         metadata: BTreeMap::new(),
         headers: BTreeMap::new(),
+        time_zone: None,
         ..content.clone()
     }));
     hash.finalize().into()
@@ -34,6 +36,10 @@ pub(crate) fn stored(content: &Content) -> Vec<u8> {
         let headers = serde_json::to_string(&content.headers).unwrap_or_default();
         let metadata = &mut content.to_mut().metadata;
         metadata.insert(HEADERS.into(), headers);
+    }
+    if let Some(zone) = content.time_zone {
+        let metadata = &mut content.to_mut().metadata;
+        metadata.insert(TIME_ZONE.into(), zone.name().into());
     }
     // Large enough for nearly all messages, to avoid reallocation.
     let mut stored = Vec::with_capacity(512);
@@ -73,6 +79,8 @@ pub(crate) fn read_content(bytes: &[u8]) -> Result<Content, Undecodable> {
         content.headers = headers;
         content.metadata.remove(HEADERS);
     }
+    let zone = content.metadata.remove(TIME_ZONE);
+    content.time_zone = zone.and_then(|zone| zone.parse().ok());
     Ok(content)
 }
 

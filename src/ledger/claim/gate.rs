@@ -2,7 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use chrono::{DateTime, Utc};
+
 use super::content::hash;
+use super::quota::BudgetCharge;
 use crate::domain::notification::{Kind, Notification};
 use crate::ledger::{Ledger, LedgerError, seconds};
 
@@ -23,6 +26,23 @@ pub struct Snapshot {
     pub provider_paused: bool,
     /// For channels with `same_text_within`.
     pub same_text: SameText,
+    /// For channels with `per_recipient`: whether the notification is within it, and a moment before that was decided.
+    pub within_quota: Option<(bool, Instant)>,
+    /// For channels with `budget`.
+    pub budget: BudgetState,
+    /// For channels with `send_window`: the database's clock, and a moment before it was read.
+    pub clock: Option<(DateTime<Utc>, Instant)>,
+}
+
+/// Whether the budget covers this request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BudgetState {
+    /// Not decided yet.
+    Uncharged,
+    /// It does.
+    Charged(BudgetCharge),
+    /// It does not.
+    Exhausted,
 }
 
 impl Snapshot {
@@ -37,6 +57,9 @@ impl Snapshot {
             channel_paused: false,
             provider_paused: false,
             same_text: SameText::Unreserved,
+            within_quota: None,
+            budget: BudgetState::Uncharged,
+            clock: None,
         }
     }
 }
@@ -95,7 +118,7 @@ impl Ledger {
             pauses_read_at: Some(read_at),
             channel_paused: row.channel_paused,
             provider_paused: row.provider_paused,
-            same_text: snapshot.same_text.clone(),
+            ..snapshot.clone()
         };
         Ok(())
     }

@@ -5,6 +5,7 @@ pub mod content;
 pub(crate) mod fast_path;
 pub mod gate;
 pub(crate) mod insert;
+pub mod quota;
 pub mod reschedule;
 pub mod submission;
 

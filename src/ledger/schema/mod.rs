@@ -219,6 +219,12 @@ async fn may_update(connection: &mut PgConnection) -> Result<(), LedgerError> {
     }
 }
 
+/// The last migration that this program knows.
+pub(super) fn schema_version() -> i64 {
+    let versions = MIGRATIONS.iter().map(|migration| migration.version);
+    versions.max().unwrap_or_default()
+}
+
 /// Every table of the ledger, as the migrations name them.
 fn tables() -> impl Iterator<Item = &'static str> {
     let lines = MIGRATIONS

@@ -7,6 +7,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
+use crate::ledger::schema::schema_version;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// How long a process's row is kept after its last heartbeat.
@@ -111,8 +112,8 @@ impl Ledger {
                  ), seen as (
                     update process set seen_at = now() where id = $1 returning 1
                  )
-                 insert into process (id, host, pid, version, roles, started_at)
-                 select $1, $2, $3, $4, $5, now() - make_interval(secs => $6)
+                 insert into process (id, host, pid, version, roles, started_at, schema_version)
+                 select $1, $2, $3, $4, $5, now() - make_interval(secs => $6), $8
                  where not exists (select from seen)",
                 self.process.text(),
                 presence.host,
@@ -121,6 +122,7 @@ impl Ledger {
                 presence.roles,
                 seconds(age),
                 seconds(PROCESS_RETENTION),
+                schema_version(),
             )
             .execute(connection)
             .await
@@ -144,6 +146,30 @@ impl Ledger {
         })
         .await?;
         Ok(())
+    }
+
+    /// Describes the running processes of older versions. The first release does not register, and is recognized by
+    /// claims of the last minutes that belong to no process.
+    pub async fn older_processes(&self) -> Result<Vec<String>, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query_scalar!(
+                // `to_jsonb`, because `nuncio check` also runs before the migration that adds the column.
+                r#"select host || ' (pid ' || pid || ')' as "process!" from process p
+                   where stopped_at is null and seen_at >= now() - make_interval(secs => $1)
+                       and coalesce((to_jsonb(p) ->> 'schema_version')::bigint, 0) < $2
+                   union all
+                   select 'an unregistered worker' where exists (
+                       select from (select owner, attempt, doubt_since from entry
+                           where accepted_at > now() - interval '5 minutes' order by accepted_at desc limit 1000) recent
+                       where attempt = 1 and doubt_since is null and left(owner::text, 13) not in (select id from process))
+                   order by 1"#,
+                seconds(HEARTBEAT_TIMEOUT),
+                schema_version(),
+            )
+            .fetch_all(connection)
+            .await
+        })
+        .await
     }
 
     /// The processes of the last hour, by host, the newest first.

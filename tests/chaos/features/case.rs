@@ -29,6 +29,7 @@ const FACTORS: &[&[&str]] = &[
     &["", "opt-out"],
     &["", "forget"],
     &["", "reschedule"],
+    &["", "per-recipient", "budget"],
 ];
 
 /// Combinations of more than two levels that have had bugs.
@@ -69,6 +70,9 @@ pub const REGRESSIONS: [&[&str]; 7] = [
 
 /// Shorter than a pause, so that a timeout which runs during the pause is noticed.
 pub const GAP_TIMEOUT: Millis = 5000;
+
+/// One less than each recipient is sent.
+pub const PER_RECIPIENT: usize = 3;
 
 /// User and password of the receipts listener.
 pub const RECEIPTS_LOGIN: &str = "feature-rounds";
@@ -138,6 +142,11 @@ impl Case {
             ("latest", "ordering = \"latest\""),
             ("strict", &strict),
             ("same-text", "same_text_within = \"1d\""),
+            (
+                "per-recipient",
+                &format!("per_recipient = \"{PER_RECIPIENT}/d\""),
+            ),
+            ("budget", "budget = \"6/2s\""),
         ] {
             if self.has(level) {
                 channel = channel.line(line);

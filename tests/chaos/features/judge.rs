@@ -2,7 +2,7 @@
 
 use nuncio::domain::phase::Phase;
 
-use super::case::{Case, GAP_TIMEOUT};
+use super::case::{Case, GAP_TIMEOUT, PER_RECIPIENT};
 use super::journal::{Fact, Millis, Timeline};
 use super::workload::Message;
 
@@ -66,6 +66,7 @@ impl<'a> Judge<'a> {
                 "uncounted duplicate",
             ),
             (self.repeats_text(), "same text sent twice"),
+            (self.exceeds_quota(), "over per_recipient"),
             (self.is_out_of_order(), "sent after a newer message"),
             (
                 message.send_at.is_some_and(is_early),
@@ -208,6 +209,34 @@ impl<'a> Judge<'a> {
         })
     }
 
+    /// A restore resets the counter.
+    fn exceeds_quota(self) -> bool {
+        let restores = self
+            .own
+            .timeline
+            .times(|fact| matches!(fact, Fact::Restored { .. }));
+        let arrived = self
+            .stream()
+            .filter(|one| !one.timeline.copies().is_empty());
+        self.case.has("per-recipient") && restores.is_empty() && arrived.count() > PER_RECIPIENT
+    }
+
+    /// Whether enough others to its recipient have passed the gate. One that is stopped later made no request.
+    fn may_be_over_quota(self) -> bool {
+        let others = self
+            .stream()
+            .filter(|other| other.message.seq != self.own.message.seq);
+        let passed = others.filter(|other| {
+            other.phase != Some(Phase::Suppressed)
+                || !other.timeline.requests(None).is_empty()
+                || other
+                    .timeline
+                    .first(&Fact::MayEnd(Phase::Suppressed))
+                    .is_some()
+        });
+        self.case.has("per-recipient") && passed.count() >= PER_RECIPIENT
+    }
+
     fn is_out_of_order(self) -> bool {
         let timeline = &self.own.timeline;
         let Some(own) = timeline.copies().pop() else {
@@ -245,7 +274,8 @@ impl<'a> Judge<'a> {
             Phase::Queued | Phase::Sending | Phase::Failed => false,
             Phase::Expired => self.own.message.expires_at.is_some(),
             Phase::Superseded => self.may_be_superseded(),
-            Phase::Suppressed | Phase::Cancelled => is_requested,
+            Phase::Suppressed => is_requested || self.may_be_over_quota(),
+            Phase::Cancelled => is_requested,
             Phase::Unconfirmed => {
                 is_requested
                     || Phase::ALL

@@ -56,6 +56,16 @@ fn a_second_copy_needs_a_count_or_a_resend() {
 }
 
 #[test]
+fn one_message_more_than_per_recipient_allows_must_be_suppressed() {
+    let sent = (Sent, &[(0, COPY)][..]);
+    let suppressed = (Phase::Suppressed, &[][..]);
+    let judge = |stream: &[_]| judge(&["per-recipient"], stream);
+    assert_eq!(judge(&[sent, sent, sent, suppressed]), "");
+    assert!(judge(&[sent; 4]).starts_with("over per_recipient"));
+    assert_eq!(judge(&[sent, sent, suppressed]), "dropped without a rule");
+}
+
+#[test]
 fn a_stop_holds_unless_a_restore_lost_it() {
     for (stop, rule) in [
         (Fact::OptedOut, "request after opt-out"),

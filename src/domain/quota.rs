@@ -1,0 +1,24 @@
+//! A limit per period, such as `5/h`: a channel's `per_recipient` and `budget`.
+
+use std::time::Duration;
+
+use super::notification::{Kind, Notification};
+use super::segments::segments;
+
+/// At most `limit` in `period`. Unlike a [rate](super::rate::Rate), it may be used up at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Quota {
+    /// 1 or more.
+    pub limit: u32,
+    /// Whole seconds.
+    pub period: Duration,
+}
+
+/// What a notification takes from a budget: its segments for an SMS, and 1 for an email.
+#[must_use]
+pub fn budget_units(kind: Kind, notification: &Notification) -> u32 {
+    match kind {
+        Kind::Sms => segments(notification.content.text.as_deref().unwrap_or_default()).max(1),
+        Kind::Email => 1,
+    }
+}

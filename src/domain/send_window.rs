@@ -1,0 +1,148 @@
+//! The local times at which a channel may send (quiet hours).
+
+use std::collections::BTreeSet;
+
+use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, Utc, Weekday};
+use chrono_tz::Tz;
+
+use super::wall_clock;
+
+/// A channel's `send_window`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SendWindow {
+    /// When it opens each day.
+    pub opens: NaiveTime,
+    /// When it closes, exclusive. If this is not after `opens`, it closes on the next day.
+    pub closes: NaiveTime,
+    /// The days on which it opens; at least one.
+    pub days: Vec<Weekday>,
+    /// Dates on which it does not open, such as public holidays.
+    pub except: BTreeSet<NaiveDate>,
+    /// The zone for messages without their own.
+    pub time_zone: Tz,
+}
+
+impl SendWindow {
+    /// When it opens next for a recipient in `zone`, or `None` if it is open at `now`.
+    #[must_use]
+    pub fn next_opening(&self, now: DateTime<Utc>, zone: Option<Tz>) -> Option<DateTime<Utc>> {
+        let zone = zone.unwrap_or(self.time_zone);
+        let today = now.with_timezone(&zone).date_naive();
+        // Yesterday's window may still be open. `except` is finite, so the search ends.
+        let dates = today.pred_opt().unwrap_or(today).iter_days();
+        let (opens, _) = dates
+            .filter(|date| self.days.contains(&date.weekday()) && !self.except.contains(date))
+            .filter_map(|date| self.on(date, zone))
+            // A change to daylight saving time can skip a whole window.
+            .find(|(opens, closes)| opens < closes && now < *closes)?;
+        (now < opens).then_some(opens)
+    }
+
+    fn on(&self, date: NaiveDate, zone: Tz) -> Option<(DateTime<Utc>, DateTime<Utc>)> {
+        let last_date = match self.closes > self.opens {
+            true => date,
+            false => date.succ_opt()?,
+        };
+        let opens = wall_clock::moment(date.and_time(self.opens), zone)?;
+        let closes = wall_clock::moment(last_date.and_time(self.closes), zone)?;
+        Some((opens, closes))
+    }
+}
+
+/// Parses `08:00-21:00`. The end may be `24:00`.
+#[must_use]
+pub fn parse_hours(text: &str) -> Option<(NaiveTime, NaiveTime)> {
+    let time = |text: &str| NaiveTime::parse_from_str(text.trim(), "%H:%M").ok();
+    let (opens, closes) = text.split_once(['-', '–'])?;
+    let opens = time(opens)?;
+    match closes.trim() {
+        "24:00" => Some((opens, NaiveTime::MIN)),
+        // Equal times could mean always or never.
+        closes => Some((opens, time(closes).filter(|closes| *closes != opens)?)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::TimeDelta;
+    use chrono_tz::{America::New_York, Europe::Berlin, TZ_VARIANTS};
+
+    use super::*;
+
+    const WEEK: [Weekday; 7] = {
+        use Weekday::{Fri, Mon, Sat, Sun, Thu, Tue, Wed};
+        [Mon, Tue, Wed, Thu, Fri, Sat, Sun]
+    };
+
+    fn window(hours: &str, days: &[Weekday]) -> SendWindow {
+        let (opens, closes) = parse_hours(hours).expect("hours");
+        SendWindow {
+            opens,
+            closes,
+            days: days.to_vec(),
+            except: ["2026-12-25".parse().expect("a date")].into(),
+            time_zone: Berlin,
+        }
+    }
+
+    fn opening(window: &SendWindow, now: &str, zone: Option<Tz>) -> String {
+        let now = format!("{now}:00Z").parse().expect("a time");
+        let opening = window.next_opening(now, zone);
+        opening.map_or("open".into(), |at| at.format("%FT%R").to_string())
+    }
+
+    #[test]
+    fn it_opens_at_the_next_allowed_local_time() {
+        let weekdays = window("08:00-21:00", &WEEK[..5]);
+        for (now, zone, expected) in [
+            ("2026-12-22T06:59", None, "2026-12-22T07:00"),
+            ("2026-12-22T07:00", None, "open"),
+            ("2026-12-22T19:59", None, "open"),
+            ("2026-12-22T20:00", None, "2026-12-23T07:00"),
+            ("2026-12-22T20:00", Some(New_York), "open"),
+            ("2026-12-22T07:00", Some(New_York), "2026-12-22T13:00"),
+            // A holiday, then a weekend.
+            ("2026-12-24T20:00", None, "2026-12-28T07:00"),
+            // Daylight saving time begins in between.
+            ("2026-03-27T20:00", None, "2026-03-30T06:00"),
+        ] {
+            assert_eq!(opening(&weekdays, now, zone), expected, "{now} {zone:?}");
+        }
+    }
+
+    #[test]
+    fn a_window_past_midnight_belongs_to_the_day_on_which_it_opens() {
+        let night = window("22:00-06:00", &[Weekday::Mon]);
+        assert_eq!(opening(&night, "2026-12-22T04:59", None), "open");
+        assert_eq!(
+            opening(&night, "2026-12-22T05:00", None),
+            "2026-12-28T21:00"
+        );
+        let all_day = window("00:00-24:00", &[Weekday::Mon]);
+        assert_eq!(opening(&all_day, "2026-12-21T22:59", None), "open");
+    }
+
+    #[test]
+    fn ambiguous_hours_are_rejected() {
+        for text in ["", "8-21", "08:00", "08:00-08:00", "24:00-06:00", "8am-9pm"] {
+            assert_eq!(parse_hours(text), None, "{text}");
+        }
+    }
+
+    /// Otherwise a message would wake up, find the window closed, and wait again.
+    #[test]
+    fn it_is_open_at_every_opening_in_every_zone() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..5000 {
+            let (from, length) = (random.u32(..24), random.u32(1..24));
+            let hours = format!("{from:02}:30-{:02}:30", (from + length) % 24);
+            let window = window(&hours, &WEEK[random.usize(..7)..]);
+            let zone = random.choice(TZ_VARIANTS);
+            let now = DateTime::UNIX_EPOCH + TimeDelta::minutes(random.i64(29_000_000..31_000_000));
+            if let Some(opens) = window.next_opening(now, zone) {
+                assert!(now < opens && opens < now + TimeDelta::days(16));
+                assert_eq!(window.next_opening(opens, zone), None, "{hours} {zone:?}");
+            }
+        }
+    }
+}

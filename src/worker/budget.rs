@@ -1,0 +1,62 @@
+//! Holds a channel while its budget is exhausted.
+//!
+//! The [gate](super::gate) enforces the budget. The hold only stops the claims that it would reject, so that messages
+//! stay due and go out as soon as the period ends or the budget is raised.
+
+use std::sync::atomic::Ordering;
+
+use super::gate::Gate;
+use super::lane::Lane;
+use crate::domain::outcome::Outcome;
+use crate::ledger::LedgerError;
+use crate::ledger::claim::gate::BudgetState;
+
+impl Lane {
+    /// Starts the hold if the budget blocked a request, and refunds a charge for which nothing was sent.
+    pub(super) async fn settle_budget(&self, gate: &Gate<'_>, outcome: &Outcome) {
+        let (channel, Some(budget)) = (&self.channel.name, self.channel.limits.budget) else {
+            return;
+        };
+        match (gate.snapshot.budget, outcome) {
+            (BudgetState::Exhausted, _) => {
+                let was_held = self.over_budget.swap(true, Ordering::Relaxed);
+                if !was_held {
+                    tracing::warn!(%channel, "the budget is exhausted; messages wait for the next period");
+                }
+            }
+            (
+                BudgetState::Charged(charge),
+                Outcome::NotSent { .. }
+                | Outcome::Refused { .. }
+                | Outcome::Accepted { already: true, .. },
+            ) => {
+                if let Err(error) = self.ledger.refund_budget(channel, budget, charge).await {
+                    tracing::warn!(%channel, %error, "cannot refund an unsent message to the budget");
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether the hold is on.
+    pub(super) fn is_over_budget(&self) -> bool {
+        self.over_budget.load(Ordering::Relaxed)
+    }
+
+    /// Ends the hold once the message that started it fits.
+    pub(super) async fn poll_budget(&self) -> Result<(), LedgerError> {
+        let channel = &self.channel.name;
+        if let Some(budget) = self.channel.limits.budget
+            && self.is_over_budget()
+            && !self
+                .ledger
+                .budget_usage(channel, budget)
+                .await?
+                .is_exhausted
+        {
+            self.over_budget.store(false, Ordering::Relaxed);
+            tracing::info!(%channel, "the budget is available again");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,138 @@
+//! `regions`, `per_recipient`, `budget` and `send_window`. Messages are counted at the provider.
+
+mod budget;
+mod regions;
+mod window;
+
+use nuncio::domain::phase::Phase::{self, Failed, Sent, Suppressed};
+use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+use nuncio::sandbox::Fault;
+use serde_json::{Value, json};
+
+use crate::harness::{Channel, Config, Gives, Row, World, body};
+
+const ANN: &str = "+447400123456";
+/// The sandbox refuses it.
+const BAD_NUMBER: &str = "+15550000001";
+
+fn message(key: &str, fields: Value) -> Value {
+    let mut message = body("sms", key);
+    for (name, value) in fields.as_object().expect("an object") {
+        message[name] = value.clone();
+    }
+    message
+}
+
+fn config(world: &World, line: &str) -> Config {
+    let channel = Channel::new("sms", AtMostOnce, Gives::Replay).line(line);
+    world.config().channel(channel)
+}
+
+async fn delivered(world: &World) -> u64 {
+    world.sandbox.counts().await.values().sum()
+}
+
+fn count(rows: &[Row], phase: Phase) -> usize {
+    rows.iter().filter(|row| row.phase == phase).count()
+}
+
+async fn execute(world: &World, statement: &'static str) {
+    let done = sqlx::query(statement).execute(&world.database.pool).await;
+    done.expect(statement);
+}
+
+/// Publishes a message and returns its final row.
+async fn send(world: &World, config: &Config, key: &str, to: &str) -> Row {
+    let publisher = world.publisher(config).await;
+    publisher
+        .json("sms", &message(key, json!({ "to": to })))
+        .await;
+    world
+        .row_when("final", "sms", key, |row| row.phase.is_final())
+        .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producers_loop_reaches_one_person_exactly_as_often_as_allowed_across_workers() {
+    let world = World::new().await;
+    let config = config(&world, "per_recipient = \"5/h\"");
+    let workers = [world.start(&config).await, world.start(&config).await];
+    let publisher = world.publisher(&config).await;
+    for number in 0..100 {
+        let copy = message(&format!("loop-{number}"), json!({ "to": ANN }));
+        publisher.json("sms", &copy).await;
+    }
+    publisher.send("sms", "another person").await;
+    let rows = world.rest(101).await;
+    assert_eq!((count(&rows, Sent), count(&rows, Suppressed)), (6, 95));
+    assert_eq!(delivered(&world).await, 6);
+
+    // The window slides: when one message is an hour old, one more may be sent.
+    execute(
+        &world,
+        "update recipient_quota set times[1] = now() - interval '1 hour'",
+    )
+    .await;
+    assert_eq!(send(&world, &config, "sixth", ANN).await.phase, Sent);
+    assert_eq!(
+        send(&world, &config, "seventh", ANN).await.phase,
+        Suppressed
+    );
+    for worker in workers {
+        worker.stop().await;
+    }
+    world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retries_replays_and_resends_are_not_new_messages_and_a_failed_one_does_not_count() {
+    for gives in [Gives::Replay, Gives::Nothing] {
+        let world = World::new().await;
+        let channel = Channel::new("sms", AtLeastOnce, gives).line("per_recipient = \"1/h\"");
+        let config = world.config().channel(channel);
+        let faults = vec![Fault::Refuse503, Fault::Drop];
+        world.sandbox.script([(ANN, faults)]).await;
+        let worker = world.start(&config).await;
+        for (key, to, phase) in [
+            ("refused", BAD_NUMBER, Failed),
+            ("refused too", BAD_NUMBER, Failed),
+            ("retried", ANN, Sent),
+            ("next", ANN, Suppressed),
+        ] {
+            assert_eq!(send(&world, &config, key, to).await.phase, phase, "{key}");
+        }
+        assert_eq!(delivered(&world).await, 1);
+        worker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_warns_while_an_older_worker_cannot_enforce_a_limit() {
+    let world = World::new().await;
+    let limited = config(&world, "per_recipient = \"5/h\"");
+    let warnings = async |config: &Config| {
+        let ended = world.nuncio(config, &["check", "--json"]).await;
+        let report: Value = serde_json::from_str(&ended.stdout).expect("JSON");
+        let warnings = report["warnings"].as_array().expect("an array").iter();
+        warnings
+            .filter(|text| text.to_string().contains("`per_recipient`"))
+            .count()
+    };
+    let worker = world.start(&limited).await;
+    send(&world, &limited, "k", ANN).await;
+    assert_eq!(warnings(&limited).await, 0);
+    // As 0d731e0 registers itself.
+    execute(
+        &world,
+        "insert into process (id, host, pid, version, roles, started_at, seen_at)
+         values ('old', 'host', 1, '0.1.0', 'worker', now(), now() + interval '1 hour')",
+    )
+    .await;
+    assert_eq!(warnings(&limited).await, 1);
+    assert_eq!(warnings(&config(&world, "")).await, 0);
+    // 082fca9 does not register.
+    execute(&world, "delete from process where id = 'old'").await;
+    execute(&world, "update entry set owner = gen_random_uuid()").await;
+    assert_eq!(warnings(&limited).await, 1);
+    worker.stop().await;
+}

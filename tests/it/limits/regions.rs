@@ -1,0 +1,120 @@
+//! The `regions` of channels and providers.
+
+use nuncio::domain::phase::Phase::{Sent, Suppressed};
+use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::sandbox::{Fault, Settings};
+use serde_json::json;
+
+use super::{ANN, config, delivered, message};
+use crate::harness::{Channel, Gives, Sandbox, World};
+
+const GERMAN: &str = "+4915123456789";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_regions_and_premium_rate_numbers_are_suppressed() {
+    let world = World::new().await;
+    let config = config(&world, "regions = [\"GB\", \"DE\"]");
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    let cases = [
+        ("britain", ANN, Sent),
+        ("germany", GERMAN, Sent),
+        ("jersey", "+447797712345", Suppressed),
+        ("france", "+33612345678", Suppressed),
+        ("premium", "+449098790000", Suppressed),
+        ("satellite", "+881612345678", Suppressed),
+    ];
+    for (key, to, _) in cases {
+        publisher
+            .json("sms", &message(key, json!({ "to": to })))
+            .await;
+    }
+    world.rest(cases.len()).await;
+    for (key, _, phase) in cases {
+        assert_eq!(world.row("sms", key).await.phase, phase, "{key}");
+    }
+    let reason = world.row("sms", "jersey").await.last_text;
+    insta::assert_snapshot!(reason.unwrap_or_default(), @"`regions` of this channel excludes JE");
+    assert_eq!(delivered(&world).await, 2);
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_channel_routes_by_country_and_never_fails_over_to_a_provider_of_another() {
+    let world = World::new().await;
+    let german = Sandbox::serve(Settings::default()).await;
+    let channel = Channel::new("sms", AtMostOnce, Gives::Replay)
+        .then("de", german.address)
+        .field("from", "{from}")
+        .line("from = \"Shop\"");
+    let mut config = world.config().channel(channel);
+    let toml = config
+        .toml()
+        .replace("[providers.sms]\n", "[providers.sms]\nregions = \"GB\"\n")
+        .replace(
+            "[providers.de]\n",
+            "[providers.de]\nregions = \"DE\"\nfrom = \"Laden\"\n",
+        );
+    config.whole = Some(toml);
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    let send = async |key: &str, to: &str| {
+        publisher
+            .json("sms", &message(key, json!({ "to": to })))
+            .await;
+    };
+    for (key, to) in [("gb", ANN), ("de", GERMAN), ("fr", "+33612345678")] {
+        send(key, to).await;
+    }
+    world.rest(3).await;
+    assert_eq!(world.row("sms", "fr").await.phase, Suppressed);
+    for (key, sandbox, from) in [("gb", &world.sandbox, "Shop"), ("de", &german, "Laden")] {
+        assert_eq!(world.row("sms", key).await.attempt, 1, "{key}");
+        assert_eq!(
+            sandbox.bodies(World::reference("sms", key)).await[0]["from"],
+            from
+        );
+    }
+
+    german.script([(GERMAN, vec![Fault::Refuse503])]).await;
+    send("retried", GERMAN).await;
+    let row = world
+        .row_when("sent", "sms", "retried", |row| row.phase == Sent)
+        .await;
+    assert_eq!((&*row.provider, row.generation), ("de", 1));
+
+    let pause = [
+        "pause",
+        "--provider",
+        "de",
+        "--reason",
+        "test",
+        "--by",
+        "ann",
+    ];
+    assert_eq!(world.nuncio(&config, &pause).await.code, Some(0));
+    worker.stop().await;
+    let worker = world.start(&config).await;
+    send("waits", GERMAN).await;
+    world
+        .row_when("retried", "sms", "waits", |row| row.attempt > 1)
+        .await;
+    send("flows", ANN).await;
+    world
+        .row_when("sent", "sms", "flows", |row| row.phase == Sent)
+        .await;
+    let mut worker = worker;
+    assert!(
+        worker
+            .metrics()
+            .await
+            .sum("nuncio_outcomes_total", "no_route")
+            > 0.0
+    );
+    let resume = ["resume", "--provider", "de", "--by", "ann"];
+    assert_eq!(world.nuncio(&config, &resume).await.code, Some(0));
+    world.rest(6).await;
+    assert_eq!(delivered(&world).await, 2);
+    assert_eq!(german.counts().await.values().sum::<u64>(), 3);
+    worker.stop().await;
+}

@@ -1,0 +1,121 @@
+//! A channel's `send_window`.
+
+use std::time::Duration;
+
+use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
+use nuncio::domain::phase::Phase::{Expired, Queued, Sent};
+use nuncio::domain::policy::Policy::AtLeastOnce;
+use nuncio::sandbox::Fault;
+use serde_json::json;
+
+use super::{config, delivered, execute, message};
+use crate::harness::{Channel, Gives, World, recipient, wait_until};
+
+/// A window that is closed in UTC for five more hours, and open now six hours to the east. Also returns its opening.
+fn closed_window() -> (String, DateTime<Utc>) {
+    let opens = Utc::now().duration_trunc(TimeDelta::minutes(1)).unwrap() + TimeDelta::hours(5);
+    let (from, until) = (
+        opens.format("%R"),
+        (opens + TimeDelta::hours(2)).format("%R"),
+    );
+    (
+        format!("send_window = {{ hours = \"{from}-{until}\", time_zone = \"UTC\" }}"),
+        opens,
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outside_the_window_a_message_waits_for_the_opening_in_its_own_zone_or_expires() {
+    let world = World::new().await;
+    let (window, opens) = closed_window();
+    let config = config(&world, &window);
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    let soon = Utc::now() + TimeDelta::seconds(3);
+    for (key, fields) in [
+        ("waits", json!({})),
+        ("daytime", json!({ "time_zone": "Etc/GMT-6" })),
+        // Its zone must survive in the ledger.
+        (
+            "scheduled",
+            json!({ "time_zone": "Etc/GMT-6", "send_at": soon }),
+        ),
+        ("expires", json!({ "expires_at": soon })),
+    ] {
+        publisher.json("sms", &message(key, fields)).await;
+    }
+    for (key, phase) in [("daytime", Sent), ("scheduled", Sent), ("expires", Expired)] {
+        let row = world
+            .row_when("final", "sms", key, |row| row.phase.is_final())
+            .await;
+        assert_eq!(row.phase, phase, "{key}");
+    }
+    let row = world
+        .row_when("queued", "sms", "waits", |row| row.phase == Queued)
+        .await;
+    assert_eq!((row.attempt, row.sends), (1, 0));
+    assert_eq!(
+        row.due_at
+            .unwrap()
+            .duration_trunc(TimeDelta::minutes(1))
+            .unwrap(),
+        opens
+    );
+    assert_eq!(delivered(&world).await, 2);
+    worker.stop().await;
+
+    let open = super::config(
+        &world,
+        "send_window = { hours = \"00:00-24:00\", time_zone = \"UTC\" }",
+    );
+    let worker = world.start(&open).await;
+    execute(
+        &world,
+        "update entry set due_at = now() where key = 'waits'",
+    )
+    .await;
+    world
+        .row_when("sent", "sms", "waits", |row| row.phase == Sent)
+        .await;
+    worker.stop().await;
+    world.audit(&open).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_in_doubt_is_neither_replayed_nor_resent_outside_the_window() {
+    for gives in [Gives::Replay, Gives::Nothing] {
+        let world = World::new().await;
+        let channel = Channel::new("sms", AtLeastOnce, gives);
+        let by_day = world.config().channel(channel.clone());
+        let at_night = world.config().channel(channel.line(&closed_window().0));
+        world
+            .sandbox
+            .script([(recipient("k"), vec![Fault::Drop])])
+            .await;
+        let worker = world.start_as(&by_day, "worker").await;
+        world.publisher(&by_day).await.send("sms", "k").await;
+        world
+            .row_when("in doubt", "sms", "k", |row| row.doubt_since.is_some())
+            .await;
+        worker.stop().await;
+        world.let_pass(Duration::from_secs(600)).await;
+
+        let worker = world.start(&at_night).await;
+        wait_until("the resolver has decided", async || {
+            let history = world.history("sms", "k").await;
+            history
+                .iter()
+                .any(|line| line.actor == "resolver")
+                .then_some(())
+        })
+        .await;
+        worker.stop().await;
+        assert_eq!(delivered(&world).await, 0);
+
+        world.let_pass(Duration::from_secs(60)).await;
+        let worker = world.start(&by_day).await;
+        assert_eq!(world.rest(1).await[0].phase, Sent);
+        assert_eq!(delivered(&world).await, 1);
+        worker.stop().await;
+    }
+}
