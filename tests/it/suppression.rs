@@ -9,6 +9,7 @@ use serde_json::json;
 use sqlx::Connection as _;
 
 use super::harness::{Channel, Config, Ended, Gives, Publisher, Row, World, body, wait_until};
+use crate::harness::wording::{last_line, lines_with};
 
 /// The sandbox refuses it: opted out.
 const OPTED_OUT: &str = "+15550000002";
@@ -243,10 +244,13 @@ async fn a_secret_seals_the_key_of_a_list_that_stands_and_no_process_with_anothe
     for wrong in [&without, &other] {
         let ended = world.spawn(wrong, &[]).ended().await;
         assert_eq!(ended.code, Some(1));
-        let told = "sealed with another secret";
-        assert!(world.said(told) > 0, "{}", ended.stderr);
+        insta::allow_duplicates! {
+        insta::assert_snapshot!(last_line(&ended.stderr), @"nuncio: the suppression list's key is sealed with another secret than suppression.key: configure the original secret, or suppressed recipients would receive messages again");
+        }
         let checked = world.nuncio(wrong, &["check"]).await;
-        assert!(checked.stdout.contains(told), "{}", checked.stdout);
+        insta::allow_duplicates! {
+        insta::assert_snapshot!(lines_with(&checked.stdout, "suppression.key"), @"failed the database: the suppression list's key is sealed with another secret than suppression.key: configure the original secret, or suppressed recipients would receive messages again");
+        }
         let shown = world.nuncio(wrong, &["suppress", "show", ANN]).await;
         assert_eq!(shown.code, Some(2), "{}", shown.stdout);
         let added = suppress(&world, wrong, &["add", "+442079460019"]).await;

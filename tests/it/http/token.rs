@@ -12,6 +12,7 @@ use tokio::net::TcpListener;
 
 use super::super::providers::account::{Account, accepted, says};
 use super::super::providers::fake::{Book, Fake, Fault, Reply, Seen, Taken};
+use crate::harness::wording::stable;
 
 const SETTINGS: &str = r#"
 kind = "http"
@@ -235,5 +236,5 @@ async fn a_token_that_does_not_come_leaves_the_request_half_of_its_time() {
     let Err(RequestFailure::NoToken { text, .. }) = failure else {
         panic!("there is no token");
     };
-    assert!(text.contains("within 0.3 s"), "{text}");
+    insta::assert_snapshot!(stable(&text), @"no token could be fetched: no complete response within 0.3 s");
 }

@@ -5,7 +5,7 @@ use sqlx::PgConnection;
 
 use super::super::harness::{Channel, Config, Gives, World, wait_until};
 use super::{execute, open};
-use crate::harness::wording::stable;
+use crate::harness::wording::{last_line, stable};
 
 /// More than a start builds an index for. No tuple is long enough to be compressed.
 const LARGE: &str = "
@@ -80,7 +80,7 @@ async fn the_index_of_a_large_ledger_is_built_by_migrate_while_a_worker_sends() 
     execute(&world, LARGE).await;
     let mut worker = world.start(&config).await;
     let warned = worker.says("entry_tried").await;
-    assert!(warned.contains("run `nuncio migrate`"), "{warned}");
+    insta::assert_snapshot!(stable(&warned), @r#"WARN nuncio::ledger::schema::indexes: the ledger lacks an index, which slows lists, gauges and resolvers when many notifications are scheduled: run `nuncio migrate` to build it without stopping workers missing="entry_tried""#);
     let mentions = async || {
         let check = world.nuncio(&config, &["check"]).await;
         assert_eq!(check.code, Some(0), "{check:?}");
@@ -126,7 +126,7 @@ async fn an_index_whose_build_was_interrupted_is_built_anew() {
     .await;
     let ended = migrate.ended().await;
     assert_eq!(ended.code, Some(2));
-    assert!(ended.stderr.contains("to retry"), "{}", ended.stderr);
+    insta::assert_snapshot!(last_line(&ended.stderr).rsplit_once("; ").expect("a remedy").1, @"run `nuncio migrate` to retry");
     assert_eq!(is_valid(&world).await, Some(false));
     sqlx::raw_sql("rollback")
         .execute(&mut writer)

@@ -39,16 +39,21 @@ async fn a_pgbouncer_that_nuncio_cannot_work_with_ends_the_start_and_the_reason_
     let world = World::new().await;
     // As every version before 1.21.
     let pgbouncer = PgBouncer::serve(&world, "max_prepared_statements = 0\n").await;
-    for (told, remedy) in [
-        (true, "needs version 1.21 or later"),
-        (false, "set `pgbouncer = true`"),
-    ] {
-        let config = pgbouncer.before(&sms(&world), told);
+    let mut remedies = Vec::new();
+    for is_configured in [true, false] {
+        let config = pgbouncer.before(&sms(&world), is_configured);
         let ended = world.spawn(&config, &[]).ended().await;
         assert_eq!(ended.code, Some(1), "{ended:?}");
-        let said = ended.stderr.lines().last().unwrap_or_default();
-        assert!(said.contains(remedy), "{}", ended.stderr);
-        let ended = world.nuncio(&config, &["check"]).await;
-        assert!(ended.stdout.contains(remedy), "{ended:?}");
+        // Without the server's own text, which follows in parentheses.
+        let error = ended.stderr.lines().last().unwrap_or_default();
+        let remedy = &error[error.find("PgBouncer").expect("a cause")..];
+        let remedy = remedy.split(" (").next().unwrap_or_default();
+        let checked = world.nuncio(&config, &["check"]).await;
+        assert!(checked.stdout.contains(remedy), "{checked:?}");
+        remedies.push(remedy.to_owned());
     }
+    insta::assert_snapshot!(remedies.join("\n"), @r"
+    PgBouncer mixes up its clients' prepared statements: nuncio needs version 1.21 or later, with max_prepared_statements above 0
+    PgBouncer rejected a startup parameter: set `pgbouncer = true` in the section [database], and remove `options` from the URL
+    ");
 }

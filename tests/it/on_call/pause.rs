@@ -244,7 +244,7 @@ async fn a_pause_warns_of_expiring_messages_and_rejects_invalid_arguments() {
     nuncio: there is no channel "smss": did you mean sms? There is only sms
     nuncio: cannot ask for confirmation here: use --yes
     nuncio: that time is in the past: it is now TIME (UTC)
-    error: invalid value 'tomorrow' for '--until <TIME>': expected a duration with a unit, such as 500ms, 10s, 5m, 24h or 30d; or a time in UTC, such as 06:00 or "2026-02-11 06:00"
+    error: invalid value 'tomorrow' for '--until <TIME>': expected a duration with a unit, such as 500ms, 10s, 5m, 24h or 30d; or a time in UTC, such as 06:00 or "TIME"
     error: the following required arguments were not provided:
       <--channel <NAME>|--provider <NAME>>
     "#);

@@ -6,6 +6,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::sandbox::Fault;
 use serde_json::Value;
 
+use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Gives, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,7 +52,9 @@ async fn a_worker_that_dies_again_and_again_is_named_with_what_it_lost() {
     assert_eq!(of(worker.id())["starts_on_host"], 4);
     for line in [&["workers"][..], &["list", "--stuck"]] {
         let said = world.nuncio(&config, line).await.stdout;
-        assert!(said.contains("is crash-looping: 3 crashes"), "{said}");
+        insta::allow_duplicates! {
+        insta::assert_snapshot!(lines_with(&said, "3 crashes").replace(&format!("process {}", pids[2]), "process PID").split_once(" is ").expect("a host").1, @"crash-looping: 3 crashes in the last 10 minutes, 4 starts in the last hour. The last one, process PID, ran for SPAN. 1 lost claims are in doubt until the resolver settles them. Check its log and its service manager for the cause.");
+        }
     }
     // One that is told to stop is not among them.
     let pid = worker.id();

@@ -15,6 +15,7 @@ use nuncio::receipts::record::ReceiptRecorder;
 use nuncio::telemetry::metrics::Metrics;
 use uuid::Uuid;
 
+use crate::harness::wording::lines_with;
 use crate::ops::harness::{Harness, due, on_a_fresh_ledger, terms};
 
 pub fn hearing(h: &Harness) -> ReceiptRecorder {
@@ -201,12 +202,12 @@ fn a_row_that_is_final_as_not_sent_stays_so_and_explain_shows_the_contradiction(
             let told = told.iter().filter(|line| line.event == "receipt");
             assert_eq!(told.count(), 1);
             let (_, text) = h.explain(&[key]).await;
-            let so = "However, the provider reports it as delivered, so it was sent after all";
-            assert!(text.contains(so), "{text}");
-            let so = format!(
-                "gateway reports: delivered. So it was sent, although it is recorded as {phase}"
-            );
-            assert!(text.contains(&so), "{text}");
+            insta::allow_duplicates! {
+            insta::assert_snapshot!(lines_with(&text, "delivered").replace(phase.as_str(), "PHASE").lines().filter(|line| line.contains("was sent")).collect::<Vec<_>>().join("\n"), @r"
+            However, the provider reports it as delivered, so it was sent after all: see the history.
+            TIME attempt 1 receipts receipt: gateway reports: delivered. So it was sent, although it is recorded as PHASE
+            ");
+            }
         }
         let metrics = hearing.metrics.text();
         let so = r#"nuncio_receipts_total{provider="gateway",result="contradicts"} 4"#;

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::{config, dated, execute, its_time_comes, schedule, sends};
 use crate::harness::wording::transcript;
 use crate::harness::{Channel, Config, Gives, Worker, World, recipient, wait_until};
+use crate::ops::audit::audit_entries;
 
 const GAP: [&str; 2] = ["--since", "1s"];
 
@@ -74,6 +75,12 @@ async fn nothing_lost_releases_only_what_was_neither_claimed_nor_in_doubt() {
     for flags in [&["--nothing-lost", "--dry-run"][..], &["--nothing-lost"]] {
         assert_eq!(restored(&world, &config, flags).await, json!({ "amo": 3 }));
     }
+    let entries = audit_entries(&world.database.url).await;
+    let entries = entries.iter().filter(|entry| entry[0] == "gap_release");
+    assert_eq!(
+        entries.map(|entry| &entry[2]).collect::<Vec<_>>(),
+        [&json!(3)]
+    );
     for row in world.rest(5).await {
         let stays = ["claimed", "in-doubt"].contains(&&*row.key);
         assert_eq!(row.phase, if stays { Parked } else { Sent }, "{row:?}");

@@ -56,7 +56,9 @@ async fn a_certain_no_goes_to_the_next_provider_at_once_and_under_a_new_key() {
             (2, 2, 0)
         );
         let told = world.history(&row.channel, &row.key).await;
-        assert!(told[0].detail.contains("next provider"), "{told:?}");
+        insta::allow_duplicates! {
+        insta::assert_snapshot!(told[0].detail.replace(&row.channel, "CHANNEL"), @r#"CHANNEL: not sent, the provider did not process it: HTTP 503: {"code":"unavailable","status":"refused"}; next provider: CHANNEL-spare, under a new key"#);
+        }
     }
     assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (0, 2));
     worker.stop().await;
