@@ -26,7 +26,7 @@ comment on table reconciliation_finding is 'The findings of a reconciliation, wi
 -- The remaining tables are the working state of runs in progress. They are unlogged: a database crash or a failover
 -- empties all three together, and the run starts again.
 
-create unlogged table if not exists reconcile_run (
+create table if not exists reconcile_run (
     id         uuid primary key,
     provider   text not null,
     -- A run with the same name resumes this one.
@@ -37,6 +37,7 @@ create unlogged table if not exists reconcile_run (
     started_at timestamptz not null default now(),
     checkpoint json not null
 );
+alter table reconcile_run set unlogged;
 comment on table reconcile_run is 'Reconciliations that are in progress or were interrupted.';
 
 -- Sorts a recipient's notifications and records next to each other. The upper 20 bits are a hash of the recipient, too
@@ -48,7 +49,7 @@ language sql immutable parallel safe as $$
 $$;
 comment on function reconcile_position is 'The order in which a reconciliation compares notifications and records.';
 
-create unlogged table if not exists reconcile_row (
+create table if not exists reconcile_row (
     run             uuid not null,
     notification_id uuid not null,
     position        bigint not null,
@@ -57,9 +58,10 @@ create unlogged table if not exists reconcile_row (
     primary key (run, position, notification_id)
 );
 create index if not exists reconcile_row_provider_id on reconcile_row (provider_id) where provider_id is not null;
+alter table reconcile_row set unlogged;
 comment on table reconcile_row is 'The notifications that a reconciliation in progress compares.';
 
-create unlogged table if not exists reconcile_record (
+create table if not exists reconcile_record (
     run          uuid not null,
     -- The provider's id, or a substitute. Records with the same identity are merged.
     identity     text collate "C" not null,
@@ -84,4 +86,5 @@ create unlogged table if not exists reconcile_record (
     primary key (identity, run)
 );
 create index if not exists reconcile_record_position on reconcile_record (run, position);
+alter table reconcile_record set unlogged;
 comment on table reconcile_record is 'The provider''s log, as listed by a reconciliation in progress.';

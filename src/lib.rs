@@ -28,6 +28,7 @@
 //! - Ordered channels claim only the newest message of a stream ([`ledger::stream::latest`]), or one at a time
 //!   ([`worker::strict_order`]).
 //! - The [`resolver`] takes over rows whose lease has expired, gathers evidence, and decides with [`domain::resolve`].
+//!   [`resolver::reconcile`] compares a provider's whole log with the ledger.
 //! - [`receipts`] records delivery reports, which are evidence too. [`events`] reports results to the application.
 //! - Operators decide the rest through [`ops`], from the [`cli`] or the [`console`]. [`import`] reads their files.
 //!
