@@ -41,7 +41,9 @@ language sql stable rows 1 as $$
         case when delivery in ('undelivered', 'bounced', 'complained') then delivery_at else settled_at end as at) s
     left join lateral (
         select reason, code from error_detail
-        where notification_id = of_id and status = s.status and at = s.at and attempt <= of_attempt
+        -- Spares the lookup for nearly all notifications.
+        where (delivery in ('undelivered', 'bounced', 'complained') or phase in ('failed', 'suppressed'))
+            and notification_id = of_id and status = s.status and at = s.at and attempt <= of_attempt
         order by attempt desc, code limit 1
     ) d on true
     where s.status in ('undelivered', 'bounced', 'complained', 'failed', 'suppressed', 'expired')
@@ -59,8 +61,8 @@ comment on table last_receipt is 'When each provider last pushed a receipt. Up t
 create table if not exists stats_rollup (
     -- The length of the period that begins `at`: a minute, an hour or a day.
     seconds      integer not null,
-    -- Everything is counted twice: with country and error, and in far fewer rows without them.
-    detailed     boolean not null,
+    -- Everything is counted at four levels, so that a query reads few rows: 1 has countries, 2 errors, 3 both.
+    detail       smallint not null,
     at           timestamptz not null,
     channel      text collate "C" not null,
     provider     text collate "C" not null,
@@ -76,7 +78,7 @@ create table if not exists stats_rollup (
 with (fillfactor = 90);
 alter table stats_rollup replica identity full;
 create index if not exists stats_rollup_key
-    on stats_rollup (seconds, detailed, at, channel, provider, country, error, status);
+    on stats_rollup (seconds, detail, at, channel, provider, country, error, status);
 comment on table stats_rollup is 'Counts of notifications per minute, hour and day, for `nuncio stats`.';
 
 create table if not exists stats_state (

@@ -43,8 +43,8 @@ pub struct Snapshot<'s> {
 pub struct RollupKey {
     /// The length of its period.
     pub seconds: i32,
-    /// It distinguishes countries and errors.
-    pub detailed: bool,
+    /// See [`detail`].
+    pub detail: i16,
     /// The start of its period.
     pub at: DateTime<Utc>,
     /// The channel.
@@ -57,6 +57,12 @@ pub struct RollupKey {
     pub error: String,
     /// See [`status`].
     pub status: &'static str,
+}
+
+/// The level of detail of rows that distinguish countries, errors, both or neither.
+#[must_use]
+pub fn detail(by_country: bool, by_error: bool) -> i16 {
+    i16::from(by_country) + 2 * i16::from(by_error)
 }
 
 /// The values of a row of the rollups, or a change to them.
@@ -95,7 +101,7 @@ impl RollupDelta {
         let error = row.settled_at.and(row.error_code.or(row.reason));
         let key = |at, status| RollupKey {
             seconds: MINUTE.seconds,
-            detailed: true,
+            detail: detail(true, true),
             at: floor(at, MINUTE.seconds),
             channel: row.channel.to_owned(),
             provider: row.provider.to_owned(),
@@ -137,18 +143,21 @@ impl RollupDelta {
                 if Some(minute.at) < frozen_before.max(Some(resolution.kept_since(now))) {
                     continue;
                 }
-                let detailed = RollupKey {
-                    seconds: resolution.seconds,
-                    at: floor(minute.at, resolution.seconds),
-                    ..minute.clone()
-                };
-                let summary = RollupKey {
-                    detailed: false,
-                    country: "",
-                    error: String::new(),
-                    ..detailed.clone()
-                };
-                for key in [detailed, summary] {
+                for (by_country, by_error) in
+                    [(false, false), (true, false), (false, true), (true, true)]
+                {
+                    let mut key = RollupKey {
+                        seconds: resolution.seconds,
+                        detail: detail(by_country, by_error),
+                        at: floor(minute.at, resolution.seconds),
+                        ..minute.clone()
+                    };
+                    if !by_country {
+                        key.country = "";
+                    }
+                    if !by_error {
+                        key.error.clear();
+                    }
                     rows.entry(key).or_default().merge(&values);
                 }
             }

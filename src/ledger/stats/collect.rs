@@ -12,11 +12,12 @@ use super::write::Step;
 use crate::domain::stats::rollup::RollupDelta;
 use crate::ledger::{Ledger, LedgerError, to_usize};
 
-/// New or old notifications per step. Each statement then holds its connection for tens of milliseconds.
-const COUNT_BATCH: i64 = 5000;
+/// New or old notifications per step. With little traffic each may have rollup rows of its own, and one statement
+/// must write them all.
+const COUNT_BATCH: i64 = 2000;
 
 /// Changed notifications per step. Fewer, because each may need its own acceptance record of up to 8 kB.
-const CHANGE_BATCH: i64 = 2000;
+const CHANGE_BATCH: i64 = 1000;
 
 /// How soon [`Ledger::catch_up_stats`] starts the next pass.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);

@@ -20,7 +20,7 @@ pub use self::coverage::Coverage;
 use super::query::notifications::Moment;
 use super::{Ledger, LedgerError};
 use crate::domain::stats::period::{self, DAY, MINUTE, RESOLUTIONS, Resolution, Span};
-use crate::domain::stats::{Dimension, GroupKey, Histogram, Totals};
+use crate::domain::stats::{Dimension, GroupKey, Histogram, Totals, rollup};
 
 /// A period, a grouping and filters.
 #[derive(Clone, Debug)]
@@ -193,7 +193,10 @@ impl Ledger {
         step: Option<i32>,
     ) -> Result<Sums, LedgerError> {
         let [channel, provider, country, error] = Dimension::ALL.map(|one| query.by.contains(&one));
-        let detailed = country || error || query.country.is_some() || query.error.is_some();
+        let detail = rollup::detail(
+            country || query.country.is_some(),
+            error || query.error.is_some(),
+        );
         let seconds: Vec<i32> = spans.iter().map(|span| span.resolution.seconds).collect();
         let (since, until): (Vec<_>, Vec<_>) =
             spans.iter().map(|span| (span.since, span.until)).unzip();
@@ -207,7 +210,7 @@ impl Ledger {
                     sum(count)::bigint as "count!", sum(segments)::bigint as "segments!",
                     string_agg(time_to_send, '') as "time_to_send!"
                 from unnest($1::int[], $2::timestamptz[], $3::timestamptz[]) as s(seconds, since, until)
-                join stats_rollup r on r.seconds = s.seconds and detailed = $4 and at >= s.since and at < s.until
+                join stats_rollup r on r.seconds = s.seconds and detail = $4 and at >= s.since and at < s.until
                 where ($10::text is null or channel = $10) and ($11::text is null or provider = $11)
                     and ($12::text is null or country = $12) and ($13::text is null or error = $13)
                 group by 1, 2, 3, 4, 5, 6
@@ -215,7 +218,7 @@ impl Ledger {
                 &seconds,
                 &since,
                 &until,
-                detailed,
+                detail,
                 channel,
                 provider,
                 country,

@@ -160,7 +160,7 @@ impl Ledger {
                 "insert into stats_state (trigger_oid, frozen_before, missing_before)
                  select t.oid, $1, coalesce((
                     -- The kept rollups count if they reach up to the new ones.
-                    select min(at) from stats_rollup where seconds = $2 and not detailed
+                    select min(at) from stats_rollup where seconds = $2 and detail = 0
                     having max(at) >= $1::timestamptz - interval '24 hours'), $1)
                  from pg_trigger t
                  where tgrelid = 'entry'::regclass and tgname = 'stats_change'
@@ -188,7 +188,7 @@ impl Ledger {
                 sqlx::query!(
                     "delete from stats_rollup where ctid = any(array(
                         select ctid from stats_rollup
-                        where seconds = $1 and detailed = any('{false,true}')
+                        where seconds = $1 and detail = any('{0,1,2,3}')
                             and at >= coalesce($2::timestamptz, '-infinity')
                             and at < coalesce($3::timestamptz, 'infinity')
                             and not ($4 and exists (select from stats_state))

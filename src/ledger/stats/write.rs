@@ -72,28 +72,28 @@ impl Ledger {
                     returning version
                 ), u as (
                     select * from json_to_recordset($4::text::json) as u(
-                        seconds int, detailed bool, at timestamptz, channel text, provider text, country text,
+                        seconds int, detail int2, at timestamptz, channel text, provider text, country text,
                         error text, status text, count bigint, segments bigint, time_to_send text,
                         is_stored bool, is_zero bool)
                     where exists (select from fence)
                 ), inserted as (
                     insert into stats_rollup (
-                        seconds, detailed, at, channel, provider, country, error, status, count, segments, time_to_send)
-                    select seconds, detailed, at, channel, provider, country, error, status, count, segments,
+                        seconds, detail, at, channel, provider, country, error, status, count, segments, time_to_send)
+                    select seconds, detail, at, channel, provider, country, error, status, count, segments,
                         decode(time_to_send, 'hex')
                     from u where not is_stored
                     -- Rows that are read together are stored together.
-                    order by seconds, detailed, at
+                    order by seconds, detail, at
                 ), updated as (
                     update stats_rollup r set
                         count = u.count, segments = u.segments, time_to_send = decode(u.time_to_send, 'hex')
                     from u where u.is_stored and not u.is_zero
-                        and (r.seconds, r.detailed, r.at, r.channel, r.provider, r.country, r.error, r.status)
-                            = (u.seconds, u.detailed, u.at, u.channel, u.provider, u.country, u.error, u.status)
+                        and (r.seconds, r.detail, r.at, r.channel, r.provider, r.country, r.error, r.status)
+                            = (u.seconds, u.detail, u.at, u.channel, u.provider, u.country, u.error, u.status)
                 ), emptied as (
                     delete from stats_rollup r using u where u.is_zero
-                        and (r.seconds, r.detailed, r.at, r.channel, r.provider, r.country, r.error, r.status)
-                            = (u.seconds, u.detailed, u.at, u.channel, u.provider, u.country, u.error, u.status)
+                        and (r.seconds, r.detail, r.at, r.channel, r.provider, r.country, r.error, r.status)
+                            = (u.seconds, u.detail, u.at, u.channel, u.provider, u.country, u.error, u.status)
                 ), consumed as (
                     delete from stats_change using unnest($5::uuid[], $6::bigint[]) as c(id, number)
                     where notification_id = c.id and position = c.number and exists (select from fence)
@@ -138,12 +138,12 @@ impl Ledger {
                 select u.ordinality - 1 as "index!", r.count as "count!", r.segments as "segments!",
                     r.time_to_send as "time_to_send!"
                 from rows from (json_to_recordset($1::text::json) as (
-                    seconds int, detailed bool, at timestamptz, channel text, provider text, country text,
+                    seconds int, detail int2, at timestamptz, channel text, provider text, country text,
                     error text, status text)) with ordinality u
                 cross join lateral (
                     select * from stats_rollup
-                    where (seconds, detailed, at, channel, provider, country, error, status)
-                        = (u.seconds, u.detailed, u.at, u.channel, u.provider, u.country, u.error, u.status)
+                    where (seconds, detail, at, channel, provider, country, error, status)
+                        = (u.seconds, u.detail, u.at, u.channel, u.provider, u.country, u.error, u.status)
                     limit 1) r
                 "#,
                 keys,

@@ -132,7 +132,7 @@ impl Ledger {
                  ), accepted as (
                     -- For the consoles of older versions.
                     select channel, sum(count) as many from stats_rollup
-                    where seconds = 60 and not detailed and status = 'accepted'
+                    where seconds = 60 and detail = 0 and status = 'accepted'
                         and at = date_trunc('minute', now()) - interval '1 minute'
                     group by channel
                  )

@@ -42,9 +42,9 @@ impl Ledger {
                     select case when at >= $5 then at else to_timestamp(floor(date_part('epoch', at) / 300) * 300) end as start,
                         channel, provider, country, status, sum(count)::bigint as count
                     from (
-                        select * from stats_rollup where seconds = 3600 and detailed and at >= $3 and at < $4
+                        select * from stats_rollup where seconds = 3600 and detail = 1 and at >= $3 and at < $4
                         union all
-                        select * from stats_rollup where seconds = 60 and detailed and at >= $4
+                        select * from stats_rollup where seconds = 60 and detail = 1 and at >= $4
                     ) buckets
                     where channel = any($1) and provider = any($2)
                     group by 1, 2, 3, 4, 5) sums
