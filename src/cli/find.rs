@@ -206,6 +206,8 @@ fn export(path: &Path, report: &RecipientReport) -> io::Result<()> {
             row.delivery.map_or_else(String::new, |it| it.to_string()),
             utc(row.delivery_at),
             history.join("\n"),
+            row.reason.clone().unwrap_or_default(),
+            row.error_code.clone().unwrap_or_default(),
         ]
     };
     let rows: Vec<Vec<String>> = report.notifications.iter().map(columns).collect();
@@ -227,6 +229,8 @@ fn export(path: &Path, report: &RecipientReport) -> io::Result<()> {
         "DELIVERY",
         "DELIVERY REPORTED (UTC)",
         "HISTORY (UTC)",
+        "REASON",
+        "ERROR CODE",
     ];
     let bytes = workbook::render("nuncio", &header, &rows).map_err(io::Error::other)?;
     // An existing file may be evidence, so it is never replaced. The new one holds personal data.

@@ -20,6 +20,7 @@ mod quarantine;
 mod redrive;
 pub mod resolve;
 mod restored;
+pub mod stats;
 pub mod suppress;
 pub mod terminal;
 mod token;
@@ -105,6 +106,8 @@ enum Command {
     Explain(explain::ExplainArgs),
     #[command(display_order = CommandGroup::Inspect as usize)]
     Find(find::FindArgs),
+    #[command(display_order = CommandGroup::Inspect as usize)]
+    Stats(stats::StatsArgs),
     #[command(display_order = CommandGroup::Decide as usize)]
     Resolve(resolve::ResolveArgs),
     #[command(display_order = CommandGroup::Decide as usize)]
@@ -234,6 +237,7 @@ async fn command(cli: Cli) -> ExitCode {
         }
         Command::Explain(args) => on_ledger!(explain::run, &for_queues, &args),
         Command::Find(args) => on_ledger!(find::run, &args),
+        Command::Stats(args) => on_ledger!(stats::run, &args),
         Command::Forget(args) => on_ledger!(forget::run, &args),
         Command::Resolve(args) => on_ledger!(resolve::run, &for_queues, &args),
         Command::Decisions(args) => on_ledger!(decisions::run, &args),

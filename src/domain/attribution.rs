@@ -139,7 +139,7 @@ impl Attribution {
             Outcome::NotSent { text, .. } if is_final => Outcome::Refused {
                 opted_out: false,
                 ambiguous: false,
-                error_code: None,
+                error_code: super::error_code::in_response_text(&text),
                 text: format!("{text} (the provider accepts other messages)"),
             },
             // In doubt it returns to the resolver, as after any refusal.

@@ -2,18 +2,35 @@
 //!
 //! A reason is a stable code. Where none is recorded, the ledger uses the name of the phase or delivery status.
 
+use super::error_code;
 use super::outcome::{Outcome, label};
 use super::phase::Phase;
 
 /// The reason of a notification that failed without a refusal.
 pub const ATTEMPTS_EXHAUSTED: &str = "attempts_exhausted";
 
+/// Parses a code or a reason to filter by.
+///
+/// # Errors
+/// If no stored code can be equal to it.
+pub fn parse_filter(text: &str) -> Result<String, String> {
+    let expected = "expected a provider's error code such as 30005, or a reason such as refused: `nuncio stats --by error` lists them";
+    error_code::clean(text).ok_or_else(|| expected.to_owned())
+}
+
+/// A Postgres regular expression that finds a [clean](error_code::clean) code as a whole word in a provider's message.
+#[must_use]
+pub fn code_pattern(code: &str) -> String {
+    let code = code.replace('.', r"\.");
+    format!(r"(^|[^[:alnum:]_.]){code}(?![[:alnum:]_]|\.[[:alnum:]])")
+}
+
 /// A reason and the provider's error code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// Such as `refused` or `opted_out`.
     pub reason: &'static str,
-    /// See [`super::error_code`].
+    /// See [`error_code`].
     pub code: Option<String>,
 }
 

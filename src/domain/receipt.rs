@@ -37,6 +37,12 @@ impl Delivery {
         Self::Complained,
     ];
 
+    /// Whether it reports a problem, for which there may be an error code.
+    #[must_use]
+    pub const fn is_failure(self) -> bool {
+        matches!(self, Self::Undelivered | Self::Bounced | Self::Complained)
+    }
+
     /// The name used in the ledger, the metrics and on the command line.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

@@ -48,6 +48,12 @@ struct StatusEventData<'e> {
     proof: Option<&'e str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     delivery: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'e str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error_code: Option<&'e str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason_text: Option<&'e str>,
     accepted_at: DateTime<Utc>,
     #[serde(skip_serializing_if = "Option::is_none")]
     settled_at: Option<DateTime<Utc>>,
@@ -78,6 +84,9 @@ pub(super) fn encode(event: &PendingEvent) -> Option<EncodedEvent> {
             phase: about.phase.as_str(),
             proof: about.settled_by.as_deref(),
             delivery: about.delivery.map(|delivery| delivery.as_str()),
+            reason: about.reason.as_deref(),
+            error_code: about.error_code.as_deref(),
+            reason_text: about.reason_text.as_deref(),
             accepted_at: about.accepted_at,
             settled_at: about.settled_at,
             delivery_at: about.delivery_at,

@@ -49,8 +49,12 @@ impl Remaining {
         let mut remaining = Self::default();
         let mut channels: Vec<&str> = names.channels.iter().map(String::as_str).collect();
         channels.retain(|name| filter.channel.as_deref().is_none_or(|only| only == *name));
-        // An unread message is not in doubt, has no receipt, and was not accepted in the past.
-        if filter.cause.is_none() && filter.deliveries.is_empty() && filter.until.is_none() {
+        // An unread message is not in doubt, has no receipt or error, and was not accepted in the past.
+        if filter.cause.is_none()
+            && filter.deliveries.is_empty()
+            && filter.error.is_none()
+            && filter.until.is_none()
+        {
             remaining.outboxes.clone_from(&names.outboxes);
             match queues::fetch(broker, &channels).await {
                 Ok(queues) => {

@@ -8,6 +8,7 @@ use super::{OpsError, time};
 use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
+use crate::domain::{country, failure};
 use crate::import::region::Regions;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::query::notifications::{Filter, Moment};
@@ -88,6 +89,24 @@ pub(crate) const FIELDS: &[FilterField] = &[
         repeatable: true,
         set: |filter, text| extend(&mut filter.deliveries, text.split(',').map(delivery)),
         get: |filter| strings(&filter.deliveries),
+    },
+    FilterField {
+        flag: "country",
+        value_name: "REGION",
+        help: "Only those to phone numbers of this ISO region, such as FR",
+        scope: ANYWHERE,
+        repeatable: false,
+        set: |filter, text| set(&mut filter.country, country::parse(text)),
+        get: |filter| strings(&filter.country),
+    },
+    FilterField {
+        flag: "error",
+        value_name: "CODE",
+        help: "Only those with this error, as `nuncio stats --by error` names it, such as 30005",
+        scope: NOTIFICATIONS,
+        repeatable: false,
+        set: |filter, text| set(&mut filter.error, failure::parse_filter(text)),
+        get: |filter| strings(&filter.error),
     },
     FilterField {
         flag: "for",
@@ -208,6 +227,8 @@ pub(crate) fn matches(filter: &Filter, message: &MessageSummary) -> bool {
         to == actual || (to.contains('@') && to.to_lowercase() == actual.to_lowercase())
     };
     filter.to.as_ref().is_none_or(is_recipient)
+        && (filter.country.is_none()
+            || filter.country.as_deref() == message.to.as_deref().and_then(country::of))
         && (filter.stream.is_none() || filter.stream == message.stream)
         && filter.metadata.iter().all(has)
         && (filter.key_prefix.as_ref())

@@ -42,6 +42,9 @@ pub(crate) struct RowJson<'a> {
     last_text: Option<String>,
     delivery: Option<&'static str>,
     delivery_at: Option<DateTime<Utc>>,
+    reason: Option<&'a str>,
+    error_code: Option<&'a str>,
+    reason_text: Option<String>,
     now: DateTime<Utc>,
 }
 
@@ -78,6 +81,9 @@ impl<'a> From<&'a Row> for RowJson<'a> {
             last_text: (row.last_text.as_ref()).map(|text| format::text(text, &row.recipient)),
             delivery: row.delivery.map(Delivery::as_str),
             delivery_at: row.delivery_at,
+            reason: row.reason.as_deref(),
+            error_code: row.error_code.as_deref(),
+            reason_text: (row.reason_text.as_ref()).map(|text| format::text(text, &row.recipient)),
             now: row.now,
         }
     }

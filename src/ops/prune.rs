@@ -86,6 +86,9 @@ pub async fn run(
         })
         .await?;
     }
+    while ledger.prune_error_details(retention.keep, SCAN).await? {}
+    ledger.prune_stats().await?;
+    ledger.prune_reconciliations(retention.keep).await?;
     ledger.prune_unused_providers().await?;
     while ledger.prune_refusals().await? {}
     ledger.prune_pauses(retention.keep).await?;

@@ -37,6 +37,10 @@ pub struct ReceiptRecorder {
 impl ReceiptRecorder {
     /// Handles receipts from a webhook. Those that match no row are stored for retry.
     pub async fn receive(&self, batch: &[IncomingReceipt]) -> Result<(), LedgerError> {
+        let mut providers: Vec<&str> = batch.iter().map(|of| &*of.provider).collect();
+        providers.sort_unstable();
+        providers.dedup();
+        self.ledger.record_receipt_arrival(&providers).await?;
         self.apply_side_effects(batch).await?;
         let present = self.without_superseded(batch).await?;
         let batch: &[IncomingReceipt] = &present;
@@ -209,7 +213,7 @@ impl ReceiptRecorder {
     }
 }
 
-/// One update per row: the receipt with the highest delivery status.
+/// One update per row: the receipt with the highest delivery status, preferably with an error code.
 fn updates<'r>(batch: &'r [IncomingReceipt], ids: &[Option<Uuid>]) -> Vec<DeliveryUpdate<'r>> {
     let mut updates: HashMap<Uuid, DeliveryUpdate<'r>> = HashMap::new();
     for (IncomingReceipt { provider, receipt }, id) in batch.iter().zip(ids) {
@@ -220,9 +224,11 @@ fn updates<'r>(batch: &'r [IncomingReceipt], ids: &[Option<Uuid>]) -> Vec<Delive
             provider_id: receipt.provider_id.as_deref(),
             delivery: receipt.delivery,
             at: receipt.at,
+            error_code: receipt.error_code.as_deref(),
+            text: &receipt.text,
         };
         let best = updates.entry(id).or_insert_with(|| this.clone());
-        if best.delivery < this.delivery {
+        if (best.delivery, best.error_code) < (this.delivery, this.error_code) {
             *best = this;
         }
     }

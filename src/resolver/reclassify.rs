@@ -175,7 +175,9 @@ fn as_move(
     let change = Move::of(kept.notification, kept.attempt, kept.phase, change)?;
     let change = match outcome {
         Outcome::Accepted { provider_id, .. } => change.with_provider_id(provider_id.clone()),
-        Outcome::Refused { .. } | Outcome::NotSent { .. } | Outcome::Unknown { .. } => change,
+        Outcome::Refused { .. } | Outcome::NotSent { .. } | Outcome::Unknown { .. } => {
+            change.caused_by(Some(outcome))
+        }
     };
     let (_, message) = describe(outcome);
     let message = format!("the provider's response now matches a rule: {message}");

@@ -85,6 +85,10 @@ pub(super) fn as_move(
 ) -> Result<Move, IllegalTransition> {
     let change = Change::resolved(verdict, case.cause, requested);
     let change = Move::of(row.notification.id, row.attempt, Phase::Sending, change)?;
+    let change = change.caused_by(match &case.evidence {
+        Evidence::Replay(refusal @ Outcome::Refused { .. }) => Some(refusal),
+        Evidence::Replay(_) | Evidence::LookUp(_) | Evidence::Receipt(_) | Evidence::None => None,
+    });
     let change = match verdict {
         Verdict::Sent {
             provider_ids,

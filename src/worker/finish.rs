@@ -153,11 +153,15 @@ fn as_move(
                 sent.known_by_our_key()
             }
         }
-        Outcome::NotSent { cause, .. } => Move::of_claim(claim, decided)?.without_form(matches!(
-            cause,
-            NotSent::Unrenderable | NotSent::Undecodable
-        )),
-        Outcome::Refused { .. } | Outcome::Unknown { .. } => Move::of_claim(claim, decided)?,
+        Outcome::NotSent { cause, .. } => Move::of_claim(claim, decided)?
+            .caused_by(Some(&outcome))
+            .without_form(matches!(
+                cause,
+                NotSent::Unrenderable | NotSent::Undecodable
+            )),
+        Outcome::Refused { .. } | Outcome::Unknown { .. } => {
+            Move::of_claim(claim, decided)?.caused_by(Some(&outcome))
+        }
     };
     let Some((text, history)) = history else {
         return Ok(change);

@@ -88,6 +88,12 @@ async fn what_no_rule_fits_goes_out_once_and_is_settled_by_the_rule_that_was_mis
     }
     let refused = world.row_when("settled", "sms", "landline", rests).await;
     assert_eq!((refused.phase, refused.sends), (Failed, 1));
+    let explained = crate::ledger::open(&world, 1)
+        .rows_by_id(vec![refused.id])
+        .await
+        .unwrap();
+    assert_eq!(explained[0].reason.as_deref(), Some("refused"));
+    assert_eq!(explained[0].error_code.as_deref(), Some("http_200"));
     assert_eq!(gateway.book().taken.len(), 2);
     worker.stop().await;
 }

@@ -45,6 +45,9 @@ fn row(n: u32) -> Row {
         last_text: None,
         delivery: None,
         delivery_at: None,
+        reason: None,
+        error_code: None,
+        reason_text: None,
         now: utc("2026-12-24T05:00:00Z"),
     }
 }

@@ -13,6 +13,7 @@ use super::{Ledger, LedgerError, age, count, seconds};
 use crate::domain::event::{Destination, StatusChange};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
+use crate::domain::sanitize::redact;
 
 /// Rows per read. Each may cover hundreds of notifications.
 const MAX_ROWS: i64 = 200;
@@ -69,6 +70,12 @@ pub struct EventDetails {
     pub delivery: Option<Delivery>,
     /// When, by the provider's clock.
     pub delivery_at: Option<DateTime<Utc>>,
+    /// Why it failed, did not arrive or is in doubt, if that is what the event reports.
+    pub reason: Option<String>,
+    /// The provider's code for that.
+    pub error_code: Option<String>,
+    /// The provider's message, without the recipient. `None` once the notification has moved on or was erased.
+    pub reason_text: Option<String>,
 }
 
 /// One destination's backlog.
@@ -149,11 +156,18 @@ impl Ledger {
                     -- The last field of the JSON. No text can look like that, since it has its quotes escaped.
                     substring(e.content from nullif(position('"metadata":{'::bytea in e.content), 0)) as metadata,
                     e.delivery as "delivery_now: Delivery", e.delivery_at as delivery_now_at,
-                    n.phase as "phase_now: Phase", n.settled_by as settled_by_now, n.settled_at as settled_now_at
+                    n.phase as "phase_now: Phase", n.settled_by as settled_by_now, n.settled_at as settled_now_at,
+                    case when h.phase in ('parked', 'unconfirmed') then e.doubt_cause else error.reason end as reason,
+                    error.code, case when error.reason is not null and e.last_text is not null and (
+                        h.phase in ('failed', 'suppressed') and e.settled_at = h.at
+                            or error.is_recorded and e.delivery::text = h.delivery and e.delivery_at = h.delivery_at)
+                        then array[e.last_text, e.recipient] end as text_and_recipient
                 from head h cross join lateral unnest(h.ids) with ordinality u(id, place)
                 left join entry e on e.id = u.id
                 -- Looked for only where it is needed: it costs more than all the rest.
                 left join notification n on n.id = case when h.phase is null then u.id end
+                left join lateral notification_error(u.id, h.attempt, h.phase, h.at, h.delivery, h.delivery_at)
+                    error on true
                 where h.before < $2
                 order by h.id, u.place
                 "#,
@@ -190,6 +204,12 @@ impl Ledger {
                 settled_at: row.phase.map_or(row.settled_now_at, rested),
                 delivery: row.delivery.or(row.delivery_now),
                 delivery_at: row.delivery_at.or(row.delivery_now_at),
+                reason: row.reason,
+                error_code: row.code,
+                reason_text: match row.text_and_recipient.as_deref() {
+                    Some([text, recipient]) => Some(redact(text, recipient).into_owned()),
+                    Some(_) | None => None,
+                },
             });
             Some(PendingEvent {
                 row: row.row,

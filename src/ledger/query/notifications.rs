@@ -11,6 +11,8 @@ use crate::domain::notification::Content;
 use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
+use crate::domain::sanitize::redact;
+use crate::domain::{country, failure};
 use crate::ledger::claim::content::{metadata_patterns, read_content};
 use crate::ledger::{Ledger, LedgerError, count, seconds};
 
@@ -57,6 +59,10 @@ pub struct Filter {
     pub cause: Option<Doubt>,
     /// With one of these delivery statuses.
     pub deliveries: Vec<Delivery>,
+    /// To this region: see [`country`].
+    pub country: Option<String>,
+    /// With this error code, or with this reason and no code.
+    pub error: Option<String>,
     /// Accepted, or last quarantined, at or after this time.
     pub since: Option<Moment>,
     /// Accepted, or last quarantined, before this time.
@@ -98,6 +104,8 @@ impl Filter {
     /// Whether it has conditions that the summary queries do not evaluate. They call [`Ledger::matching_ids`] instead.
     pub(crate) fn has_details(&self) -> bool {
         self.to.is_some()
+            || self.country.is_some()
+            || self.error.is_some()
             || self.stream.is_some()
             || !self.metadata.is_empty()
             || self.key_prefix.is_some()
@@ -139,6 +147,9 @@ impl Ledger {
                     first_request_at, last_request_at, doubt_since, doubt_cause, checks as "checks!",
                     possible_duplicates as "possible_duplicates!", provider_id, settled_by, settled_at,
                     last_text, waits_since, delivery as "delivery: Delivery", delivery_at,
+                    case when phase in ('parked', 'unconfirmed') then doubt_cause else error.reason end as reason,
+                    error.code, coalesce(error.is_recorded or error.reason in ('failed', 'suppressed'), false)
+                        as "text_is_reason!",
                     turn.whose as "turn_of?", turn.stands as "turn_stands?: Phase",
                     now() as "now!", s.seq as "newest?",
                     coalesce(s.seq > n.seq or (s.seq = n.seq and s.taken_by <> id), false)
@@ -149,6 +160,8 @@ impl Ledger {
                     select key as whose, phase as stands from notification t
                     where t.id = s.taken_by and n.waits_since is not null
                 ) turn on true
+                left join lateral notification_error(id, attempt, phase::text, settled_at, delivery::text, delivery_at)
+                    error on true
                 where ($1::uuid[] is null or id = any($1))
                     and (not $2::bool or phase = 'parked' or (phase = 'sending'
                         and coalesce(due_at, last_request_at) <= now()))
@@ -183,6 +196,13 @@ impl Ledger {
                     and ($23::uuid is null
                         or (case when $2 then coalesce(doubt_since, due_at, last_request_at) else $21::timestamptz end,
                             $22::timestamptz, id) > ($21, accepted_at, $23))
+                    and ($24::text is null or recipient ~ $24)
+                    and ($25::text is null or coalesce(error.code, error.reason) = $25
+                        -- Older versions keep the code only in the provider's message.
+                        or not error.is_recorded and case when error.reason = delivery::text
+                            then exists (select from history h where h.notification_id = n.id and h.event = 'receipt'
+                                and substring(h.detail from ' reports: ' || error.reason || '(.*)') ~ $26)
+                            else error.reason <> 'expired' and last_text ~ $26 end)
                 order by case when $2 then coalesce(doubt_since, due_at, last_request_at) end,
                     case when $1 is null and cardinality($3) = 1 and 'sent' <> all($3) then entry_phase end desc,
                     -- Keeps Postgres from scanning the time index when ids are given.
@@ -212,6 +232,9 @@ impl Ledger {
                 filter.after.map(|last| last.doubt_since),
                 filter.after.map(|last| last.accepted_at),
                 filter.after.map(|last| last.id),
+                filter.country.as_deref().map(country::pattern),
+                filter.error,
+                filter.error.as_deref().map(failure::code_pattern),
             )
             .fetch_all(connection)
             .await?;
@@ -221,6 +244,11 @@ impl Ledger {
                     id: row.id,
                     channel: row.channel,
                     key: row.key,
+                    reason: row.reason,
+                    error_code: row.code,
+                    reason_text: (row.last_text.as_deref())
+                        .filter(|_| row.text_is_reason)
+                        .map(|text| redact(text, &row.recipient).into_owned()),
                     recipient: row.recipient,
                     stream: row.stream,
                     seq: row.seq,
@@ -317,6 +345,9 @@ impl Ledger {
                     and ($23::uuid is null
                         or (case when $3 then coalesce(doubt_since, look_at) else $21::timestamptz end,
                             $22::timestamptz, id) > ($21, accepted_at, $23))
+                    and ($24::text is null or recipient ~ $24)
+                    -- Only final notifications have errors.
+                    and not $25::bool
                 order by case when $3 then coalesce(doubt_since, look_at) end, accepted_at desc, id
                 limit $11
                 "#,
@@ -344,6 +375,8 @@ impl Ledger {
                 filter.after.map(|last| last.doubt_since),
                 filter.after.map(|last| last.accepted_at),
                 filter.after.map(|last| last.id),
+                filter.country.as_deref().map(country::pattern),
+                filter.error.is_some(),
             )
             .fetch_all(connection)
             .await

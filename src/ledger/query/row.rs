@@ -73,6 +73,12 @@ pub struct Row {
     pub delivery: Option<Delivery>,
     /// When, by the provider's clock.
     pub delivery_at: Option<DateTime<Utc>>,
+    /// Why it failed, did not arrive, or is left in doubt: see [`crate::domain::failure`].
+    pub reason: Option<String>,
+    /// The provider's code for that.
+    pub error_code: Option<String>,
+    /// The provider's message about that, without the recipient.
+    pub reason_text: Option<String>,
     /// The database's clock at the time of the query. Every age is counted from here.
     pub now: DateTime<Utc>,
 }

@@ -34,6 +34,10 @@ pub struct DeliveryUpdate<'r> {
     pub delivery: Delivery,
     /// The provider's timestamp. Defaults to now.
     pub at: Option<DateTime<Utc>>,
+    /// The provider's error code. Stored with a failure that outranks the current status.
+    pub error_code: Option<&'r str>,
+    /// The provider's message, stored likewise.
+    pub text: &'r str,
 }
 
 /// A row's state after a receipt was recorded.
@@ -100,41 +104,57 @@ impl Ledger {
         let provider_ids: Vec<Option<&str>> = each().map(|t| t.provider_id).collect();
         let deliveries: Vec<Delivery> = each().map(|t| t.delivery).collect();
         let ats: Vec<Option<DateTime<Utc>>> = each().map(|t| t.at).collect();
+        let codes: Vec<Option<&str>> = each().map(|t| t.error_code).collect();
+        let texts = each().map(|t| t.delivery.is_failure().then_some(t.text));
+        let failures: Vec<Option<&str>> = texts.collect();
         self.run(async |connection| {
             let rows = sqlx::query!(
                 r#"
                 with u as (
                     select * from unnest(
-                        $1::uuid[], $2::text[], $3::text[], $4::delivery[], $5::timestamptz[])
-                        as u(id, provider, provider_id, delivery, at)
+                        $1::uuid[], $2::text[], $3::text[], $4::delivery[], $5::timestamptz[], $7::text[], $8::text[])
+                        as u(id, provider, provider_id, delivery, at, code, failure)
                 ), named as (
                     -- Should no answer come that says it: the record in the provider's log is taken.
                     insert into provider_message (provider_id, notification_id, at)
                     select u.provider_id, u.id, now() from u join notification n on n.id = u.id
                     where u.provider_id is not null
                         and n.provider_id is null and n.provider = u.provider
+                ), updated as (
+                    update entry n set
+                        -- The type has another order.
+                        delivery = case when array_position($6, u.delivery)
+                                <= array_position($6, n.delivery) then n.delivery
+                            else u.delivery end,
+                        delivery_at = case when array_position($6, u.delivery)
+                                <= array_position($6, n.delivery) then n.delivery_at
+                            else coalesce(u.at, now()) end,
+                        last_text = case
+                            when array_position($6, u.delivery) <= array_position($6, n.delivery)
+                                or n.recipient = '' then n.last_text
+                            when u.failure is not null or n.delivery = 'undelivered' then nullif(u.failure, '')
+                            else n.last_text end,
+                        provider_id = coalesce(o.provider_id, n.provider_id,
+                            case when n.provider = u.provider then u.provider_id end)
+                    from u join notification o on o.id = u.id
+                    where n.id = u.id
+                    returning n.id, n.attempt, n.provider, n.provider_id, n.delivery, n.delivery_at, u.code,
+                        u.failure is not null and n.delivery = u.delivery and n.delivery_at = coalesce(u.at, now())
+                            and o.delivery is distinct from u.delivery as has_failed,
+                        case when n.phase = 'sending' and n.due_at is null and exists (
+                                select from acceptance a where a.token = n.owner and n.id = any(a.ids))
+                            then 'sent' else n.phase end as phase,
+                        n.doubt_since is not null as in_doubt,
+                        -- Claims put the last possible request at the end of the lease.
+                        coalesce(n.phase = 'sending' and n.last_request_at > now()
+                            and coalesce(n.due_at, n.last_request_at) = n.last_request_at, false) as held
+                ), explained as (
+                    insert into error_detail (notification_id, attempt, status, at, reason, code)
+                    select id, attempt, delivery, delivery_at, delivery, code from updated where has_failed
                 )
-                update entry n set
-                    -- The type has another order.
-                    delivery = case when array_position($6, u.delivery)
-                            <= array_position($6, n.delivery) then n.delivery
-                        else u.delivery end,
-                    delivery_at = case when array_position($6, u.delivery)
-                            <= array_position($6, n.delivery) then n.delivery_at
-                        else coalesce(u.at, now()) end,
-                    provider_id = coalesce(o.provider_id, n.provider_id,
-                        case when n.provider = u.provider then u.provider_id end)
-                from u join notification o on o.id = u.id
-                where n.id = u.id
-                returning n.id, n.attempt, n.provider, n.provider_id,
-                    case when n.phase = 'sending' and n.due_at is null and exists (
-                            select from acceptance a where a.token = n.owner and n.id = any(a.ids))
-                        then 'sent' else n.phase end as "phase!: Phase",
-                    n.doubt_since is not null as "in_doubt!",
-                    -- Claims put the last possible request at the end of the lease.
-                    coalesce(n.phase = 'sending' and n.last_request_at > now()
-                        and coalesce(n.due_at, n.last_request_at) = n.last_request_at, false)
-                        as "held!"
+                select id as "id!", attempt as "attempt!", provider as "provider!", provider_id,
+                    phase as "phase!: Phase", in_doubt as "in_doubt!", held as "held!"
+                from updated
                 "#,
                 &ids,
                 &providers as &[&str],
@@ -142,6 +162,8 @@ impl Ledger {
                 &deliveries as &[Delivery],
                 &ats as &[Option<DateTime<Utc>>],
                 &Delivery::ALL as &[Delivery],
+                &codes as &[Option<&str>],
+                &failures as &[Option<&str>],
             )
             .fetch_all(connection)
             .await?;

@@ -32,9 +32,17 @@ impl Ledger {
         let opted_out: Vec<bool> = each().map(|of| of.receipt.opted_out).collect();
         let ats: Vec<Option<DateTime<Utc>>> = each().map(|of| of.receipt.at).collect();
         let texts: Vec<&str> = each().map(|of| &*of.receipt.text).collect();
+        let codes: Vec<Option<&str>> = each().map(|of| of.receipt.error_code.as_deref()).collect();
         self.run(async |connection| {
             sqlx::query!(
-                "insert into receipt
+                "with explained as (
+                    insert into receipt_error (provider, message, delivery, code)
+                    select provider, coalesce(id::text, provider_id), delivery, code
+                    from unnest($1::uuid[], $2::text[], $3::text[], $4::delivery[], $8::text[])
+                        as u(id, provider, provider_id, delivery, code)
+                    where code is not null
+                 )
+                 insert into receipt
                     (notification_id, provider, provider_id, delivery, opted_out, at, said)
                  select * from unnest($1::uuid[], $2::text[], $3::text[], $4::delivery[],
                     $5::bool[], $6::timestamptz[], $7::text[])",
@@ -45,6 +53,7 @@ impl Ledger {
                 &opted_out,
                 &ats as &[Option<DateTime<Utc>>],
                 &texts as &[&str],
+                &codes as &[Option<&str>],
             )
             .execute(connection)
             .await?;
@@ -72,7 +81,10 @@ impl Ledger {
                     then now() + greatest(now() - r.received_at, interval '1 second') end
                 from ready where r.id = ready.id
                 returning r.id, r.notification_id, r.provider, r.provider_id,
-                    r.delivery as "delivery: Delivery", r.opted_out, r.at, r.said
+                    r.delivery as "delivery: Delivery", r.opted_out, r.at, r.said, (
+                        select min(code) from receipt_error e
+                        where message = coalesce(r.notification_id::text, r.provider_id)
+                            and e.provider = r.provider and e.delivery = r.delivery::text) as code
                 "#,
                 i64::from(limit),
                 seconds(max_age),
@@ -87,7 +99,7 @@ impl Ledger {
                     opted_out: row.opted_out,
                     at: row.at,
                     text: row.said,
-                    error_code: None,
+                    error_code: row.code,
                     beyond: ReceiptScope::Nothing,
                 };
                 let provider = Arc::from(row.provider);
@@ -117,7 +129,10 @@ impl Ledger {
     ) -> Result<u64, LedgerError> {
         self.run(async |connection| {
             let done = sqlx::query!(
-                "delete from receipt where id in (
+                "with codes as (
+                    delete from receipt_error where received_at < now() - make_interval(secs => $1)
+                 )
+                 delete from receipt where id in (
                     select id from receipt where received_at < now() - make_interval(secs => $1)
                     limit $2 for update skip locked)",
                 seconds(age),

@@ -86,7 +86,7 @@ impl Ledger {
                     update receipt r set said = '' from erased where r.notification_id = erased.id
                 ), waiting as (
                     update webhook_event w set body = (jsonb_set(jsonb_set(jsonb_set(
-                        w.body::jsonb #- '{data,to}', '{data,metadata}', '{}', false),
+                        w.body::jsonb #- '{data,to}' #- '{data,reason_text}', '{data,metadata}', '{}', false),
                         '{data,key}', to_jsonb(erased.key), false),
                         '{data,stream}', coalesce(to_jsonb(erased.stream), 'null'), false))::text
                     from erased where w.notification_id = erased.id

@@ -134,6 +134,29 @@ impl Ledger {
         .await
     }
 
+    /// Deletes up to `limit` error details of pruned notifications. Returns whether there may be more.
+    pub async fn prune_error_details(
+        &self,
+        age: Duration,
+        limit: u32,
+    ) -> Result<bool, LedgerError> {
+        let deleted = self.run(async |connection| {
+            sqlx::query!(
+                // `at` may be the provider's time, which can lie in the future.
+                "delete from error_detail where ctid = any(array(
+                    select ctid from error_detail d
+                    where (at < now() - make_interval(secs => $1) or at > now())
+                        and not exists (select from entry where id = d.notification_id)
+                    limit $2))",
+                seconds(age),
+                i64::from(limit),
+            )
+            .execute(connection)
+            .await
+        });
+        Ok(deleted.await?.rows_affected() >= u64::from(limit))
+    }
+
     /// Counts, by phase, the rows that have been final for at least `age`. An outcome that was written twice after a lost
     /// database response may be counted twice.
     pub async fn count_prunable(&self, age: Duration) -> Result<BTreeMap<Phase, u64>, LedgerError> {

@@ -72,7 +72,7 @@ impl Ledger {
                     select * from json_to_recordset($1::text::json) as u(
                         id uuid, attempt int, was phase, becomes phase, wait float8,
                         keeps_doubt bool, cause text, proof text,
-                        provider text, provider_id text, last_text text,
+                        provider text, provider_id text, last_text text, reason text, error_code text,
                         uncounted bool, requested bool, new_key bool, checked bool, empty_read bool,
                         possible_duplicate bool, unless_expired bool, known_by_our_key bool,
                         without_form bool, actor text, event text, detail text)
@@ -102,7 +102,8 @@ impl Ledger {
                             else n.empty_reads + (u.empty_read is true)::int end,
                         possible_duplicates =
                             n.possible_duplicates + (u.possible_duplicate is true)::int,
-                        last_text = case when n.recipient <> '' then coalesce(u.last_text, n.last_text) end
+                        last_text = case when n.delivery in ('undelivered', 'bounced', 'complained') then n.last_text
+                            when n.recipient <> '' then coalesce(u.last_text, n.last_text) end
                     from u
                     where n.id = u.id and n.attempt = u.attempt and n.phase = u.was
                         and (u.unless_expired is not true or coalesce(n.expires_at > now(), true))
@@ -122,6 +123,9 @@ impl Ledger {
                     insert into provider_message (provider_id, notification_id, at)
                     select provider_id, id, now() from done
                     where provider_id is not null and known_by_our_key is not true
+                ), explained as (
+                    insert into error_detail (notification_id, attempt, status, at, reason, code)
+                    select id, attempt, becomes, now(), reason, error_code from done where reason is not null
                 ), formless as (
                     insert into without_form as f (notification_id, attempt)
                     select id, attempt from done where without_form

@@ -25,6 +25,8 @@ use super::receipt::IncomingReceipt;
 use super::seconds;
 use crate::domain::change::Change;
 pub use crate::domain::change::DoubtAfter;
+use crate::domain::failure::Failure;
+use crate::domain::outcome::Outcome;
 use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::receipt::{Delivery, Receipt, ReceiptScope};
 use crate::domain::settle::Source;
@@ -57,6 +59,7 @@ pub struct Move {
     plain_acceptance: bool,
     unless_expired: bool,
     text: Option<String>,
+    failure: Option<Failure>,
     note: Option<HistoryNote>,
 }
 
@@ -87,6 +90,7 @@ impl Move {
             plain_acceptance: false,
             unless_expired: false,
             text: None,
+            failure: None,
             note: None,
         })
     }
@@ -211,6 +215,17 @@ impl Move {
         self
     }
 
+    /// Records why it fails or is suppressed, given the outcome of its last request if that is known. Has no effect on
+    /// other moves.
+    #[must_use]
+    pub fn caused_by(mut self, outcome: Option<&Outcome>) -> Self {
+        self.failure = Failure::of(self.change.to, outcome);
+        match outcome {
+            Some(Outcome::Refused { text, .. }) if self.failure.is_some() => self.text(text),
+            Some(_) | None => self,
+        }
+    }
+
     /// Adds a history line, written only if the move applies. A repeat of the previous line only increments its
     /// count.
     #[must_use]
@@ -288,6 +303,11 @@ impl Move {
             provider: self.provider.as_deref(),
             provider_id: self.provider_id.as_deref(),
             last_text: self.text.as_deref(),
+            reason: self.failure.as_ref().map(|failure| failure.reason),
+            error_code: self
+                .failure
+                .as_ref()
+                .and_then(|failure| failure.code.as_deref()),
             uncounted: change.uncounted,
             requested: change.requested,
             new_key: change.new_key,
@@ -331,6 +351,10 @@ pub(super) struct MoveRow<'m> {
     provider_id: Option<&'m str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     last_text: Option<&'m str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error_code: Option<&'m str>,
     #[serde(skip_serializing_if = "is_false")]
     uncounted: bool,
     #[serde(skip_serializing_if = "is_false")]

@@ -128,6 +128,7 @@ fn phases(action: Action, filter: &Filter) -> &'static [Phase] {
         {
             &[Phase::Failed]
         }
+        Action::Resend if filter.error.is_some() => &[Phase::Sent],
         Action::Resend => &[Phase::Parked],
         Action::Cancel => &[Phase::Queued, Phase::Sending, Phase::Parked],
         Action::Sent | Action::Close => &[Phase::Sending, Phase::Parked],

@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
+use crate::domain::receipt::Delivery;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
@@ -20,6 +21,15 @@ pub(crate) fn details(row: &Row) -> Vec<(&'static str, RichText)> {
     fields.push(("provider", format::name(&row.provider).into()));
     if let Some(id) = &row.provider_id {
         fields.push(("provider id", format::name(id).into()));
+    }
+    // The status already says why a notification is in doubt, or names a reason that equals it.
+    let status = [Some(row.phase.as_str()), row.delivery.map(Delivery::as_str)];
+    let reason = row.reason.as_deref();
+    if let Some(reason) = reason.filter(|_| row.cause().is_none() && !status.contains(&reason)) {
+        fields.push(("reason", format::name(reason).into()));
+    }
+    if let Some(code) = &row.error_code {
+        fields.push(("error code", format::name(code).into()));
     }
     if let Some(response) = &row.last_text {
         let response = format::text(response, &row.recipient);

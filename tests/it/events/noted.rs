@@ -27,6 +27,8 @@ async fn hear(h: &Harness, id: Uuid, delivery: Delivery) {
         provider_id: None,
         delivery,
         at: None,
+        error_code: None,
+        text: "",
     };
     h.ledger.record_deliveries(&[told]).await.unwrap();
 }

@@ -252,6 +252,8 @@ async fn an_outcome_that_does_not_take_place_leaves_the_claim_to_be_found() {
         provider_id: None,
         delivery: Delivery::Delivered,
         at: None,
+        error_code: None,
+        text: "",
     };
     ledger.record_deliveries(&[told]).await.expect("written");
     let back = Move::of_claim(first(token, id), Change::to(Phase::Queued)).expect("legal");

@@ -276,7 +276,7 @@ const BENCHMARK: &str = include_str!("../../../docs/operations/benchmark.md");
 
 /// What `nuncio list` asks for, as the arguments of its statement: which of them says what, beside those that say nothing.
 fn asked_for(these: &[(usize, &str)]) -> String {
-    let mut all = ["null"; 20];
+    let mut all = ["null"; 26];
     for (place, nothing) in [
         (2, "false"),
         (3, "'{}'"),
@@ -329,6 +329,8 @@ async fn whatever_a_list_is_asked_for_goes_through_an_index() {
         (vec![(15, r#"'{"%spring%"}'"#)], newest),
         (vec![(16, "'order/'")], newest),
         (vec![(18, "60")], newest),
+        (vec![(24, "'^[+]33'")], newest),
+        (vec![(25, "'30005'"), (26, "'30005'")], newest),
         (vec![(1, "array[gen_random_uuid()]")], "entry_pkey"),
     ] {
         let plan = plan_for(&mut session, &rows, |_| asked_for(&asked)).await;

@@ -222,6 +222,15 @@ async fn unsupported_destinations_go_to_the_next_provider_or_fail_without_trippi
         (second.book().taken.len() == 19).then_some(())
     })
     .await;
+    let codes = "select reason || ' ' || code from error_detail";
+    let codes: Vec<String> = sqlx::query_scalar(codes)
+        .fetch_all(&world.database.pool)
+        .await
+        .unwrap();
+    assert!(
+        matches!(&codes[..], [only] if only.starts_with("refused 216")),
+        "{codes:?}"
+    );
     assert_eq!(world.said(TRIPPED), 0);
 }
 

@@ -1,0 +1,264 @@
+//! `nuncio stats`.
+
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use super::filter::warn_if_json;
+use crate::cli::exit::{COULD_NOT, DONE};
+use crate::cli::terminal::Terminal;
+use crate::domain::stats::{Dimension, Totals};
+use crate::domain::{country, failure};
+use crate::ledger::Ledger;
+use crate::ledger::query::notifications::Moment;
+use crate::ledger::stats::{Coverage, StatsQuery, StatsReport};
+use crate::ledger::status::orphans::ConfiguredNames;
+use crate::ops::{OpsError, names, time};
+use crate::output::format;
+use crate::output::table::{align_right, indented, table};
+use crate::output::terminal::print_stderr;
+
+/// Count what was accepted, sent, delivered and lost, by channel, provider, country or error.
+///
+/// ACCEPTED counts notifications by when they were received, and the other columns by when they were sent or ended.
+/// P50 and P95 are percentiles of the time from due to sent. Running processes collect the figures, and the output
+/// says how current they are. Exits with 2 if there are none for the period.
+#[derive(Clone, Debug, Args)]
+pub struct StatsArgs {
+    /// The start of the period: a duration (2h) or a time in UTC (04:12, 2026-02-11).
+    #[arg(long, value_name = "WHEN", default_value = "24h", value_parser = time::parse_past)]
+    since: Moment,
+    /// The end of the period. [default: now]
+    #[arg(long, value_name = "WHEN", value_parser = time::parse_past)]
+    until: Option<Moment>,
+    /// What to group by, separated by commas.
+    #[arg(long, value_name = "GROUPS", default_value = "channel", value_delimiter = ',', value_parser = dimension())]
+    by: Vec<Dimension>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    /// Print CSV. Warnings go to standard error.
+    #[arg(long, conflicts_with = "json")]
+    csv: bool,
+    /// Only this channel.
+    #[arg(long, value_name = "NAME", help_heading = "Filters")]
+    channel: Option<String>,
+    /// Only this provider.
+    #[arg(long, value_name = "NAME", help_heading = "Filters")]
+    provider: Option<String>,
+    /// Only phone numbers of this ISO region, such as FR.
+    #[arg(long, value_name = "REGION", value_parser = country::parse, help_heading = "Filters")]
+    country: Option<String>,
+    /// Only this error, such as 30005.
+    #[arg(long, value_name = "CODE", value_parser = failure::parse_filter, help_heading = "Filters")]
+    error: Option<String>,
+}
+
+fn dimension() -> impl TypedValueParser<Value = Dimension> {
+    PossibleValuesParser::new(Dimension::ALL.map(Dimension::as_str)).try_map(|name| {
+        let mut all = Dimension::ALL.into_iter();
+        all.find(|one| one.as_str() == name).ok_or("unknown group")
+    })
+}
+
+/// Prints the statistics. Exits with [`COULD_NOT`] if no part of the period is covered.
+///
+/// # Errors
+/// When the period is empty or a name is unknown, or the ledger or the terminal fails.
+pub async fn run(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    args: &StatsArgs,
+    terminal: &mut Terminal<'_>,
+) -> Result<u8, OpsError> {
+    time::check_order(Some(args.since), args.until)?;
+    let mut by = Vec::new();
+    for dimension in &args.by {
+        if !by.contains(dimension) {
+            by.push(*dimension);
+        }
+    }
+    let query = StatsQuery {
+        since: args.since,
+        until: args.until,
+        by,
+        channel: args.channel.clone(),
+        provider: args.provider.clone(),
+        country: args.country.clone(),
+        error: args.error.clone(),
+    };
+    let mut report = ledger.stats(&query).await?;
+    if report.groups.is_empty() {
+        let (channel, provider) = (args.channel.as_deref(), args.provider.as_deref());
+        let known = names::require_exist(ledger, names, channel, provider).await;
+        warn_if_json(known, args.json)?;
+    }
+    let has_data = report.coverage.has_data();
+    if !has_data {
+        report.groups.clear();
+    }
+    // The busiest first.
+    (report.groups)
+        .sort_by_key(|group| std::cmp::Reverse(group.totals.accepted.max(group.totals.sent)));
+    if args.json {
+        terminal.print_json(&StatsJson::new(&report, &query.by))?;
+    } else if args.csv {
+        terminal.print(&csv(&report, &query.by))?;
+        for warning in report.coverage.warnings() {
+            print_stderr(&format_args!("nuncio: {warning}"));
+        }
+    } else {
+        terminal.print(&render(&report, &query.by))?;
+    }
+    Ok(if has_data { DONE } else { COULD_NOT })
+}
+
+#[derive(Serialize)]
+struct StatsJson<'r> {
+    #[serde(flatten)]
+    coverage: &'r Coverage,
+    complete: bool,
+    warnings: Vec<String>,
+    groups: Vec<GroupJson<'r>>,
+    /// `None` if no part of the period is covered.
+    total: Option<Totals>,
+}
+
+#[derive(Serialize)]
+struct GroupJson<'r> {
+    #[serde(flatten)]
+    key: Map<String, Value>,
+    #[serde(flatten)]
+    totals: &'r Totals,
+}
+
+impl<'r> StatsJson<'r> {
+    fn new(report: &'r StatsReport, by: &[Dimension]) -> Self {
+        let groups = report.groups.iter().map(|group| GroupJson {
+            key: (by.iter())
+                .map(|one| (one.as_str().to_owned(), group.key.get(*one).into()))
+                .collect(),
+            totals: &group.totals,
+        });
+        let coverage = &report.coverage;
+        Self {
+            coverage,
+            complete: coverage.is_complete(),
+            warnings: coverage.warnings(),
+            groups: groups.collect(),
+            total: coverage.has_data().then(|| report.total()),
+        }
+    }
+}
+
+/// A column's name, whether the table shows it also when it is zero, and its value.
+type Column = (&'static str, bool, fn(&Totals) -> u64);
+
+const COLUMNS: [Column; 13] = [
+    ("accepted", true, |totals| totals.accepted),
+    ("sent", true, |totals| totals.sent),
+    ("delivered", true, |totals| totals.delivered),
+    ("undelivered", true, |totals| totals.undelivered),
+    ("bounced", true, |totals| totals.bounced),
+    ("complained", false, |totals| totals.complained),
+    ("failed", true, |totals| totals.failed),
+    ("expired", false, |totals| totals.expired),
+    ("suppressed", false, |totals| totals.suppressed),
+    ("superseded", false, |totals| totals.superseded),
+    ("cancelled", false, |totals| totals.cancelled),
+    ("unconfirmed", false, |totals| totals.unconfirmed),
+    ("segments", true, |totals| totals.segments),
+];
+
+fn render(report: &StatsReport, by: &[Dimension]) -> String {
+    let (coverage, total) = (&report.coverage, report.total());
+    let mut out = String::new();
+    if !report.groups.is_empty() {
+        let columns = COLUMNS.iter();
+        let columns = columns.filter(|(_, always, value)| *always || value(&total) > 0);
+        let names = by.iter().map(|one| one.as_str());
+        let names = names.chain(columns.clone().map(|(name, ..)| *name));
+        let mut table = table([]);
+        table.set_header(names.chain(["p50", "p95"]).map(str::to_uppercase));
+        let mut add = |labels: Vec<String>, totals: &Totals| {
+            let counts = columns.clone();
+            let counts = counts.map(|(_, _, value)| format::number(value(totals)));
+            let times = [0.5, 0.95].map(|share| totals.time_to_send.percentile(share));
+            let times = times.map(|time| time.map_or_else(|| "-".to_owned(), short_duration));
+            table.add_row(labels.into_iter().chain(counts).chain(times));
+        };
+        for group in &report.groups {
+            let labels = by.iter().map(|one| group.key.get(*one).unwrap_or("-"));
+            add(labels.map(format::name).collect(), &group.totals);
+        }
+        if report.groups.len() > 1 {
+            let mut labels = vec!["Total".to_owned()];
+            labels.resize(by.len(), String::new());
+            add(labels, &total);
+        }
+        align_right(&mut table, by.len());
+        out = indented(&table) + "\n";
+    } else if coverage.has_data() {
+        out += "No notifications were counted.\n";
+    }
+    if let Some(as_of) = coverage.as_of {
+        let [since, until] = [coverage.since, coverage.until].map(|at| at.format("%F %R"));
+        let as_of = format::ago(as_of, coverage.now);
+        out += &format!("From {since} to {until} UTC, as of {as_of}.\n");
+    }
+    if total.without_receipt > 0 {
+        let [without, sent] = [total.without_receipt, total.sent].map(format::number);
+        out += &format!("Sent without a receipt: {without} of {sent}.\n");
+    }
+    let warnings = coverage.warnings().into_iter();
+    out + &warnings.map(|warning| warning + "\n").collect::<String>()
+}
+
+fn short_duration(duration: Duration) -> String {
+    match duration.as_millis() {
+        millis @ ..1000 => format!("{millis} ms"),
+        ..10_000 => format!("{:.1} s", duration.as_secs_f64()),
+        _ => format::duration(duration),
+    }
+}
+
+fn csv(report: &StatsReport, by: &[Dimension]) -> String {
+    let names = by.iter().map(|one| one.as_str());
+    let names = names.chain(COLUMNS.map(|(name, ..)| name));
+    let extra = [
+        "without_receipt",
+        "p50_seconds",
+        "p95_seconds",
+        "p99_seconds",
+    ];
+    let mut out = names.chain(extra).collect::<Vec<_>>().join(",") + "\n";
+    for group in &report.groups {
+        let totals = &group.totals;
+        let labels = by
+            .iter()
+            .map(|one| csv_text(group.key.get(*one).unwrap_or_default()));
+        let counts = COLUMNS.map(|(_, _, value)| value(totals)).into_iter();
+        let counts = counts.chain([totals.without_receipt]);
+        let times = [0.5, 0.95, 0.99].map(|share| {
+            let time = totals.time_to_send.percentile(share);
+            time.map_or_else(String::new, |time| format!("{:.3}", time.as_secs_f64()))
+        });
+        let cells = labels
+            .chain(counts.map(|count| count.to_string()))
+            .chain(times);
+        out += &(cells.collect::<Vec<_>>().join(",") + "\n");
+    }
+    out
+}
+
+/// Quotes a cell, and keeps a spreadsheet from evaluating it.
+fn csv_text(text: &str) -> String {
+    let text = format::name(text).replace('"', "\"\"");
+    match text.starts_with(['=', '+', '-', '@']) {
+        true => format!("\"'{text}\""),
+        false => format!("\"{text}\""),
+    }
+}
