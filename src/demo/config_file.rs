@@ -74,6 +74,7 @@ resend = {{ first = "500ms", longest = "2s" }}
 fn provider_section(channel: &DemoChannel, address: SocketAddr) -> String {
     let name = channel.name;
     let timeout = REQUEST_TIMEOUT.as_secs();
+    let (settle, retention) = (SETTLE.as_secs(), RETENTION.as_secs() / 86_400);
     let mut text = format!(
         r#"
 [providers.{name}]
@@ -109,10 +110,24 @@ means = "in-progress"
 status = 409
 json = {{ "$.code" = "key_mismatch" }}
 means = "mismatch"
+
+[providers.{name}.listing]
+url = "http://{address}/messages?after={{{{ after }}}}&before={{{{ before }}}}{{% if cursor %}}&cursor={{{{ cursor }}}}{{% endif %}}"
+page_size = 1000
+next = "$.next"
+records = "$.records"
+id = "$.id"
+reference = "$.reference"
+at = "$.at"
+to = "$.to"
+segments = "$.segments"
+cost = "$.price"
+currency = "$.currency"
+settle = "{settle}s"
+retention = "{retention}d"
 "#
     );
     if channel.remembers {
-        let (settle, retention) = (SETTLE.as_secs(), RETENTION.as_secs() / 86_400);
         text += &format!(
             r#"
 [providers.{name}.lookup]

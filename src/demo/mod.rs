@@ -11,6 +11,7 @@
 //! | `setup`, `config_file` | the demo's own database, queues, configuration and folder |
 //! | `run`, `workers`, `progress` | publish, send, kill, wait |
 //! | `intakes` | one notification through each intake, and its status event |
+//! | `reconciled` | nuncio's own comparison of each provider's log with the ledger |
 //! | `observed`, `promise` | what was measured on a channel, and what must hold there |
 //! | `report`, `render` | the result, as JSON and as text |
 
@@ -21,6 +22,7 @@ mod intakes;
 mod observed;
 mod progress;
 mod promise;
+mod reconciled;
 mod render;
 mod report;
 mod run;

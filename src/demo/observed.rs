@@ -9,6 +9,7 @@ use super::channels::{DemoChannel, DemoProviders};
 use super::setup::Setup;
 use crate::domain::identity::send_key;
 use crate::domain::phase::Phase;
+use crate::domain::reconciliation::ReconciliationCounts;
 
 /// A row of the ledger.
 #[derive(Clone, Debug)]
@@ -44,6 +45,8 @@ pub(super) struct ChannelObservation {
     pub(super) requests: u64,
     /// Requests that it rejected with 429.
     pub(super) throttled: u64,
+    /// What nuncio found in the provider's log.
+    pub(super) reconciled: Option<ReconciliationCounts>,
 }
 
 /// The sums.

@@ -30,6 +30,8 @@ pub(super) enum Breach {
     FalseSent(u64),
     /// Went out more often than the ledger counted as possible.
     Unexplained(u64),
+    /// The difference between the duplicates that reconciliation found and those that the provider counted.
+    Miscounted(u64),
     /// Went out more than once.
     Twice(u64),
     /// Never went out, and is not on the parked list.
@@ -55,6 +57,12 @@ pub(super) fn breaches(
         Breach::Unknown(observed.unknown),
         Breach::FalseSent(counts.false_sent),
         Breach::Unexplained(counts.unexplained),
+        Breach::Miscounted(
+            observed
+                .reconciled
+                .as_ref()
+                .map_or(0, |found| found.extra_copies.abs_diff(counts.duplicates)),
+        ),
     ];
     let own = match promise {
         Promise::NeverTwice => vec![
@@ -101,6 +109,7 @@ impl Breach {
             | Self::Unknown(n)
             | Self::FalseSent(n)
             | Self::Unexplained(n)
+            | Self::Miscounted(n)
             | Self::Twice(n)
             | Self::LostSilently(n)
             | Self::Lost(n)
@@ -119,6 +128,9 @@ impl fmt::Display for Breach {
             Self::Unknown(_) => "requested without a row in the ledger",
             Self::FalseSent(_) => "marked sent in the ledger, but never sent by the provider",
             Self::Unexplained(_) => "sent more often than the ledger counted as possible",
+            Self::Miscounted(_) => {
+                "more or fewer duplicates found by reconciliation than the provider counted"
+            }
             Self::Twice(_) => "sent more than once",
             Self::LostSilently(_) => "never sent, and not on the parked list",
             Self::Lost(_) => "never sent",

@@ -28,6 +28,7 @@ pub(super) fn text(report: &DemoReport) -> String {
         promises(report),
         note(report),
         ways(report),
+        reconciled(report),
         next(report),
     ];
     parts.join("\n\n")
@@ -157,6 +158,40 @@ fn ways(report: &DemoReport) -> String {
     )
 }
 
+/// What nuncio found in each log, beside what the provider counted.
+fn reconciled(report: &DemoReport) -> String {
+    let mut table = table([
+        "channel",
+        "in the log",
+        "duplicates found",
+        "provider's count",
+        "parked, found sent",
+        "provider's count",
+    ]);
+    for result in &report.channels {
+        let (Some(found), counts) = (&result.observed.reconciled, &result.counts) else {
+            continue;
+        };
+        let numbers = [
+            found.log_messages,
+            found.extra_copies,
+            counts.duplicates,
+            found.settled,
+            counts.parked_but_sent,
+        ];
+        table.add_row(
+            [result.channel.name.to_owned()]
+                .into_iter()
+                .chain(numbers.map(|number| number.to_string())),
+        );
+    }
+    align_right(&mut table, 1);
+    format!(
+        "`nuncio reconcile --full --dry-run` then compared each provider's whole log with the ledger:\n{}",
+        table.trim_fmt()
+    )
+}
+
 /// Commands to copy.
 fn next(report: &DemoReport) -> String {
     if !report.kept {
@@ -174,7 +209,7 @@ fn next(report: &DemoReport) -> String {
     });
     let logs = report.config.with_file_name("worker-1.log");
     format!(
-        "To inspect the result:\n  {program} list --stuck --config {config}{explain}\n  {program} reconcile --dry-run --config {config}\n  less {}\nrunbook.md says what to do about parked messages.",
+        "To inspect the result:\n  {program} list --stuck --config {config}{explain}\n  {program} reconcile --full --dry-run --config {config}\n  less {}\nrunbook.md says what to do about parked messages.",
         logs.display()
     )
 }

@@ -11,6 +11,7 @@ use super::observed::{ChannelObservation, Counts};
 use super::promise::{Breach, breaches};
 use super::render;
 use crate::domain::policy::Policy;
+use crate::domain::reconciliation::ReconciliationCounts;
 use crate::plan::{Prediction, Probability, predict};
 use crate::sandbox::ApiLimit;
 
@@ -66,6 +67,7 @@ struct DemoChannelJson<'a> {
     quarantined: u64,
     measured: &'a Counts,
     predicted: Prediction,
+    reconciled: Option<&'a ReconciliationCounts>,
     promise_held: bool,
     breaches: Vec<String>,
 }
@@ -97,6 +99,7 @@ impl ChannelReport {
             quarantined: self.observed.quarantined,
             measured: &self.counts,
             predicted: self.predicted,
+            reconciled: self.observed.reconciled.as_ref(),
             promise_held: self.held(),
             breaches: self.breaches.iter().map(ToString::to_string).collect(),
         }

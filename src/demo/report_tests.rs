@@ -137,6 +137,14 @@ fn a_duplicate_that_the_ledger_did_not_count_is_a_breach() {
 }
 
 #[test]
+fn a_duplicate_that_reconciliation_did_not_find_is_a_breach() {
+    let (channel, mut observed) = observed(Promise::NeverLost, &[(Sent, 2)]);
+    observed.reconciled = Some(ReconciliationCounts::default());
+    let result = ChannelReport::new(&args(), channel, observed);
+    assert_eq!(result.breaches, [Breach::Miscounted(1)]);
+}
+
+#[test]
 fn sends_are_summed_over_the_send_keys_of_a_row_and_what_is_left_belongs_to_nobody() {
     let row = LedgerRow {
         key: "k".into(),

@@ -15,6 +15,7 @@ use super::config_file::Folder;
 use super::intakes;
 use super::observed::ChannelObservation;
 use super::progress::DemoProgress;
+use super::reconciled::reconcile;
 use super::report::{ChannelReport, DemoReport};
 use super::setup::{Servers, Setup};
 use super::workers::{Workers, kills};
@@ -63,9 +64,15 @@ pub(super) async fn run(
         return Ok(None);
     };
     rested?;
+    let names = CHANNELS.map(|channel| channel.name);
+    let Some(reconciled) = stop.run_until_cancelled(reconcile(setup, &names)).await else {
+        return Ok(None);
+    };
     let mut channels = Vec::new();
-    for channel in CHANNELS {
-        let observed = ChannelObservation::of(&channel, args.messages, setup, providers).await?;
+    for (channel, reconciled) in CHANNELS.into_iter().zip(reconciled?) {
+        let mut observed =
+            ChannelObservation::of(&channel, args.messages, setup, providers).await?;
+        observed.reconciled = Some(reconciled);
         channels.push(ChannelReport::new(args, channel, observed));
     }
     let seconds = progress.seconds();

@@ -171,6 +171,14 @@ async fn a_small_demo_keeps_every_promise_and_leaves_nothing() {
         "{at_most}"
     );
     assert!(of(at_least, "duplicates") > 0, "{at_least}");
+    assert_eq!(
+        at_least["reconciled"]["extra_copies"],
+        of(at_least, "duplicates")
+    );
+    assert_eq!(
+        at_most["reconciled"]["settled"],
+        of(at_most, "parked_but_sent")
+    );
     assert_eq!(of(keyed, "physically_sent"), 50);
     left.assert_nothing();
 }
