@@ -38,6 +38,13 @@ impl ProviderLog {
         lock(&self.health)
     }
 
+    /// Whether the log has a listing, and is neither failing nor paused for long.
+    pub(super) fn can_list(&self) -> bool {
+        self.provider.adapter.listing().is_some()
+            && !self.health().is_probing()
+            && self.limiter.paused_for() <= MAX_PAUSE
+    }
+
     /// How many lookups the log can serve soon.
     pub(super) fn capacity(&self) -> usize {
         let health = self.health();

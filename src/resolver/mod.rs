@@ -32,6 +32,8 @@ use crate::worker::templates::TemplateCache;
 
 mod budget;
 mod evidence;
+mod listing;
+mod listing_cost;
 mod log_health;
 mod lookup;
 mod queue;
@@ -45,6 +47,7 @@ pub use verdict::VERDICTS;
 
 use budget::ResendBudget;
 use lookup::ProviderLog;
+use reconcile::Reconciler;
 pub use report::ResolverReport;
 pub use scheduler::Scheduler;
 
@@ -116,6 +119,7 @@ pub struct Resolver {
     batch: u32,
     every: Duration,
     resends: Mutex<ResendBudget>,
+    reconciler: Reconciler,
     /// By provider.
     logs: HashMap<Arc<str>, ProviderLog>,
     /// Unclassified responses up to this number have been reclassified.
@@ -150,6 +154,13 @@ impl Resolver {
         let logs = providers.values().filter_map(log).collect();
         let every = config.resolver.every;
         Self {
+            reconciler: Reconciler::new(
+                ledger.clone(),
+                client.clone(),
+                limiters.clone(),
+                metrics.clone(),
+                &config.channels,
+            ),
             templates: TemplateCache::new(ledger.clone()),
             ledger,
             client,

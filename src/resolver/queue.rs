@@ -13,6 +13,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 use uuid::Uuid;
 
+use super::listing::Listings;
+use super::listing_cost::MIN_ROWS;
 use super::lookup::{MAX_PAUSE, ProviderLog};
 use super::verdict::CheckResult;
 use super::{Lease, Resolver, ResolverReport, SCAN_SHARE, joined, lock, rows_for_rate};
@@ -62,6 +64,7 @@ impl CheckQueue {
     async fn feed(&self, checks: &mut Checks) -> Result<(), LedgerError> {
         let ledger = &self.resolver.ledger;
         let mut ranked = VecDeque::new();
+        let mut listings = Listings::new();
         let (mut rank_at, mut has_more) = (Instant::now(), true);
         let (mut checked, mut reported_at) = (0, Instant::now());
         while !self.stop.is_cancelled() && !self.gives_up() {
@@ -76,12 +79,16 @@ impl CheckQueue {
             }
             let now = Instant::now();
             if (ranked.is_empty() && has_more) || (self.due_by.is_none() && now >= rank_at) {
-                ranked = ledger
-                    .rank_backlog(&self.selection(), MAX_RANKED)
-                    .await?
-                    .into();
+                ranked = self.rank().await?;
+                let ranking_took = now.elapsed();
+                if let Some(log) = self.log().filter(|log| log.can_list())
+                    && ranked.len() >= MIN_ROWS
+                    && self.await_listing(&log.provider, &mut listings).await?
+                {
+                    ranked = self.rank().await?;
+                }
                 has_more = ranked.len() == usize::from(MAX_RANKED);
-                rank_at = now + self.resolver.every.max(now.elapsed() * SCAN_SHARE);
+                rank_at = Instant::now() + self.resolver.every.max(ranking_took * SCAN_SHARE);
             }
             if ranked.is_empty() && checks.is_empty() {
                 break;
@@ -96,6 +103,16 @@ impl CheckQueue {
             tokio::time::sleep(REFILL_INTERVAL).await;
         }
         Ok(())
+    }
+
+    async fn rank(&self) -> Result<VecDeque<Uuid>, LedgerError> {
+        let selection = self.selection();
+        Ok(self
+            .resolver
+            .ledger
+            .rank_backlog(&selection, MAX_RANKED)
+            .await?
+            .into())
     }
 
     /// Takes rows over until the window is full. Other processes may have taken any of them since the ranking.
@@ -164,7 +181,7 @@ impl CheckQueue {
             .filter(|_| self.step == ResolverStep::Lookup)
     }
 
-    fn selection(&self) -> BacklogSelection<'_> {
+    pub(super) fn selection(&self) -> BacklogSelection<'_> {
         let resolver = &self.resolver;
         let provider = resolver.providers.get(&*self.provider);
         let capability = provider.map_or(Capability::NONE, |p| p.adapter.capability());

@@ -21,6 +21,8 @@ pub struct ResolverReport {
     pub just_ended: u64,
     /// Notifications settled because their responses now match a rule.
     pub read_again: usize,
+    /// Notifications settled as sent because a listing of the log has them.
+    pub settled_by_listing: u64,
     /// Decisions by channel and name.
     pub verdicts: BTreeMap<String, BTreeMap<&'static str, usize>>,
     /// Decisions that lost to a concurrent one.
@@ -102,6 +104,13 @@ impl fmt::Display for ResolverReport {
                 self.read_again
             )?;
         }
+        if self.settled_by_listing > 0 {
+            writeln!(
+                f,
+                "{} settled as sent by listing the provider's log.",
+                self.settled_by_listing
+            )?;
+        }
         if self.just_ended > 0 {
             writeln!(
                 f,
@@ -114,7 +123,7 @@ impl fmt::Display for ResolverReport {
             return self.write_remaining(f);
         }
         if self.taken == 0 {
-            let more = match self.just_ended + self.read_again as u64 {
+            let more = match self.just_ended + self.settled_by_listing + self.read_again as u64 {
                 0 => "",
                 _ => " else",
             };

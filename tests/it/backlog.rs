@@ -1,6 +1,7 @@
 //! Reconciliation after a large outage.
 
 mod failing_log;
+mod listing;
 mod order;
 
 use nuncio::domain::phase::Phase;
@@ -12,10 +13,10 @@ use uuid::Uuid;
 
 use crate::harness::{Channel, Gives, Http, Sandbox, World, wait_until};
 
-/// A channel whose provider keeps its log for a day.
+/// A channel whose provider keeps its log for a day, and can only be searched row by row.
 fn logged(mut channel: Channel) -> Channel {
     channel.retention = "24h".into();
-    channel
+    channel.unlisted()
 }
 
 /// Adds rows with the keys 1 to `rows` that have been in doubt for two hours.

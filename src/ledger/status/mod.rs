@@ -8,4 +8,5 @@ pub mod health;
 pub mod missing_template;
 pub mod orphans;
 pub mod processes;
+pub mod unlisted;
 pub mod waiting;
