@@ -45,7 +45,7 @@ async fn a_channel_routes_by_country_and_never_fails_over_to_a_provider_of_anoth
     let german = Sandbox::serve(Settings::default()).await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Replay)
         .then("de", german.address)
-        .field("from", "{from}")
+        .field("from", "{{ from }}")
         .line("from = \"Shop\"");
     let mut config = world.config().channel(channel);
     let toml = config
