@@ -6,17 +6,16 @@ use axum::extract::{Query, State};
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 
-use super::Console;
 use super::page::{ConsoleError, ConsolePage};
-use super::problems::query;
-use crate::ledger::control::audit::AuditEntry;
+use super::paging::{FETCH, Pager, Paging, invalid_cursor};
+use super::{Console, links};
+use crate::ledger::control::audit::{AuditCursor, AuditEntry};
 use crate::output::format;
-
-const MAX_ROWS: u32 = 200;
 
 #[derive(Deserialize)]
 pub(super) struct AuditQuery {
     by: Option<String>,
+    after: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -25,6 +24,7 @@ struct AuditPage {
     by: Option<String>,
     most: u32,
     deeds: Vec<AuditRow>,
+    paging: Pager,
 }
 
 #[derive(Serialize)]
@@ -36,15 +36,22 @@ struct AuditRow {
 
 pub(super) async fn list(
     State(console): State<Arc<Console>>,
-    Query(AuditQuery { by }): Query<AuditQuery>,
+    Query(AuditQuery { by, after }): Query<AuditQuery>,
 ) -> Result<ConsolePage, ConsoleError> {
     let by = by.filter(|by| !by.trim().is_empty());
-    let entries = console
+    let params = by.as_deref().map(|by| ("by", by));
+    let paging = Paging::new("/decisions", params, after.as_deref());
+    let before = paging
+        .position::<String>()?
+        .map(|text| text.parse::<AuditCursor>());
+    let before = before.transpose().map_err(|_| invalid_cursor())?;
+    let mut entries = console
         .ledger
-        .audit_log(by.as_deref(), None, MAX_ROWS)
+        .audit_log(by.as_deref(), before, FETCH)
         .await?;
+    let paging = paging.cut(&mut entries, |entry| entry.cursor);
     let rows = entries.into_iter().map(|mut entry| {
-        let href = format!("/decisions?{}", query(&[("by", &entry.actor)]));
+        let href = links::href("/decisions", &[("by", &entry.actor)]);
         entry.actor = format::name(&entry.actor);
         entry.detail = format::text(&entry.detail, "");
         AuditRow { entry, href }
@@ -52,8 +59,9 @@ pub(super) async fn list(
     let page = AuditPage {
         now: console.ledger.now().await?,
         by,
-        most: MAX_ROWS,
+        most: FETCH - 1,
+        paging,
         deeds: rows.collect(),
     };
-    Ok(ConsolePage::new("audit", "Decisions", page))
+    Ok(ConsolePage::new("audit", "Decisions", page).live())
 }

@@ -4,18 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use chrono::{DateTime, TimeDelta, Utc};
+use minijinja::context;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::Console;
 use super::decide::{decision, label, lines, optional, text};
 use super::form::{AuthorizedForm, SubmittedForm};
-use super::list::{self, ListQuery, ListRow};
+use super::list::{self, ListRow};
+use super::list_query::ListQuery;
 use super::page::{ConsoleError, ConsolePage, redirect, wants_json};
+use super::paging::{PageQuery, Pager, Paging};
+use super::{Console, retry};
 use crate::domain::outcome::describe_doubt;
 use crate::import::proof::{DateOrder, ProofOptions, parse_status_definition, role, zone};
 use crate::import::region::region;
@@ -31,7 +34,6 @@ use crate::output::rich_text::RichText;
 
 const SAMPLES: usize = 3;
 const MAX_GROUPS: usize = 20;
-const MAX_LISTED_SKIPS: u32 = 50;
 
 /// How long a confirmation waits for the decision to finish before it shows the progress.
 const CONFIRM_WAIT: Duration = Duration::from_secs(2);
@@ -51,6 +53,7 @@ struct PlanPage<'a> {
     reason: &'a str,
     count: usize,
     question: String,
+    action_label: String,
     consequence: String,
     /// A recipient may get a duplicate, or nothing.
     risky: bool,
@@ -76,6 +79,7 @@ struct ProgressPage<'a> {
     left: u32,
     now: DateTime<Utc>,
     untouched: Vec<SkippedRow>,
+    paging: Pager,
     under_way: bool,
 }
 
@@ -92,6 +96,14 @@ pub(super) async fn prepare(
     State(console): State<Arc<Console>>,
     AuthorizedForm(form): AuthorizedForm,
 ) -> Result<ConsolePage, ConsoleError> {
+    let retry = retry::bulk_form(&form);
+    match plan_page(&console, &form).await {
+        Ok(page) => Ok(page.with_context(context! { retry })),
+        Err(error) => Err(error.with_form("bulk", retry)),
+    }
+}
+
+async fn plan_page(console: &Console, form: &SubmittedForm) -> Result<ConsolePage, ConsoleError> {
     let query = ListQuery::parse(form.fields())?;
     let filter = query.filter(&console.names)?;
     if filter.channel.is_none() {
@@ -102,12 +114,12 @@ pub(super) async fn prepare(
     let request = BulkRequest {
         filter,
         action: match form.get("decision") {
-            Some("proof_file") => BulkAction::ByFile(proof_file(&form)?),
-            _ => BulkAction::All(decision(&form, None)?),
+            Some("proof_file") => BulkAction::ByFile(proof_file(form)?),
+            _ => BulkAction::All(decision(form, None)?),
         },
         again: form.get("again").is_some(),
         by: form.user.name.clone(),
-        reason: text(&form, "reason", "The reason")?,
+        reason: text(form, "reason", "The reason")?,
     };
     let plan = bulk::plan(&console.ledger, &console.names, &request).await?;
     plan.require_complete_file()?;
@@ -142,6 +154,7 @@ pub(super) async fn prepare(
         reason: &plan.reason,
         count: plan.changes.len(),
         question: plan.question(),
+        action_label: plan.action_label(),
         consequence: plan.consequence(),
         risky: plan.count(Action::Sent) < plan.changes.len(),
         refused: plan.refusals(label),
@@ -209,7 +222,7 @@ pub(super) async fn confirm(
     // A repeated request only shows the progress.
     let _ = tokio::time::timeout(CONFIRM_WAIT, task).await;
     if wants_json(&headers) {
-        return Ok(console.progress(id).await?.into_response());
+        return Ok(console.progress(id, None).await?.into_response());
     }
     Ok(redirect(&format!("/decisions/{id}")))
 }
@@ -217,8 +230,9 @@ pub(super) async fn confirm(
 pub(super) async fn show(
     State(console): State<Arc<Console>>,
     Path(id): Path<i64>,
+    Query(page): Query<PageQuery>,
 ) -> Result<ConsolePage, ConsoleError> {
-    console.progress(id).await
+    console.progress(id, page.after.as_deref()).await
 }
 
 impl Console {
@@ -247,11 +261,13 @@ impl Console {
         })
     }
 
-    async fn progress(&self, id: i64) -> Result<ConsolePage, ConsoleError> {
+    async fn progress(&self, id: i64, after: Option<&str>) -> Result<ConsolePage, ConsoleError> {
         let decision = self.decision(id).await?;
+        let path = format!("/decisions/{id}");
+        let paging = Paging::new(&path, [], after);
         let mut untouched = Vec::new();
         for result in [ItemResult::Moved, ItemResult::Refused] {
-            let items = self.ledger.skipped_items(id, result, MAX_LISTED_SKIPS);
+            let items = self.ledger.skipped_items(id, result, paging.limit()?);
             untouched.extend(items.await?.into_iter().map(|item| SkippedRow {
                 id: item.id,
                 key: item.key,
@@ -263,6 +279,7 @@ impl Console {
             decision: &decision,
             left: decision.left(),
             now: decision.now,
+            paging: paging.slice(&mut untouched)?,
             untouched,
             under_way: (self
                 .under_way
@@ -273,10 +290,6 @@ impl Console {
         let page = ConsolePage::new("decision", format!("Decision {id}"), page);
         let is_recent = |at| decision.now - at < MAX_REFRESH_AGE;
         let is_running = decision.left() > 0 && decision.confirmed_at.is_some_and(is_recent);
-        Ok(if is_running {
-            page.auto_refresh()
-        } else {
-            page
-        })
+        Ok(if is_running { page.in_progress() } else { page })
     }
 }

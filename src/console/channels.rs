@@ -4,26 +4,41 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Path, Query, State};
-use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
-use serde::Serialize;
+use chrono::{DateTime, Utc};
+use serde::{Deserialize, Serialize};
 
 use super::Console;
+use super::chart::Chart;
+use super::figures::FigureRow;
 use super::page::{ConsoleError, ConsolePage, NoticeQuery};
-use super::problems::{self, CHECKS, StatusProblem};
+use super::period::Period;
+use super::problem_card::StatusProblem;
+use super::problems::{self, CHECKS};
+use super::samples::{MinuteSeries, backlog_chart};
+use super::stats::DeliveryView;
+use crate::domain::stats::{Dimension, GroupKey, Totals};
 use crate::ledger::LedgerError;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::query::notifications::Filter;
 use crate::ledger::status::channel_stats::{ChannelCounts, ChannelSample, MAX_COUNTED};
+use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::pause::affected_channels;
 use crate::ops::status::outages::{PauseJson, describe_provider};
 use crate::ops::status::{StatusSection, StatusSnapshot};
 use crate::output::format;
 use crate::output::rich_text::RichText;
 
-/// The time range of the charts on the start page.
+/// The time range of the start page's samples.
 const OVERVIEW_RANGE: Duration = Duration::from_secs(3 * 3600);
 /// The time range on a channel's page: all that the ledger keeps.
 const CHANNEL_RANGE: Duration = Duration::from_secs(24 * 3600);
+
+const BY_PROVIDER: [Dimension; 2] = [Dimension::Channel, Dimension::Provider];
+
+#[derive(Deserialize)]
+pub(super) struct PeriodQuery {
+    period: Option<String>,
+}
 
 #[derive(Serialize)]
 struct StartPage<'a> {
@@ -34,6 +49,8 @@ struct StartPage<'a> {
     troubles: Vec<StatusProblem>,
     looked_at: &'static [&'static str],
     channels: Vec<ChannelView<'a>>,
+    delivery: DeliveryView,
+    groups: Vec<FigureRow>,
 }
 
 #[derive(Serialize)]
@@ -41,6 +58,9 @@ struct ChannelPage<'a> {
     #[serde(flatten)]
     channel: ChannelView<'a>,
     can_stop: Vec<PauseControl<'a>>,
+    delivery: DeliveryView,
+    groups: Vec<FigureRow>,
+    backlog: Chart,
 }
 
 /// The channel or one of its providers, as something to pause, resume or test.
@@ -64,7 +84,7 @@ struct ChannelView<'a> {
     most: i64,
     a_minute: Option<i64>,
     providers: Vec<ProviderView<'a>>,
-    minutes: ChartSeries,
+    minutes: MinuteSeries,
 }
 
 #[derive(Serialize)]
@@ -74,16 +94,10 @@ struct ProviderView<'a> {
     paused: Option<PauseJson<'a>>,
 }
 
-#[derive(Serialize)]
-struct ChartSeries {
-    accepted: Vec<Option<i64>>,
-    waiting: Vec<Option<i64>>,
-    in_doubt: Vec<Option<i64>>,
-}
-
 pub(super) async fn start(
     State(console): State<Arc<Console>>,
     Query(query): Query<NoticeQuery>,
+    Query(PeriodQuery { period }): Query<PeriodQuery>,
 ) -> Result<ConsolePage, ConsoleError> {
     let notice = match query.done.as_deref() {
         Some("paused") => {
@@ -96,13 +110,16 @@ pub(super) async fn start(
         Some("not-paused") => Some("The pause had already ended."),
         _ => None,
     };
-    Ok(console.start(notice.map(Into::into)).await?)
+    let period = Period::parse(period.as_deref())?;
+    Ok(console.start(notice.map(Into::into), period).await?.live())
 }
 
 pub(super) async fn one(
     State(console): State<Arc<Console>>,
     Path(name): Path<String>,
+    Query(PeriodQuery { period }): Query<PeriodQuery>,
 ) -> Result<ConsolePage, ConsoleError> {
+    let period = Period::parse(period.as_deref())?;
     let sections = [StatusSection::Outages, StatusSection::Channels];
     let status = console.status(&sections).await?;
     let Some(channel) = status.channels.iter().find(|one| one.channel == name) else {
@@ -110,7 +127,14 @@ pub(super) async fn one(
             "This process's configuration has no such channel.",
         ));
     };
-    let minutes = console.ledger.channel_samples(CHANNEL_RANGE).await?;
+    let mut minutes = console.ledger.channel_samples(CHANNEL_RANGE).await?;
+    minutes.retain(|minute| minute.channel == name);
+    let scope = GroupKey {
+        channel: Some(name.clone()),
+        ..GroupKey::default()
+    };
+    let mut delivery = console.delivery(&scope, &BY_PROVIDER, period).await?;
+    delivery.periods = period.tabs(&format!("/channels/{name}"), &[]);
     let providers = console.names.providers_of(&name).iter();
     let providers = providers.map(|provider| (PauseTarget::Provider, provider));
     let targets = std::iter::once((PauseTarget::Channel, &name)).chain(providers);
@@ -124,16 +148,23 @@ pub(super) async fn one(
     let page = ChannelPage {
         channel: console.channel_view(channel, &status, &minutes, CHANNEL_RANGE),
         can_stop: controls.collect(),
+        groups: provider_rows(&delivery, std::slice::from_ref(&name), &console.names),
+        backlog: backlog_chart(&minutes, period, channel.now),
+        delivery,
     };
-    Ok(ConsolePage::new("channel", format::name(&name), page))
+    Ok(ConsolePage::new("channel", format::name(&name), page).live())
 }
 
 impl Console {
     /// The start page, with an optional notice about the last action.
-    pub(super) async fn start(&self, notice: Option<RichText>) -> Result<ConsolePage, LedgerError> {
+    pub(super) async fn start(
+        &self,
+        notice: Option<RichText>,
+        period: Period,
+    ) -> Result<ConsolePage, LedgerError> {
         use StatusSection::{
-            Backlogs, Channels, Events, MissingTemplates, Orphans, Outages, Processes, Quarantined,
-            Stuck,
+            Backlogs, Channels, Events, Health, MissingTemplates, Orphans, Outages, Processes,
+            Quarantined, Stuck,
         };
         let sections = [
             Outages,
@@ -145,9 +176,13 @@ impl Console {
             Orphans,
             Quarantined,
             Events,
+            Health,
         ];
         let status = self.status(&sections).await?;
         let minutes = self.ledger.channel_samples(OVERVIEW_RANGE).await?;
+        let all = GroupKey::default();
+        let mut delivery = self.delivery(&all, &BY_PROVIDER, period).await?;
+        delivery.periods = period.tabs("/", &[]);
         let problems = problems::find(&status, &self.names);
         let urgent = problems.iter().filter(|problem| problem.urgent).count();
         let title = match urgent {
@@ -158,13 +193,15 @@ impl Console {
         };
         let view = |channel| self.channel_view(channel, &status, &minutes, OVERVIEW_RANGE);
         let page = StartPage {
-            now: (status.channels.first().map(|channel| channel.now)).unwrap_or_default(),
+            now: delivery.coverage.now,
             title: &title,
             notice,
             urgent,
             troubles: problems,
             looked_at: &CHECKS,
             channels: status.channels.iter().map(view).collect(),
+            groups: provider_rows(&delivery, &self.names.channels, &self.names),
+            delivery,
         };
         Ok(ConsolePage::new("start", &title, page))
     }
@@ -192,7 +229,6 @@ impl Console {
         });
         let own: Vec<&ChannelSample> =
             (minutes.iter().filter(|one| one.channel == *channel)).collect();
-        let series = |value: fn(&ChannelSample) -> i64| series(&own, counts.now, range, value);
         ChannelView {
             counts,
             paused: outages.pause(PauseTarget::Channel, channel).map(Into::into),
@@ -201,62 +237,46 @@ impl Console {
             most: MAX_COUNTED,
             a_minute: own.last().map(|minute| minute.accepted),
             providers: providers.collect(),
-            minutes: ChartSeries {
-                accepted: series(|minute| minute.accepted),
-                waiting: series(|minute| minute.waiting),
-                in_doubt: series(|minute| minute.in_doubt + minute.parked),
-            },
+            minutes: MinuteSeries::new(&own, counts.now, range),
         }
     }
 }
 
-/// One value per minute up to `now`; `None` where no sample was recorded.
-fn series(
-    minutes: &[&ChannelSample],
-    now: DateTime<Utc>,
-    range: Duration,
-    value: fn(&ChannelSample) -> i64,
-) -> Vec<Option<i64>> {
-    let newest = now.duration_trunc(TimeDelta::minutes(1)).unwrap_or(now);
-    let count = usize::try_from(range.as_secs() / 60).unwrap_or_default();
-    let mut series = vec![None; count];
-    for minute in minutes {
-        let ago = usize::try_from((newest - minute.at).num_minutes()).unwrap_or(usize::MAX);
-        if let Some(index) = (count.checked_sub(1)).and_then(|last| last.checked_sub(ago)) {
-            series[index] = Some(value(minute));
+/// Each channel's totals, followed by those of its providers if it has had more than one.
+fn provider_rows(
+    delivery: &DeliveryView,
+    channels: &[String],
+    names: &ConfiguredNames,
+) -> Vec<FigureRow> {
+    let mut rows = Vec::new();
+    for channel in channels {
+        let configured = names.providers_of(channel).iter();
+        let mut providers: Vec<(Option<&String>, Totals)> = configured
+            .map(|name| (Some(name), Totals::default()))
+            .collect();
+        let mut total = Totals::default();
+        let groups = delivery.groups.iter();
+        for group in groups.filter(|group| group.key.channel.as_ref() == Some(channel)) {
+            total.merge(&group.totals);
+            let provider = group.key.provider.as_ref();
+            match providers.iter_mut().find(|(name, _)| *name == provider) {
+                Some((_, totals)) => totals.merge(&group.totals),
+                None if provider.is_some() => providers.push((provider, group.totals.clone())),
+                None => {}
+            }
         }
+        match &mut providers[..] {
+            [(_, only)] => *only = total,
+            _ => providers.insert(0, (None, total)),
+        }
+        rows.extend(providers.into_iter().map(|(provider, totals)| {
+            let key = GroupKey {
+                channel: Some(channel.clone()),
+                provider: provider.cloned(),
+                ..GroupKey::default()
+            };
+            delivery.row(key, totals)
+        }));
     }
-    // The current minute may not be recorded yet, which should not look like a gap.
-    if let [.., before, newest @ None] = &mut series[..] {
-        *newest = *before;
-    }
-    series
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_series_has_one_value_per_minute() {
-        let now: DateTime<Utc> = "2026-02-11T04:12:30Z".parse().expect("a time");
-        let minute = |at: &str, accepted| ChannelSample {
-            at: at.parse().expect("a time"),
-            channel: "sms".into(),
-            accepted,
-            waiting: 0,
-            in_doubt: 0,
-            parked: 0,
-        };
-        let samples = [
-            minute("2026-02-11T04:01:00Z", 9),
-            minute("2026-02-11T04:08:00Z", 1),
-            minute("2026-02-11T04:11:00Z", 2),
-        ];
-        let samples: Vec<&ChannelSample> = samples.iter().collect();
-        let five = series(&samples, now, Duration::from_secs(300), |minute| {
-            minute.accepted
-        });
-        assert_eq!(five, [Some(1), None, None, Some(2), Some(2)]);
-    }
+    rows
 }

@@ -1,26 +1,17 @@
 //! Template filters. Every filter that produces markup escapes its input.
 
-use std::fmt::Write as _;
-
 use chrono::{DateTime, Utc};
 use minijinja::value::Value;
 use minijinja::{Environment, HtmlEscape, State};
 
 use crate::output::format;
 
-/// The size of a chart in SVG units.
-const WIDTH: f64 = 360.0;
-const HEIGHT: f64 = 60.0;
-
 pub(super) fn add_to(environment: &mut Environment<'static>) {
     environment.add_filter("time", time);
     environment.add_filter("since", since);
     environment.add_filter("markup", markup);
     environment.add_filter("number", number);
-    environment.add_filter("chart", chart);
-    environment.add_filter("caption", |values: Vec<Value>, what: &str| {
-        caption(&known(&values), what)
-    });
+    environment.add_filter("money", money);
     environment.add_filter("key", |key: &str| format::key(key));
     environment.add_filter("name", |name: &str| format::name(name));
 }
@@ -87,67 +78,18 @@ fn with_code(mut text: &str) -> String {
 }
 
 /// "12,345", or "10,000+" for a count that was capped at `max`.
-fn number(value: i64, max: Option<i64>) -> String {
+pub(super) fn number(value: i64, max: Option<i64>) -> String {
     match max.filter(|max| value > *max) {
         Some(max) => format!("{}+", format::number(max)),
         None => format::number(value),
     }
 }
 
-fn known(values: &[Value]) -> Vec<Option<i64>> {
-    values.iter().map(Value::as_i64).collect()
-}
-
-/// "Waiting: 5 now, peak 10".
-fn caption(values: &[Option<i64>], what: &str) -> String {
-    let max = values.iter().flatten().copied().max().unwrap_or_default();
-    match values.iter().rev().find_map(|value| *value) {
-        Some(newest) => format!(
-            "{what}: {} now, peak {}",
-            number(newest, None),
-            number(max, None)
-        ),
-        None => format!("{what}: no data yet"),
-    }
-}
-
-/// An SVG line chart of evenly spaced values. Unknown values leave gaps.
-fn chart(values: Vec<Value>, what: &str) -> Value {
-    let values = known(&values);
-    let max = values.iter().flatten().copied().max().unwrap_or_default();
-    #[expect(clippy::cast_precision_loss, reason = "irrelevant for a chart")]
-    let point = |index: usize, value: i64| {
-        let x = index as f64 * WIDTH / values.len().saturating_sub(1).max(1) as f64;
-        let y = HEIGHT - 1.0 - value as f64 * (HEIGHT - 2.0) / max.max(1) as f64;
-        (x, y)
-    };
-    let (mut line, mut area, mut began) = (String::new(), String::new(), None);
-    let end = |area: &mut String, began: &mut Option<f64>, x: f64| {
-        if let Some(began) = began.take() {
-            let _ = write!(area, "L{x:.1} {HEIGHT}L{began:.1} {HEIGHT}Z");
-        }
-    };
-    let mut last = 0.0;
-    for (index, value) in values.iter().enumerate() {
-        let Some(value) = *value else {
-            end(&mut area, &mut began, last);
-            continue;
-        };
-        let (x, y) = point(index, value);
-        let step = if began.is_some() { 'L' } else { 'M' };
-        began.get_or_insert(x);
-        let _ = write!(line, "{step}{x:.1} {y:.1}");
-        let _ = write!(area, "{step}{x:.1} {y:.1}");
-        last = x;
-    }
-    end(&mut area, &mut began, last);
-    let label = caption(&values, what);
-    let label = HtmlEscape(&label);
-    Value::from_safe_string(format!(
-        "<svg class=\"chart\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" preserveAspectRatio=\"none\" role=\"img\" \
-         aria-label=\"{label}\"><title>{label}</title><path class=\"area\" d=\"{area}\"/>\
-         <path class=\"line\" d=\"{line}\"/></svg>"
-    ))
+/// An amount in millionths: "1,234.50", or "0.0079" if it is less than one.
+fn money(micros: i64) -> String {
+    let amount = micros as f64 / 1e6;
+    let decimals = if amount.abs() < 1.0 { 4 } else { 2 };
+    format::number(format!("{amount:.decimals$}"))
 }
 
 #[cfg(test)]
@@ -212,19 +154,5 @@ mod tests {
         }
         assert_eq!(number(1_234_567, None), "1,234,567");
         assert_eq!(number(-1000, None), "-1,000");
-    }
-
-    #[test]
-    fn a_chart_has_gaps_for_unknown_values_and_escapes_its_label() {
-        let chart = rendered(
-            "{{ values|chart('<i>') }}",
-            json!({ "values": [0, 10, null, 5] }),
-        );
-        assert!(
-            chart.contains("d=\"M0.0 59.0L120.0 1.0M360.0 30.0\""),
-            "{chart}"
-        );
-        assert!(chart.contains("&lt;i&gt;: 5 now, peak 10"), "{chart}");
-        assert!(rendered("{{ []|chart('x') }}", json!({})).contains("no data yet"));
     }
 }

@@ -6,23 +6,28 @@ use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use chrono::{DateTime, Utc};
+use minijinja::context;
+use minijinja::value::Serde;
 use serde::{Deserialize, Serialize};
 
 use super::Console;
+use super::decide::invalid;
 use super::form::SubmittedForm;
 use super::list;
 use super::page::{ConsoleError, ConsolePage, redirect, wants_json};
-use crate::import::region::Regions;
+use super::paging::{Pager, Paging};
+use crate::import::region::{Regions, region};
 use crate::ledger::query::notifications::Filter;
 use crate::ops::explain;
 use crate::ops::find::{FindRequest, RecipientReport, find};
 
-/// A search is for one notification, so there is no paging.
-const MAX_ROWS: u32 = 100;
-
 #[derive(Deserialize)]
 pub(super) struct SearchQuery {
-    q: Option<String>,
+    #[serde(default)]
+    q: String,
+    /// For a phone number without a country code.
+    region: Option<String>,
+    after: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -30,6 +35,7 @@ struct FoundPage<'a> {
     now: DateTime<Utc>,
     wanted: &'a str,
     rows: Vec<list::ListRow<'a>>,
+    paging: Pager,
 }
 
 #[derive(Serialize)]
@@ -38,16 +44,16 @@ struct RecipientPage {
     conclusion: Vec<String>,
     #[serde(flatten)]
     report: RecipientReport,
+    paging: Pager,
 }
 
 /// For links. The search form uses POST, because a recipient in a URL ends up in browser histories and logs.
 pub(super) async fn by_address(
     State(console): State<Arc<Console>>,
-    Query(wanted): Query<SearchQuery>,
+    Query(query): Query<SearchQuery>,
     headers: HeaderMap,
 ) -> Result<Response, ConsoleError> {
-    let wanted = wanted.q.unwrap_or_default();
-    console.find(wanted.trim(), wants_json(&headers)).await
+    console.find(&query, wants_json(&headers)).await
 }
 
 pub(super) async fn by_form(
@@ -55,12 +61,28 @@ pub(super) async fn by_form(
     headers: HeaderMap,
     form: SubmittedForm,
 ) -> Result<Response, ConsoleError> {
-    let wanted = form.get("q").unwrap_or_default();
-    console.find(wanted, wants_json(&headers)).await
+    let field = |name| form.get(name).map(str::to_owned);
+    let query = SearchQuery {
+        q: field("q").unwrap_or_default(),
+        region: field("region"),
+        after: field("after"),
+    };
+    console.find(&query, wants_json(&headers)).await
 }
 
 impl Console {
-    async fn find(&self, wanted: &str, as_json: bool) -> Result<Response, ConsoleError> {
+    async fn find(&self, query: &SearchQuery, as_json: bool) -> Result<Response, ConsoleError> {
+        let wanted = query.q.trim();
+        let params = [
+            Some(("q", wanted)),
+            query.region.as_deref().map(|code| ("region", code)),
+        ];
+        let paging = Paging::new(
+            "/find",
+            params.into_iter().flatten(),
+            query.after.as_deref(),
+        );
+        let search = context! { q => Serde(wanted), region => Serde(&query.region) };
         let mut rows = Vec::new();
         if !wanted.is_empty() {
             rows = explain::rows(&self.ledger, &self.names, wanted, None).await?;
@@ -70,12 +92,15 @@ impl Console {
                 ids: Some(self.ledger.find_by_provider_id(wanted).await?),
                 ..Filter::default()
             };
-            rows = self.ledger.rows(&these, MAX_ROWS).await?;
+            rows = self.ledger.rows(&these, paging.limit()?).await?;
         }
-        if rows.is_empty()
-            && let Some(page) = self.recipient_page(wanted).await?
+        let region = query.region.as_deref().map(region).transpose();
+        let region = region.map_err(|error| invalid("region", &error))?;
+        let recipient = Regions::select(region, None, &self.names).search(wanted, "its region");
+        if let (Ok(to), true) = (&recipient, rows.is_empty())
+            && let Some(page) = self.recipient_page(to, &paging).await?
         {
-            return Ok(page.into_response());
+            return Ok(page.with_context(context! { search }).into_response());
         }
         if let ([only], false) = (&rows[..], as_json) {
             return Ok(redirect(&format!("/notifications/{}", only.id)));
@@ -84,30 +109,43 @@ impl Console {
             Some(row) => row.now,
             None => self.ledger.now().await?,
         };
-        let rows = rows.iter().map(list::row).collect();
-        Ok(ConsolePage::new("found", "Find", FoundPage { now, wanted, rows }).into_response())
+        let page = FoundPage {
+            now,
+            wanted,
+            paging: paging.slice(&mut rows)?,
+            rows: rows.iter().map(list::row).collect(),
+        };
+        let is_numeric = wanted.chars().all(|c| !c.is_alphabetic()) && !wanted.is_empty();
+        let number_error = Serde(recipient.err().filter(|_| is_numeric));
+        let page = ConsolePage::new("found", "Find", page);
+        Ok((page.with_context(context! { search, number_error })).into_response())
     }
 
-    /// The recipient's notifications, if `wanted` is a number or an address that the ledger knows.
-    async fn recipient_page(&self, wanted: &str) -> Result<Option<ConsolePage>, ConsoleError> {
-        let Ok(to) = Regions::select(None, None, &self.names).search(wanted, "") else {
-            return Ok(None);
-        };
+    /// The notifications of a canonical recipient, if the ledger knows it.
+    async fn recipient_page(
+        &self,
+        to: &str,
+        paging: &Paging<'_>,
+    ) -> Result<Option<ConsolePage>, ConsoleError> {
         let request = FindRequest {
-            to,
+            to: to.to_owned(),
             since: None,
             until: None,
-            limit: MAX_ROWS,
+            limit: paging.limit()?,
             all_histories: false,
         };
-        let report = find(&self.ledger, request).await?;
+        let mut report = find(&self.ledger, request).await?;
         if report.is_empty() {
             return Ok(None);
         }
+        let conclusion = report.conclusion();
+        let paging = paging.slice(&mut report.notifications)?;
+        report.more = paging.after.is_some();
         let page = RecipientPage {
             now: self.ledger.now().await?,
-            conclusion: report.conclusion(),
+            conclusion,
             report,
+            paging,
         };
         Ok(Some(ConsolePage::new("person", "Recipient", page)))
     }

@@ -16,16 +16,19 @@ use super::upload::{self, UploadedFile};
 use crate::section::values::unknown_name;
 
 /// The allowed form fields. Others are rejected, since a misspelled field would look like an omitted one.
-const FIELDS: [&str; 41] = [
+const FIELDS: [&str; 44] = [
+    "after",
     "again",
     "as_new",
     "attempt",
     "cause",
     "channel",
+    "country",
     "decision",
     "delivery",
     "encoding",
     "end",
+    "error",
     "expect",
     "file",
     "form",
@@ -67,7 +70,7 @@ pub(super) struct SubmittedForm {
     pub(super) file: Option<UploadedFile>,
 }
 
-/// An [`SubmittedForm`] from a user with the `act` role.
+/// A [`SubmittedForm`] from a user with the `act` role.
 pub(super) struct AuthorizedForm(pub(super) SubmittedForm);
 
 impl SubmittedForm {

@@ -28,9 +28,9 @@ pub(super) const SCRIPT: &str = "/console.js";
 pub(super) const ICON: &str = "/console.svg";
 const ASSETS: [&str; 3] = [STYLE, SCRIPT, ICON];
 
-/// The Content Security Policy: only the assets above, no framing, and forms submit to this origin only.
-const CSP: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; form-action 'self'; \
-                      base-uri 'none'; frame-ancestors 'none'";
+/// The Content Security Policy: only the assets above, no framing, and requests go to this origin only.
+const CSP: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; \
+                   form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 const SECURITY_HEADERS: [(HeaderName, &str); 7] = [
     (CONTENT_SECURITY_POLICY, CSP),

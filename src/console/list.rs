@@ -2,126 +2,33 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{Query, State};
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
+use minijinja::context;
+use minijinja::value::Serde;
 use serde::Serialize;
 use serde_json::Value;
+use uuid::Uuid;
 
-use super::Console;
-use super::decide::invalid;
+use super::list_query::{ListQuery, url_fields};
 use super::page::{ConsoleError, ConsolePage};
-use super::problems::href;
+use super::paging::{FETCH, Pager, Paging};
+use super::retry::form_values;
+use super::{Console, links};
 use crate::domain::outcome::{Doubt, describe_doubt};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
-use crate::ledger::query::notifications::{Filter, Moment};
+use crate::ledger::query::notifications::{Filter, Moment, RowPosition};
 use crate::ledger::query::row::Row;
 use crate::ledger::query::stuck::StuckGroup;
 use crate::ledger::status::orphans::ConfiguredNames;
-use crate::ops::filter::{self, FilterField, NOTIFICATIONS};
 use crate::ops::json::RowJson;
 use crate::output::format;
 use crate::section::values::unknown_name;
 
-/// Enough rows to show what they have in common.
-const MAX_ROWS: u32 = 100;
-
-/// The default period for final notifications, of which there can be millions a day.
-const DEFAULT_PERIOD: Duration = Duration::from_secs(3600);
-
-/// The filter fields that a URL may have. A recipient would stay in the browser's history: the search page takes those.
-fn url_fields() -> impl Iterator<Item = (String, &'static FilterField)> {
-    let fields = filter::fields(NOTIFICATIONS).filter(|field| field.flag != "to");
-    fields.map(|field| (field.flag.replace('-', "_"), field))
-}
-
-/// The filter in a URL or form. Without a phase or delivery status it selects stuck notifications.
-#[derive(Default)]
-pub(super) struct ListQuery {
-    /// Names and values as they were typed.
-    given: Vec<(String, String)>,
-    typed: Filter,
-}
-
-impl ListQuery {
-    /// Ignores empty and unknown fields.
-    pub(super) fn parse<'f>(
-        fields: impl Iterator<Item = (&'f str, &'f str)>,
-    ) -> Result<Self, ConsoleError> {
-        let mut query = Self::default();
-        for (name, value) in fields.map(|(name, value)| (name, value.trim())) {
-            let field = url_fields().find(|(known, _)| known == name);
-            if let Some((name, field)) = field.filter(|_| !value.is_empty()) {
-                (field.set)(&mut query.typed, value).map_err(|error| invalid(&name, &error))?;
-                query.given.push((name, value.to_owned()));
-            }
-        }
-        Ok(query)
-    }
-
-    /// The URL of the list.
-    pub(super) fn href(&self) -> String {
-        let given = self.given.iter().map(|(name, value)| (&**name, &**value));
-        href(&given.collect::<Vec<_>>())
-    }
-
-    /// The filter to query with.
-    pub(super) fn filter(&self, names: &ConfiguredNames) -> Result<Filter, ConsoleError> {
-        let mut filter = filter::normalize(self.typed.clone(), names)?;
-        filter.stuck = filter.phases.is_empty() && filter.deliveries.is_empty();
-        if self.is_recent_only() {
-            filter.since = Some(Moment::Ago(DEFAULT_PERIOD));
-        }
-        Ok(filter)
-    }
-
-    /// Whether the default period applies.
-    fn is_recent_only(&self) -> bool {
-        let (phases, deliveries) = (&self.typed.phases, &self.typed.deliveries);
-        let includes_final = phases.iter().any(|phase| phase.is_final())
-            || (phases.is_empty() && !deliveries.is_empty());
-        includes_final && self.typed.since.is_none()
-    }
-
-    /// The typed values for the form. Only `metadata` is a list.
-    fn form_values(&self) -> BTreeMap<&str, Value> {
-        let all = |name| self.given.iter().filter(move |(other, _)| other == name);
-        let values = self.given.iter().map(|(name, value)| match &**name {
-            "metadata" => (&**name, all(name).map(|(_, value)| &**value).collect()),
-            _ => (&**name, Value::from(&**value)),
-        });
-        values.collect()
-    }
-
-    /// The decisions that are possible for this list.
-    fn decisions(&self) -> Vec<&'static str> {
-        let phases = &self.typed.phases;
-        let has = |phase| phases.contains(&phase);
-        if !self.typed.deliveries.is_empty() {
-            return match phases.is_empty() || has(Phase::Sent) {
-                true => vec!["resend"],
-                false => Vec::new(),
-            };
-        }
-        let mut all = Vec::new();
-        if phases.is_empty() || has(Phase::Parked) || has(Phase::Sending) {
-            all.push("sent");
-            if phases.is_empty() || has(Phase::Parked) {
-                all.push("resend");
-            }
-            all.push("close");
-        }
-        if has(Phase::Failed) && !has(Phase::Parked) {
-            all.push("resend");
-        }
-        if has(Phase::Queued) {
-            all.push("cancel");
-        }
-        all
-    }
-}
+/// The fields of a [`RowPosition`].
+type SortKey = (DateTime<Utc>, DateTime<Utc>, Uuid);
 
 #[derive(Serialize)]
 struct ListPage<'a> {
@@ -137,6 +44,7 @@ struct ListPage<'a> {
     count: Option<i64>,
     rows: Vec<ListRow<'a>>,
     more: bool,
+    paging: Pager,
     decisions: Vec<&'a str>,
     decide_on: Option<&'a str>,
 }
@@ -157,18 +65,27 @@ pub(super) async fn list(
     State(console): State<Arc<Console>>,
     Query(fields): Query<Vec<(String, String)>>,
 ) -> Result<ConsolePage, ConsoleError> {
-    let known: Vec<String> = url_fields().map(|(name, _)| name).collect();
-    if let Some((unknown, _)) = fields.iter().find(|(name, _)| !known.contains(name)) {
-        let known = known.iter().map(String::as_str);
-        return Err(ConsoleError::bad_request(unknown_name(
-            "filter", unknown, known,
-        )));
-    }
-    let query = ListQuery::parse(fields.iter().map(|(name, value)| (&**name, &**value)))?;
-    let filter = query.filter(&console.names)?;
-    let mut rows = console.ledger.rows(&filter, MAX_ROWS + 1).await?;
-    let more = rows.len() > MAX_ROWS as usize;
-    rows.truncate(MAX_ROWS as usize);
+    let (cursors, fields): (Vec<_>, Vec<_>) = (fields.iter())
+        .map(|(name, value)| (&**name, &**value))
+        .partition(|(name, _)| *name == "after");
+    let with_form = |error: ConsoleError| {
+        let form = context! {
+            wanted => Serde(form_values(fields.iter().copied())),
+            phases => Serde(Phase::ALL.map(Phase::as_str)),
+            deliveries => Serde(Delivery::ALL.map(Delivery::as_str)),
+            channels => Serde(&console.names.channels),
+            expanded => true,
+        };
+        error.with_form("filter", form)
+    };
+    let query = parse(&fields).map_err(with_form)?;
+    let filter = query.filter(&console.names).map_err(with_form)?;
+    let cursor = cursors.first().map(|(_, cursor)| *cursor);
+    let paging = Paging::new("/list", query.fields(), cursor);
+    let page_filter = starting_after(filter.clone(), paging.position()?);
+    let mut rows = console.ledger.rows(&page_filter, FETCH).await?;
+    let paging = paging.cut(&mut rows, sort_key);
+    let is_partial = !paging.is_only_page();
     let groups = match filter.stuck {
         true => console.ledger.stuck_groups(&filter).await?,
         false => Vec::new(),
@@ -181,9 +98,9 @@ pub(super) async fn list(
         true => Vec::new(),
         false => query.decisions(),
     };
-    let title = match filter.stuck {
-        true => "What is stuck",
-        false => "Notifications",
+    let (title, section) = match filter.stuck {
+        true => ("What is stuck", "stuck"),
+        false => ("Notifications", "list"),
     };
     let page = ListPage {
         now,
@@ -194,17 +111,58 @@ pub(super) async fn list(
         deliveries: &Delivery::ALL.map(Delivery::as_str),
         channels: &console.names.channels,
         groups: groups.iter().map(group).collect(),
-        count: match (filter.stuck, more) {
+        count: match (filter.stuck, is_partial) {
             (true, _) => Some(groups.iter().map(|one| one.parked + one.past_lease).sum()),
             (false, false) => i64::try_from(rows.len()).ok(),
             (false, true) => None,
         },
         rows: rows.iter().map(row).collect(),
-        more,
+        more: paging.after.is_some(),
+        paging,
         decisions,
-        decide_on: only_channel(&filter, &groups, &rows, more, &console.names),
+        decide_on: only_channel(&filter, &groups, &rows, is_partial, &console.names),
     };
-    Ok(ConsolePage::new("list", title, page))
+    Ok(ConsolePage::new("list", title, page)
+        .in_section(section)
+        .live())
+}
+
+/// Rejects unknown fields, since a misspelled filter would select too much.
+fn parse(fields: &[(&str, &str)]) -> Result<ListQuery, ConsoleError> {
+    let known: Vec<String> = url_fields().map(|(name, _)| name).collect();
+    let known: Vec<&str> = known.iter().map(String::as_str).collect();
+    match fields.iter().find(|(name, _)| !known.contains(name)) {
+        Some((name, _)) => Err(ConsoleError::bad_request(unknown_name(
+            "filter", name, known,
+        ))),
+        None => ListQuery::parse(fields.iter().copied()),
+    }
+}
+
+fn sort_key(row: &Row) -> SortKey {
+    let doubt_since = row.doubt_since.or(row.due_at).or(row.last_request_at);
+    (
+        doubt_since.unwrap_or(row.accepted_at),
+        row.accepted_at,
+        row.id,
+    )
+}
+
+fn starting_after(mut filter: Filter, last: Option<SortKey>) -> Filter {
+    let Some((doubt_since, accepted_at, id)) = last else {
+        return filter;
+    };
+    filter.after = Some(RowPosition {
+        doubt_since,
+        accepted_at,
+        id,
+    });
+    if !filter.stuck {
+        // Lets the index scan start at the cursor, so that late pages are as fast as the first.
+        let end = accepted_at.checked_add_signed(TimeDelta::microseconds(1));
+        filter.until = end.map(Moment::At).or(filter.until);
+    }
+    filter
 }
 
 /// The channel for a bulk decision: the selected one, or the only one in the list.
@@ -212,13 +170,13 @@ fn only_channel<'a>(
     filter: &'a Filter,
     groups: &'a [StuckGroup],
     rows: &'a [Row],
-    more: bool,
+    is_partial: bool,
     names: &'a ConfiguredNames,
 ) -> Option<&'a str> {
     if let Some(channel) = &filter.channel {
         return Some(channel);
     }
-    let mut found: Vec<&str> = match (filter.stuck, more) {
+    let mut found: Vec<&str> = match (filter.stuck, is_partial) {
         (true, _) => groups.iter().map(|group| &*group.channel).collect(),
         (false, false) => rows.iter().map(|row| &*row.channel).collect(),
         (false, true) => names.channels.iter().map(String::as_str).collect(),
@@ -241,7 +199,7 @@ fn group(group: &StuckGroup) -> StuckGroupRow<'_> {
         parked: group.parked,
         past_lease: group.past_lease,
         oldest: group.oldest,
-        href: href(&[
+        href: links::list(&[
             ("channel", channel),
             ("provider", provider),
             ("cause", cause),
@@ -267,62 +225,4 @@ pub(super) fn row(row: &Row) -> ListRow<'_> {
     };
     let row = row.into();
     ListRow { row, why }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    fn query(fields: &[(&str, &str)]) -> ListQuery {
-        let query = ListQuery::parse(fields.iter().copied());
-        query.unwrap_or_else(|_| panic!("{fields:?} cannot be read"))
-    }
-
-    #[test]
-    fn a_list_offers_the_decisions_that_its_phases_allow() {
-        for (fields, expected) in [
-            (&[("channel", "sms")][..], &["sent", "resend", "close"][..]),
-            (&[("phase", "parked")], &["sent", "resend", "close"]),
-            (&[("phase", "sending")], &["sent", "close"]),
-            (&[("phase", "queued")], &["cancel"]),
-            (&[("phase", "sent")], &[]),
-            (&[("phase", "failed")], &["resend"]),
-            (&[("delivery", "undelivered")], &["resend"]),
-        ] {
-            assert_eq!(query(fields).decisions(), expected, "{fields:?}");
-        }
-    }
-
-    #[test]
-    fn a_url_takes_the_filter_flags_except_for_files_and_recipients() {
-        let fields = [
-            ("phase", "queued"),
-            ("metadata", "campaign=spring"),
-            ("metadata", "team=a b"),
-            ("key_prefix", " "),
-            ("keys", "/etc/hostname"),
-            ("to", "+442079460018"),
-        ];
-        let query = query(&fields);
-        let filter = query.filter(&ConfiguredNames::default());
-        let filter = filter.unwrap_or_else(|_| panic!("it is one"));
-        assert_eq!((filter.stuck, filter.to, filter.ids), (false, None, None));
-        assert_eq!(filter.metadata.len(), 2);
-        assert_eq!(
-            json!(query.form_values()),
-            json!({ "phase": "queued", "metadata": ["campaign=spring", "team=a b"] })
-        );
-        for invalid in [
-            &[("phase", "lost")][..],
-            &[("phase", "--yes")],
-            &[("channel", "a"), ("channel", "b")],
-        ] {
-            assert!(
-                ListQuery::parse(invalid.iter().copied()).is_err(),
-                "{invalid:?}"
-            );
-        }
-    }
 }

@@ -8,22 +8,34 @@ mod audit;
 mod auth;
 mod bulk;
 mod channels;
+mod chart;
 mod csrf;
 mod decide;
+mod figures;
 mod filters;
 mod find;
 mod form;
 mod guard;
+mod links;
 mod list;
+mod list_query;
 mod login;
 mod notification;
 mod page;
+mod paging;
 mod pause;
+mod period;
+mod problem_card;
 mod problems;
 mod quarantine;
 mod queues;
+mod reconciliation;
+mod retry;
+mod samples;
 mod session;
+mod stats;
 mod suppression;
+mod templates;
 mod upload;
 mod workers;
 
@@ -67,9 +79,6 @@ const MAX_FORM_BYTES: usize = 64 << 10;
 /// Room for a provider export of 100,000 lines.
 const MAX_UPLOAD_BYTES: usize = 48 << 20;
 
-/// Each minute is recorded once; this interval misses none.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(20);
-
 /// The state that all pages share.
 pub struct Console {
     ledger: Ledger,
@@ -111,28 +120,11 @@ impl Console {
         stop: CancellationToken,
     ) -> std::io::Result<()> {
         let console = Arc::new(self);
-        let sampling = console.clone().sample_minutes(stop.clone());
         let looking = console.queues.poll(stop.clone());
         let routes = MapRequest::new(routes(console.clone()), rewrite_json_suffix as fn(_) -> _);
-        let (served, (), ()) = tokio::join!(listener.serve(routes, stop), sampling, looking);
+        let (served, ()) = tokio::join!(listener.serve(routes, stop), looking);
         console.ledger.close().await;
         served
-    }
-
-    async fn sample_minutes(self: Arc<Self>, stop: CancellationToken) {
-        let sampling = async {
-            // Only a repeated failure is logged: on the first start the tables do not exist yet.
-            let mut has_failed = false;
-            loop {
-                let result = self.ledger.record_samples(&self.names.channels).await;
-                if let (Err(error), true) = (&result, has_failed) {
-                    tracing::warn!(%error, "cannot record channel statistics");
-                }
-                has_failed = result.is_err();
-                tokio::time::sleep(SAMPLE_INTERVAL).await;
-            }
-        };
-        stop.run_until_cancelled(sampling).await;
     }
 }
 
@@ -143,6 +135,9 @@ fn routes(console: Arc<Console>) -> Router {
     Router::new()
         .route("/", get(channels::start))
         .route("/channels/{name}", get(channels::one))
+        .route("/stats", get(stats::show))
+        .route("/reconciliation", get(reconciliation::list))
+        .route("/reconciliation/{provider}", get(reconciliation::show))
         .route("/list", get(list::list))
         .route("/find", get(find::by_address).post(find::by_form))
         .route("/notifications/{id}", get(notification::show))

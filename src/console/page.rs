@@ -1,64 +1,41 @@
 //! Pages and error responses. A page is one serializable value, returned as JSON or rendered through a template.
 
-use std::sync::LazyLock;
-
 use axum::http::header::{ACCEPT, CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use minijinja::context;
 use minijinja::value::Serde;
-use minijinja::{AutoEscape, Environment, context};
 use serde::{Deserialize, Serialize};
 
 use super::auth::{AuthMethod, ConsoleUser};
-use super::filters;
+use super::templates::render;
 use crate::config::console::ConsoleRole;
 use crate::ledger::LedgerError;
 use crate::ops::OpsError;
 
-/// The templates, by name.
-const PAGES: [(&str, &str); 16] = [
-    ("frame", include_str!("pages/frame.html")),
-    ("login", include_str!("pages/login.html")),
-    ("refusal", include_str!("pages/refusal.html")),
-    ("start", include_str!("pages/start.html")),
-    ("channel", include_str!("pages/channel.html")),
-    ("list", include_str!("pages/list.html")),
-    ("notification", include_str!("pages/notification.html")),
-    ("plan", include_str!("pages/plan.html")),
-    ("decision", include_str!("pages/decision.html")),
-    ("person", include_str!("pages/person.html")),
-    ("workers", include_str!("pages/workers.html")),
-    ("found", include_str!("pages/found.html")),
-    ("quarantine", include_str!("pages/quarantine.html")),
-    ("quarantined", include_str!("pages/quarantined.html")),
-    ("suppression", include_str!("pages/suppression.html")),
-    ("audit", include_str!("pages/audit.html")),
-];
-
-static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
-    let mut environment = Environment::new();
-    environment.set_auto_escape_callback(|_| AutoEscape::Html);
-    filters::add_to(&mut environment);
-    for (name, source) in PAGES {
-        // A unit test checks that every template compiles.
-        if let Err(error) = environment.add_template(name, source) {
-            tracing::error!(name, %error, "cannot compile a console template");
-        }
-    }
-    environment
-});
+/// How soon the browser should update a page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Refresh {
+    Never,
+    /// It shows the current state. `console.js` updates it.
+    Live,
+    /// It shows work in progress, and reloads even without JavaScript.
+    Progress,
+}
 
 /// A page before content negotiation. It travels in the response's extensions until the guard renders it.
 #[derive(Clone, Debug)]
 pub(super) struct ConsolePage {
     pub(super) status: StatusCode,
     template: &'static str,
+    /// Selects the entry in the navigation.
+    section: &'static str,
     title: String,
     json: serde_json::Value,
     /// The same value for the template, where rich text keeps its timestamps.
     context: minijinja::Value,
-    /// Work is in progress, so the browser should reload soon.
-    again: bool,
+    refresh: Refresh,
 }
 
 impl ConsolePage {
@@ -70,15 +47,33 @@ impl ConsolePage {
         Self {
             status: StatusCode::OK,
             template,
+            section: template,
             title: title.into(),
             json: serde_json::to_value(&value).unwrap_or_default(),
             context: Serde(&value).into(),
-            again: false,
+            refresh: Refresh::Never,
         }
     }
 
-    pub(super) fn auto_refresh(mut self) -> Self {
-        self.again = true;
+    /// Only for responses to GET, since the browser requests the same URL again.
+    pub(super) fn live(mut self) -> Self {
+        self.refresh = Refresh::Live;
+        self
+    }
+
+    pub(super) fn in_progress(mut self) -> Self {
+        self.refresh = Refresh::Progress;
+        self
+    }
+
+    pub(super) fn in_section(mut self, section: &'static str) -> Self {
+        self.section = section;
+        self
+    }
+
+    /// Adds values for the template that are not part of the JSON.
+    pub(super) fn with_context(mut self, extra: minijinja::Value) -> Self {
+        self.context = context! { ..extra, ..self.context };
         self
     }
 
@@ -99,7 +94,7 @@ impl ConsolePage {
             may_act => user.is_some_and(ConsoleUser::may_act),
             has_to_say => user.is_some_and(|user| user.by == AuthMethod::Machine),
         };
-        let body = rendered(
+        let body = render(
             self.template,
             context! { ..session.clone(), ..self.context },
         );
@@ -107,13 +102,14 @@ impl ConsolePage {
             let frame = context! {
                 body,
                 path,
+                section => self.section,
                 title => self.title,
-                again => self.again,
+                refresh => Serde(self.refresh),
                 operator => Serde(user.map(|user| &user.name)),
                 can_log_out => user.is_some_and(|user| user.by == AuthMethod::Cookie),
                 ..session
             };
-            rendered("frame", frame)
+            render("frame", frame)
         });
         let kind = HeaderValue::from_static("text/html; charset=utf-8");
         match framed {
@@ -126,8 +122,9 @@ impl ConsolePage {
     }
 }
 
-fn rendered(template: &str, context: minijinja::Value) -> Result<String, minijinja::Error> {
-    TEMPLATES.get_template(template)?.render(context)
+/// For `skip_serializing_if`, on fields that only templates need.
+pub(super) fn is_json<T>(_: &T) -> bool {
+    !minijinja::value::serializing_for_value()
 }
 
 /// Selects a notice about the last action. It is a code, so that a crafted URL cannot put text on the page.
@@ -161,12 +158,24 @@ pub(super) fn redirect(path: &str) -> Response {
 pub(super) struct ConsoleError {
     status: StatusCode,
     detail: String,
+    /// The name and context of a component that lets the operator correct the request.
+    form: Option<(&'static str, minijinja::Value)>,
 }
 
 impl ConsoleError {
     pub(super) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
         let detail = detail.into();
-        Self { status, detail }
+        Self {
+            status,
+            detail,
+            form: None,
+        }
+    }
+
+    /// Shows a form below the message, if the request was at fault.
+    pub(super) fn with_form(mut self, part: &'static str, context: minijinja::Value) -> Self {
+        self.form = (self.status == StatusCode::BAD_REQUEST).then_some((part, context));
+        self
     }
 
     pub(super) fn not_found(detail: &str) -> Self {
@@ -226,7 +235,9 @@ impl IntoResponse for ConsoleError {
             title,
             detail: &self.detail,
         };
+        let (retry_part, retry) = self.form.unwrap_or_default();
         let mut response = ConsolePage::new("refusal", title, value)
+            .with_context(context! { retry_part, retry })
             .with_status(self.status)
             .into_response();
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
@@ -240,17 +251,5 @@ impl IntoResponse for ConsoleError {
 impl ConsoleUser {
     pub(super) fn may_act(&self) -> bool {
         self.role == ConsoleRole::Act
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_template_compiles() {
-        for (name, _) in PAGES {
-            assert!(TEMPLATES.get_template(name).is_ok(), "{name}");
-        }
     }
 }

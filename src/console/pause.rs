@@ -11,6 +11,7 @@ use super::Console;
 use super::decide::{operator_name, optional, text};
 use super::form::{AuthorizedForm, SubmittedForm};
 use super::page::{ConsoleError, ConsolePage, redirect, wants_json};
+use super::period::Period;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ops::pause::PausePlan;
 use crate::ops::{providers, time};
@@ -65,7 +66,7 @@ pub(super) async fn test(
             format!("Provider {name} is being tested. The overview will show the result.").into()
         }
     };
-    Ok(console.start(Some(notice)).await?)
+    Ok(console.start(Some(notice), Period::default()).await?)
 }
 
 fn target(form: &SubmittedForm) -> Result<(PauseTarget, &str), ConsoleError> {
@@ -84,7 +85,10 @@ async fn respond(
     done: &str,
 ) -> Result<Response, ConsoleError> {
     match wants_json(headers) {
-        true => Ok(console.start(None).await?.into_response()),
+        true => Ok(console
+            .start(None, Period::default())
+            .await?
+            .into_response()),
         false => Ok(redirect(&format!("/?done={done}"))),
     }
 }

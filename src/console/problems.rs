@@ -1,8 +1,9 @@
 //! Turns a status snapshot into the start page's list of problems, each with a next step.
 
-use serde::Serialize;
-use url::form_urlencoded::Serializer;
+use std::fmt::Display;
 
+use super::problem_card::StatusProblem;
+use super::{filters, links};
 use crate::broker::queue_depth::QueueDepth;
 use crate::domain::outcome::{Doubt, describe_doubt};
 use crate::ledger::control::breakers::UnavailableProvider;
@@ -25,7 +26,7 @@ use crate::output::rich_text::{RichText, text};
 const LATE_EVENT_SECONDS: u64 = 60;
 
 /// What [`find`] checks, as shown to operators.
-pub(super) const CHECKS: [&str; 8] = [
+pub(super) const CHECKS: [&str; 12] = [
     "notifications in doubt or parked",
     "overdue notifications",
     "unavailable providers and pauses",
@@ -34,52 +35,11 @@ pub(super) const CHECKS: [&str; 8] = [
     "messages quarantined within the last hour",
     "undelivered events",
     "queues and dead letters in RabbitMQ",
+    "delivery, refusal, bounce and complaint rates",
+    "missing receipts",
+    "backlogs that will expire",
+    "the last reconciliation",
 ];
-
-/// An entry on the start page.
-#[derive(Serialize)]
-pub(super) struct StatusProblem {
-    /// An operator must act; otherwise it is informational.
-    pub(super) urgent: bool,
-    #[serde(rename = "told")]
-    message: RichText,
-    /// The label of the link to `href`. Both are empty if there is no link.
-    action: &'static str,
-    href: String,
-    #[serde(rename = "act")]
-    button: Option<ProblemButton>,
-}
-
-/// A one-button form for operators with the role `act`.
-#[derive(Serialize)]
-struct ProblemButton {
-    #[serde(rename = "words")]
-    label: &'static str,
-    path: &'static str,
-    /// The form field, `channel` or `provider`, and its value.
-    part: &'static str,
-    name: String,
-}
-
-impl StatusProblem {
-    fn new(urgent: bool, message: impl Into<RichText>) -> Self {
-        Self {
-            urgent,
-            message: message.into(),
-            action: "",
-            href: String::new(),
-            button: None,
-        }
-    }
-
-    fn link(self, action: &'static str, href: String) -> Self {
-        Self {
-            action,
-            href,
-            ..self
-        }
-    }
-}
 
 /// All current problems, urgent ones first.
 pub(super) fn find(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<StatusProblem> {
@@ -101,16 +61,27 @@ pub(super) fn find(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<Stat
         providers.map(|one| unavailable(one, blocked_by(PauseTarget::Provider, &one.provider))),
     );
     all.extend(crash_loops(&status.processes).iter().map(|host| {
-        StatusProblem::new(true, host.to_string()).link("View workers", "/workers".into())
+        StatusProblem::new(true, "A worker is crash-looping", host.to_string())
+            .link("View workers", "/workers".into())
     }));
+    all.extend(status.findings(names).into_iter().map(StatusProblem::from));
     all.extend(status.queues.error.as_deref().map(broker_unreachable));
     all.extend(no_worker(&running, status));
     all.extend(running.into_iter().filter_map(overdue));
     all.extend((channels.iter()).filter_map(|one| in_doubt(one, &status.backlogs)));
     let active = status.backlogs.iter().filter(|one| one.rate.is_some());
     all.extend(active.map(|backlog| {
-        let href = href(&[("phase", "sending"), ("provider", &backlog.provider)]);
-        StatusProblem::new(false, backlog.to_string()).link("View", href)
+        let href = links::list(&[("phase", "sending"), ("provider", &backlog.provider)]);
+        let (rows, provider) = (
+            format::number(backlog.rows),
+            format::name(&backlog.provider),
+        );
+        StatusProblem::new(
+            false,
+            format!("{rows} being checked at {provider}"),
+            backlog.to_string(),
+        )
+        .link("View", href)
     }));
     all.extend(status.missing_templates.iter().map(missing_template));
     all.extend(orphans::summarize(&status.orphans).iter().map(orphaned));
@@ -153,7 +124,7 @@ fn broker_unreachable(error: &str) -> StatusProblem {
         "The console cannot reach RabbitMQ: {error}. Queue depths are unknown. Workers that cannot reach it either \
          receive no new messages."
     );
-    StatusProblem::new(true, message)
+    StatusProblem::new(true, "RabbitMQ is unreachable", message)
 }
 
 fn no_worker(channels: &[&ChannelCounts], status: &StatusSnapshot) -> Option<StatusProblem> {
@@ -178,55 +149,47 @@ fn no_worker(channels: &[&ChannelCounts], status: &StatusSnapshot) -> Option<Sta
         "No worker is running, and messages are waiting in RabbitMQ: {waiting}. They are sent when a worker starts, \
          unless they expire first."
     );
-    Some(StatusProblem::new(true, message).link("View workers", "/workers".into()))
+    Some(
+        StatusProblem::new(true, "No worker is running", message)
+            .link("View workers", "/workers".into()),
+    )
 }
 
 fn unavailable(provider: &UnavailableProvider, blocked: String) -> StatusProblem {
-    let needs_probe = provider.trouble.needs_probe();
-    StatusProblem {
-        urgent: needs_probe,
-        message: describe_provider(provider).then(blocked),
-        action: "View queued",
-        href: href(&[("phase", "queued"), ("provider", &provider.provider)]),
-        button: needs_probe.then(|| ProblemButton {
-            label: "Test now",
-            path: "/test",
-            part: PauseTarget::Provider.as_str(),
-            name: provider.provider.clone(),
-        }),
+    let (name, needs_probe) = (&provider.provider, provider.trouble.needs_probe());
+    let headline = format!("Provider {} is unavailable", format::name(name));
+    let href = links::list(&[("phase", "queued"), ("provider", name)]);
+    let message = describe_provider(provider).then(blocked);
+    let problem = StatusProblem::new(needs_probe, headline, message).link("View queued", href);
+    match needs_probe {
+        true => problem.button("Test now", "/test", PauseTarget::Provider, name),
+        false => problem,
     }
 }
 
 fn paused(pause: &Pause, blocked: String) -> StatusProblem {
-    let part = pause.part.as_str();
-    StatusProblem {
-        urgent: false,
-        message: describe_pause(pause).then(blocked),
-        action: "View queued",
-        href: href(&[("phase", "queued"), (part, &pause.name)]),
-        button: Some(ProblemButton {
-            label: "Resume",
-            path: "/resume",
-            part,
-            name: pause.name.clone(),
-        }),
-    }
+    let headline = format!("{} is paused", format::name(&pause.name));
+    let href = links::list(&[("phase", "queued"), (pause.part.as_str(), &pause.name)]);
+    StatusProblem::new(false, headline, describe_pause(pause).then(blocked))
+        .link("View queued", href)
+        .button("Resume", "/resume", pause.part, &pause.name)
 }
 
 fn parked(group: &StuckGroup) -> Option<StatusProblem> {
     let cause = Doubt::from_name(&group.cause).map_or("for an unknown cause", describe_doubt);
     let (channel, parked) = (format::name(&group.channel), count(group.parked));
     let message = text![
-        format!("{channel}: {parked} parked for your decision, in doubt since "),
+        format!("{parked} parked for your decision, in doubt since "),
         RichText::since(group.oldest, group.now),
         format!(": {cause}."),
     ];
-    let href = href(&[
+    let href = links::list(&[
         ("channel", &group.channel),
         ("provider", &group.provider),
         ("cause", &group.cause),
     ]);
-    (group.parked > 0).then(|| StatusProblem::new(true, message).link("Decide", href))
+    let headline = headline(group.parked, "parked", &channel);
+    (group.parked > 0).then(|| StatusProblem::new(true, headline, message).link("Decide", href))
 }
 
 fn in_doubt(channel: &ChannelCounts, backlogs: &[Backlog]) -> Option<StatusProblem> {
@@ -248,8 +211,9 @@ fn in_doubt(channel: &ChannelCounts, backlogs: &[Backlog]) -> Option<StatusProbl
             ". The resolver is checking them, and parks what it cannot settle.",
         ],
     };
-    let href = href(&[("phase", "sending"), ("channel", &channel.channel)]);
-    Some(StatusProblem::new(is_neglected, message).link("View", href))
+    let href = links::list(&[("phase", "sending"), ("channel", &channel.channel)]);
+    let headline = headline(channel.in_doubt.max(channel.neglected), "in doubt", &name);
+    Some(StatusProblem::new(is_neglected, headline, message).link("View", href))
 }
 
 fn overdue(channel: &ChannelCounts) -> Option<StatusProblem> {
@@ -267,8 +231,10 @@ fn overdue(channel: &ChannelCounts) -> Option<StatusProblem> {
             false => ". Workers are sending, but the providers cannot keep up.",
         },
     ];
-    let href = href(&[("phase", "queued"), ("channel", &channel.channel)]);
-    Some(StatusProblem::new(is_idle, message).link("View queued", href))
+    let href = links::list(&[("phase", "queued"), ("channel", &channel.channel)]);
+    let waiting = filters::number(channel.waiting, Some(MAX_COUNTED));
+    let headline = format!("{waiting} overdue on {}", format::name(&channel.channel));
+    Some(StatusProblem::new(is_idle, headline, message).link("View queued", href))
 }
 
 fn missing_template(group: &MissingTemplate) -> StatusProblem {
@@ -284,17 +250,22 @@ fn missing_template(group: &MissingTemplate) -> StatusProblem {
             format::name(&group.provider)
         ),
     ];
-    let href = format!("/find?{}", query(&[("q", &group.key)]));
-    StatusProblem::new(true, message).link("View example", href)
+    let href = links::href("/find", &[("q", &group.key)]);
+    let headline = headline(group.rows, "cannot be sent", &group.channel);
+    StatusProblem::new(true, headline, message).link("View example", href)
 }
 
 fn orphaned(summary: &OrphanSummary<'_>) -> StatusProblem {
     let channel = ("channel", summary.channel);
     let href = match summary.has_queued() {
-        true => href(&[("phase", "queued,sending,parked"), channel]),
-        false => href(&[channel]),
+        true => links::list(&[("phase", "queued,sending,parked"), channel]),
+        false => links::list(&[channel]),
     };
-    StatusProblem::new(true, summary.message() + ".").link("View", href)
+    let headline = format!(
+        "Missing configuration for {}",
+        format::name(summary.channel)
+    );
+    StatusProblem::new(true, headline, summary.message() + ".").link("View", href)
 }
 
 fn dead_letters(dead: &QueueDepth) -> StatusProblem {
@@ -303,7 +274,8 @@ fn dead_letters(dead: &QueueDepth) -> StatusProblem {
         "{channel}: {messages} in the dead-letter queue. RabbitMQ gave up on them before a worker could record them in \
          the ledger. Find out what stopped the workers, then run `nuncio redrive --channel {channel}`."
     );
-    StatusProblem::new(true, message).link("View channel", format!("/channels/{channel}"))
+    let headline = headline(dead.messages, "dead-lettered", &channel);
+    StatusProblem::new(true, headline, message).link("View channel", format!("/channels/{channel}"))
 }
 
 fn quarantined(rows: &[QuarantinedRow]) -> Option<StatusProblem> {
@@ -318,7 +290,8 @@ fn quarantined(rows: &[QuarantinedRow]) -> Option<StatusProblem> {
         RichText::since(last.last_at, last.now),
         format!(", has the reason {}.", format::name(&last.reason)),
     ];
-    Some(StatusProblem::new(false, message).link("View quarantine", "/quarantine".into()))
+    let headline = format!("{messages} quarantined");
+    Some(StatusProblem::new(false, headline, message).link("View quarantine", "/quarantine".into()))
 }
 
 fn late_events(waiting: &EventBacklog) -> Option<StatusProblem> {
@@ -328,7 +301,17 @@ fn late_events(waiting: &EventBacklog) -> Option<StatusProblem> {
         format::number(waiting.events),
         format::duration(waiting.oldest)
     );
-    (waiting.oldest.as_secs() > LATE_EVENT_SECONDS).then(|| StatusProblem::new(false, message))
+    (waiting.oldest.as_secs() > LATE_EVENT_SECONDS)
+        .then(|| StatusProblem::new(false, "Events are late", message))
+}
+
+/// "622 parked on sms".
+fn headline(count: impl Display, state: &str, channel: &str) -> String {
+    format!(
+        "{} {state} on {}",
+        format::number(count),
+        format::name(channel)
+    )
 }
 
 /// "1 notification", "10,000 or more notifications".
@@ -340,14 +323,4 @@ fn count(notifications: i64) -> String {
         }
         many => format!("{} notifications", format::number(many)),
     }
-}
-
-/// Encodes a query string.
-pub(super) fn query(pairs: &[(&str, &str)]) -> String {
-    Serializer::new(String::new()).extend_pairs(pairs).finish()
-}
-
-/// The URL of the list with this filter.
-pub(super) fn href(filter: &[(&str, &str)]) -> String {
-    format!("/list?{}", query(filter))
 }

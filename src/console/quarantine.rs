@@ -8,18 +8,16 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use super::Console;
 use super::decide::{label, lines, operator_name, text};
 use super::form::AuthorizedForm;
 use super::page::{ConsoleError, ConsolePage};
-use super::problems::query;
+use super::paging::{FETCH, PageQuery, Pager, Paging};
+use super::{Console, links};
 use crate::ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
 use crate::ledger::query::notifications::Filter;
 use crate::ops::OpsError;
 use crate::ops::quarantine::release::{self, ReleaseRequest};
 use crate::ops::quarantine::{self, QuarantinePlan, QuarantineSummary};
-
-const MAX_ROWS: u32 = 100;
 
 /// Longer bodies are truncated.
 const MAX_BODY_BYTES: usize = 16 << 10;
@@ -39,6 +37,7 @@ struct QuarantinePage<'a> {
     wanted: QuarantineQuery<bool>,
     rows: Vec<LinkedSummary<'a>>,
     more: bool,
+    paging: Pager,
 }
 
 #[derive(Serialize)]
@@ -67,6 +66,7 @@ struct BodyExcerpt {
 pub(super) async fn list(
     State(console): State<Arc<Console>>,
     Query(query): Query<QuarantineQuery>,
+    Query(page): Query<PageQuery>,
 ) -> Result<ConsolePage, ConsoleError> {
     let given = |field: Option<String>| field.filter(|field| !field.trim().is_empty());
     let wanted = QuarantineQuery {
@@ -74,7 +74,8 @@ pub(super) async fn list(
         reason: given(query.reason),
         decided: given(query.decided).is_some(),
     };
-    console.quarantine_page(wanted, None).await
+    let page = console.quarantine_page(wanted, page.after.as_deref(), None);
+    Ok(page.await?.live())
 }
 
 pub(super) async fn show(
@@ -138,13 +139,14 @@ pub(super) async fn release(
             "The release was interrupted. Check the messages and repeat it: none is sent twice.";
         ConsoleError::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     })??;
-    (console.quarantine_page(QuarantineQuery::default(), Some(notice))).await
+    (console.quarantine_page(QuarantineQuery::default(), None, Some(notice))).await
 }
 
 impl Console {
     async fn quarantine_page(
         &self,
         wanted: QuarantineQuery<bool>,
+        after: Option<&str>,
         notice: Option<String>,
     ) -> Result<ConsolePage, ConsoleError> {
         let filter = Filter {
@@ -153,19 +155,27 @@ impl Console {
             held: !wanted.decided,
             ..Filter::default()
         };
-        let rows = self.ledger.quarantined(&filter, Some(MAX_ROWS + 1)).await?;
-        let link = |name, value: &str| format!("/quarantine?{}", query(&[(name, value)]));
-        let linked = rows
-            .iter()
-            .take(MAX_ROWS as usize)
-            .map(|row| LinkedSummary {
-                summary: row.into(),
-                same_queue: link("queue", &row.queue),
-                same_reason: link("reason", &row.reason),
-            });
+        let params = [
+            filter.queue.as_deref().map(|queue| ("queue", queue)),
+            wanted.reason.as_deref().map(|reason| ("reason", reason)),
+            wanted.decided.then_some(("decided", "yes")),
+        ];
+        let paging = Paging::new("/quarantine", params.into_iter().flatten(), after);
+        let rows = self
+            .ledger
+            .quarantined_after(&filter, paging.position()?, FETCH);
+        let mut rows = rows.await?;
+        let paging = paging.cut(&mut rows, |row| (row.last_at, row.id));
+        let link = |name, value: &str| links::href("/quarantine", &[(name, value)]);
+        let linked = rows.iter().map(|row| LinkedSummary {
+            summary: row.into(),
+            same_queue: link("queue", &row.queue),
+            same_reason: link("reason", &row.reason),
+        });
         let page = QuarantinePage {
             rows: linked.collect(),
-            more: rows.len() > MAX_ROWS as usize,
+            more: paging.after.is_some(),
+            paging,
             now: self.ledger.now().await?,
             notice,
             wanted,

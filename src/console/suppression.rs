@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::extract::{Query, State};
 use chrono::{DateTime, Utc};
+use minijinja::context;
+use minijinja::value::Serde;
 use rlibphonenumber::Region;
 use serde::Serialize;
 
@@ -11,6 +13,7 @@ use super::Console;
 use super::decide::text;
 use super::form::{AuthorizedForm, SubmittedForm};
 use super::page::{ConsoleError, ConsolePage};
+use super::paging::{PageQuery, Pager, Paging};
 use crate::import::region::{Regions, region};
 use crate::ledger::suppression::SuppressionGroup;
 use crate::ops::OpsError;
@@ -20,6 +23,7 @@ use crate::ops::suppress::{self, ListChange, ListUpdate, SuppressRequest, Suppre
 struct SuppressionPage<'a> {
     now: DateTime<Utc>,
     groups: Vec<SuppressionGroup>,
+    paging: Pager,
     /// Unmasked: the operator typed it, and the next form needs it.
     asked: Option<TypedAddress<'a>>,
     found: Option<SuppressionStatus>,
@@ -32,37 +36,48 @@ struct TypedAddress<'a> {
     region: Option<&'a str>,
 }
 
-pub(super) async fn list(State(console): State<Arc<Console>>) -> Result<ConsolePage, ConsoleError> {
-    console.suppression(None, None).await
+pub(super) async fn list(
+    State(console): State<Arc<Console>>,
+    Query(page): Query<PageQuery>,
+) -> Result<ConsolePage, ConsoleError> {
+    console.suppression(None, None, page.after.as_deref()).await
 }
 
 pub(super) async fn lookup(
     State(console): State<Arc<Console>>,
     form: SubmittedForm,
 ) -> Result<ConsolePage, ConsoleError> {
-    console.suppression(Some(&form), None).await
+    let page = console.suppression(Some(&form), None, None).await;
+    page.map_err(|error| with_address(error, &form))
 }
 
 pub(super) async fn add(
     State(console): State<Arc<Console>>,
     AuthorizedForm(form): AuthorizedForm,
 ) -> Result<ConsolePage, ConsoleError> {
-    let notice = match console.change(&form, ListChange::Add).await? {
+    let added = console.change(&form, ListChange::Add).await;
+    let notice = match added.map_err(|error| with_address(error, &form))? {
         true => "Added. The recipient gets no more messages.",
         false => "The recipient was already on the list.",
     };
-    console.suppression(Some(&form), Some(notice)).await
+    console.suppression(Some(&form), Some(notice), None).await
 }
 
 pub(super) async fn remove(
     State(console): State<Arc<Console>>,
     AuthorizedForm(form): AuthorizedForm,
 ) -> Result<ConsolePage, ConsoleError> {
-    let notice = match console.change(&form, ListChange::Remove).await? {
+    let removed = console.change(&form, ListChange::Remove).await;
+    let notice = match removed.map_err(|error| with_address(error, &form))? {
         true => "Removed. The recipient gets new messages again.",
         false => "The recipient was not on the list.",
     };
-    console.suppression(Some(&form), Some(notice)).await
+    console.suppression(Some(&form), Some(notice), None).await
+}
+
+fn with_address(error: ConsoleError, form: &SubmittedForm) -> ConsoleError {
+    let typed = context! { to => Serde(form.get("to")), region => Serde(form.get("region")) };
+    error.with_form("address", typed)
 }
 
 impl Console {
@@ -99,6 +114,7 @@ impl Console {
         &self,
         form: Option<&SubmittedForm>,
         notice: Option<&str>,
+        after: Option<&str>,
     ) -> Result<ConsolePage, ConsoleError> {
         let asked = form.and_then(|form| {
             let (to, region) = (form.get("to")?, form.get("region"));
@@ -111,12 +127,14 @@ impl Console {
             None => None,
         };
         let mut groups = self.ledger.suppressions().await?;
+        let paging = Paging::new("/suppression", [], after).slice(&mut groups)?;
         for group in &mut groups {
             group.reason = suppress::describe_reason(&group.reason).to_owned();
         }
         let page = SuppressionPage {
             now: self.ledger.now().await?,
             groups,
+            paging,
             asked,
             found,
             notice,

@@ -32,5 +32,5 @@ pub(super) async fn list(State(console): State<Arc<Console>>) -> Result<ConsoleP
         told: report.restarting.iter().map(ToString::to_string).collect(),
         report,
     };
-    Ok(ConsolePage::new("workers", "Workers", page))
+    Ok(ConsolePage::new("workers", "Workers", page).live())
 }

@@ -1,0 +1,248 @@
+//! Delivery statistics: their own page, and the section that the start page and the channel pages share.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use axum::extract::{Query, State};
+use chrono::{DateTime, Utc};
+use minijinja::context;
+use minijinja::value::Serde;
+use serde::{Deserialize, Serialize};
+
+use super::Console;
+use super::chart::{Chart, ChartData, Series};
+use super::decide::invalid;
+use super::figures::{FigureRow, OUTCOMES};
+use super::links::{self, Tab};
+use super::page::{ConsoleError, ConsolePage, is_json};
+use super::paging::{Pager, Paging};
+use super::period::Period;
+use crate::domain::stats::{Dimension, GroupKey, Totals};
+use crate::ledger::LedgerError;
+use crate::ledger::query::notifications::{Filter, Moment};
+use crate::ledger::stats::{Coverage, StatsGroup, StatsQuery};
+use crate::ops::filter::FIELDS;
+use crate::section::values::unknown_name;
+
+const PATH: &str = "/stats";
+
+/// The outcomes that a chart lists even if they did not occur.
+const ALWAYS_CHARTED: usize = 2;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct StatsParams {
+    by: Option<String>,
+    period: Option<String>,
+    after: Option<String>,
+    channel: Option<String>,
+    provider: Option<String>,
+    country: Option<String>,
+    error: Option<String>,
+}
+
+/// The totals of a period, and their course over time.
+#[derive(Serialize)]
+pub(super) struct DeliveryView {
+    period: &'static str,
+    pub(super) coverage: Coverage,
+    warnings: Vec<String>,
+    total: FigureRow,
+    chart: Chart,
+    #[serde(skip_serializing_if = "is_json")]
+    pub(super) periods: Vec<Tab>,
+    /// The conditions of the query.
+    #[serde(skip)]
+    scope: GroupKey,
+    #[serde(skip)]
+    pub(super) groups: Vec<StatsGroup>,
+}
+
+#[derive(Serialize)]
+struct StatsPage {
+    now: DateTime<Utc>,
+    by: &'static str,
+    delivery: DeliveryView,
+    groups: Vec<FigureRow>,
+    paging: Pager,
+}
+
+pub(super) async fn show(
+    State(console): State<Arc<Console>>,
+    Query(params): Query<StatsParams>,
+) -> Result<ConsolePage, ConsoleError> {
+    let (scope, by) = (params.scope()?, params.dimension()?);
+    let period = Period::parse(params.period.as_deref())?;
+    let (by_param, period_param) = (("by", by.as_str()), ("period", period.name));
+    let conditions = conditions(&scope);
+    let with = |extra: &[(&'static str, &'static str)]| [&conditions[..], extra].concat();
+
+    let mut delivery = console.delivery(&scope, &[by], period).await?;
+    delivery.periods = period.tabs(PATH, &with(&[by_param]));
+    let mut groups = std::mem::take(&mut delivery.groups);
+    groups.retain(|group| by != Dimension::Error || group.key.error.is_some());
+    groups.sort_by_key(|StatsGroup { totals, .. }| {
+        Reverse(totals.sent + totals.failed + totals.expired + totals.suppressed)
+    });
+    let paging = Paging::new(
+        PATH,
+        with(&[by_param, period_param]),
+        params.after.as_deref(),
+    );
+    let paging = paging.slice(&mut groups)?;
+
+    // A group's name leads to its breakdown by the next dimension.
+    let mut later = Dimension::ALL
+        .into_iter()
+        .skip_while(|one| *one != by)
+        .skip(1);
+    let next = later.find(|one| scope.get(*one).is_none());
+    let next = next.unwrap_or(Dimension::Channel);
+    let rows = groups.into_iter().map(|group| {
+        let href = group.key.get(by).map(|name| {
+            let mut params = with(&[("by", next.as_str()), period_param]);
+            params.retain(|(other, _)| *other != by.as_str());
+            links::href(PATH, &[&[(by.as_str(), name)], &params[..]].concat())
+        });
+        let mut row = match href {
+            Some(_) => delivery.row(group.key, group.totals),
+            None => FigureRow::new(group.key, group.totals, None),
+        };
+        row.href = href;
+        row
+    });
+    let groups = rows.collect();
+
+    let dimensions = Dimension::ALL.map(|one| {
+        let params = with(&[("by", one.as_str()), period_param]);
+        Tab::new(&format!("By {}", one.as_str()), PATH, &params, one == by)
+    });
+    // Each links to this page without its condition.
+    let chips = conditions.iter().map(|(name, value)| {
+        let mut params = with(&[by_param, period_param]);
+        params.retain(|(other, _)| other != name);
+        Tab::new(&format!("{name} {value}"), PATH, &params, false)
+    });
+    let chips: Vec<Tab> = chips.collect();
+    let page = StatsPage {
+        now: delivery.coverage.now,
+        by: by.as_str(),
+        delivery,
+        groups,
+        paging,
+    };
+    let links = context! { dimensions => Serde(&dimensions), chips => Serde(&chips) };
+    let page = ConsolePage::new("stats", "Statistics", page);
+    Ok(page.with_context(links).live())
+}
+
+impl StatsParams {
+    fn dimension(&self) -> Result<Dimension, ConsoleError> {
+        let name = self.by.as_deref().unwrap_or("channel");
+        let found = Dimension::ALL.into_iter().find(|one| one.as_str() == name);
+        let names = Dimension::ALL.map(Dimension::as_str);
+        found.ok_or_else(|| ConsoleError::bad_request(unknown_name("dimension", name, names)))
+    }
+
+    /// The conditions, parsed like those of the list.
+    fn scope(&self) -> Result<GroupKey, ConsoleError> {
+        let parse = |name: &str, value: &Option<String>| {
+            let field = FIELDS.iter().find(|field| field.flag == name);
+            let Some((field, value)) = field.zip(value.as_ref().filter(|one| !one.is_empty()))
+            else {
+                return Ok(None);
+            };
+            let mut filter = Filter::default();
+            (field.set)(&mut filter, value).map_err(|error| invalid(name, &error))?;
+            Ok::<_, ConsoleError>((field.get)(&filter).pop())
+        };
+        Ok(GroupKey {
+            channel: parse("channel", &self.channel)?,
+            provider: parse("provider", &self.provider)?,
+            country: parse("country", &self.country)?,
+            error: parse("error", &self.error)?,
+        })
+    }
+}
+
+impl Console {
+    /// The statistics of the notifications in `scope`.
+    pub(super) async fn delivery(
+        &self,
+        scope: &GroupKey,
+        by: &[Dimension],
+        period: Period,
+    ) -> Result<DeliveryView, LedgerError> {
+        let start = period.start(self.ledger.now().await?);
+        let query = |by: &[Dimension]| StatsQuery {
+            since: Moment::At(start),
+            until: None,
+            by: by.to_vec(),
+            channel: scope.channel.clone(),
+            provider: scope.provider.clone(),
+            country: scope.country.clone(),
+            error: scope.error.clone(),
+        };
+        let report = self.ledger.stats(&query(by)).await?;
+        let series = (self
+            .ledger
+            .stats_series(&query(&[]), period.step_duration()))
+        .await?;
+        let points = series.lines.first().map_or(&[][..], |line| &line.points);
+        let (all, since) = (GroupKey::default(), report.coverage.since);
+        Ok(DeliveryView {
+            period: period.name,
+            warnings: report.coverage.warnings(),
+            total: linked_row(scope, since, all, report.total()),
+            chart: outcome_chart(start, period, points),
+            periods: Vec::new(),
+            scope: scope.clone(),
+            coverage: report.coverage,
+            groups: report.groups,
+        })
+    }
+}
+
+impl DeliveryView {
+    /// A group's figures, linked to its notifications of this period.
+    pub(super) fn row(&self, key: GroupKey, totals: Totals) -> FigureRow {
+        linked_row(&self.scope, self.coverage.since, key, totals)
+    }
+}
+
+fn linked_row(scope: &GroupKey, since: DateTime<Utc>, key: GroupKey, totals: Totals) -> FigureRow {
+    let since = since.format("%F %R").to_string();
+    let value = |one| key.get(one).or_else(|| scope.get(one));
+    let conditions = Dimension::ALL.into_iter();
+    let conditions = conditions.filter_map(|one| Some((one.as_str(), value(one)?)));
+    let filter: Vec<(&str, &str)> = conditions.chain([("since", &*since)]).collect();
+    FigureRow::new(key.clone(), totals, Some(&filter))
+}
+
+fn conditions(scope: &GroupKey) -> Vec<(&'static str, &str)> {
+    let all = Dimension::ALL.into_iter();
+    all.filter_map(|one| Some((one.as_str(), scope.get(one)?)))
+        .collect()
+}
+
+fn outcome_chart(start: DateTime<Utc>, period: Period, points: &[Option<Totals>]) -> Chart {
+    let mut series = Vec::new();
+    for (index, (label, color, count)) in OUTCOMES.into_iter().enumerate() {
+        let value = |point: &Option<Totals>| i64::try_from(count(point.as_ref()?)).ok();
+        let values: Vec<_> = points.iter().map(value).collect();
+        if index < ALWAYS_CHARTED || values.iter().any(|value| *value > Some(0)) {
+            series.push(Series {
+                label,
+                color,
+                values,
+            });
+        }
+    }
+    Chart(ChartData {
+        title: "Outcomes",
+        is_gauge: false,
+        start,
+        step_seconds: period.step.num_seconds(),
+        series,
+    })
+}
