@@ -2,7 +2,9 @@
 
 mod access;
 mod browser;
+mod delivery;
 mod imports;
+mod paging;
 mod queues;
 mod resend;
 mod rows;

@@ -110,6 +110,9 @@ async fn each_page_is_for_those_who_are_known_and_may_be_framed_or_kept_by_nobod
         "/suppression",
         "/decisions",
         "/workers",
+        "/stats",
+        "/reconciliation",
+        "/list?phase=any",
     ];
     for path in pages {
         let unknown = console.get(path, &[]).await;

@@ -77,6 +77,7 @@ const scenarios = {
     const page = await person(given.ann);
     await page.getByRole("link", { name: "Overview", exact: true }).click();
     const trouble = page.getByRole("listitem").filter({ hasText: "800 notifications parked" });
+    await trouble.getByRole("heading", { name: "800 parked on sms" }).waitFor();
     await trouble.getByRole("link", { name: "Decide" }).click();
     await page.getByRole("heading", { name: "Decide about all 800" }).waitFor();
     await page.getByText("Send them again, even if that makes duplicates").click();
@@ -155,7 +156,7 @@ const scenarios = {
     page.on("pageerror", (error) => wrong.push(String(error)));
     page.on("console", (message) => message.type() === "error" && wrong.push(message.text()));
     const story = `/notifications/${given.marked}`;
-    for (const path of [story, "/list", "/decisions", "/quarantine", "/quarantine/1", "/workers", "/"]) {
+    for (const path of [story, "/list", "/decisions", "/quarantine", "/quarantine/1", "/workers", "/stats", "/"]) {
       await page.goto(path);
       assert.equal(await page.locator("main script, main img, main b, main iframe").count(), 0, path);
     }
@@ -176,6 +177,78 @@ const scenarios = {
     const own = new Date(utc.getTime() + 5.5 * 3600_000).toISOString().slice(11, 19);
     assert.ok((await time.textContent()).includes(own));
     assert.ok((await time.textContent()).includes(`${utc.toISOString().slice(11, 19)} UTC`));
+  },
+
+  async "an error comes with the form that corrects it"() {
+    const page = await person(given.ann);
+    await page.goto("/list?cause=server_error");
+    await page.getByText("Close them, and never send them again").click();
+    const form = page.locator("details.decide[open]");
+    await form.getByLabel("Reason").fill('"><b>ticket 8');
+    await form.getByText("Narrow the selection").click();
+    await form.getByLabel("--phase").fill("sent");
+    await form.getByRole("button", { name: "Preview the changes" }).click();
+    assert.match(await page.getByRole("alert").textContent(), /omit --phase/);
+    assert.equal(await page.getByLabel("Reason").inputValue(), '"><b>ticket 8');
+    await page.getByLabel("--phase").fill("");
+    await page.getByRole("button", { name: "Preview the changes" }).click();
+    await page.getByRole("button", { name: /^Close 1 notification/ }).waitFor();
+
+    await find(page, "020 7946 0999");
+    await page.getByLabel("Region").fill("GB");
+    await page.getByRole("button", { name: "Search again" }).click();
+    await page.getByRole("heading", { name: "2 notifications" }).waitFor();
+  },
+
+  async "the next page of a recipient is requested without the recipient in the URL"() {
+    const page = await person(given.ann);
+    await find(page, "+442079460018");
+    await page.getByRole("button", { name: "Next page" }).click();
+    await page.getByRole("button", { name: "First page" }).waitFor();
+    assert.equal(page.url(), `${console_}/find`);
+  },
+
+  async "auto-refresh keeps details and focus, and holds while paused, idle or in use"() {
+    const page = await person(given.ann, { javaScriptEnabled: true });
+    await page.clock.install();
+    await page.addInitScript(() => {
+      const original = fetch;
+      window.requests = 0;
+      window.fetch = (...args) => (window.requests++, original(...args));
+    });
+    await page.goto("/channels/sms");
+    const control = page.locator("#refresh");
+    const updates = async () => {
+      await page.locator("h1").evaluate((heading) => heading.classList.add("old"));
+      await page.clock.fastForward("01:00");
+      await page.locator("h1:not(.old)").waitFor();
+    };
+    const holds = async (state, time = "01:00") => {
+      const before = await page.evaluate("requests");
+      await page.clock.fastForward(time);
+      await control.getByText(state).waitFor();
+      assert.equal(await page.evaluate("requests"), before, state);
+    };
+    await page.getByText("Backlog as a table").press("Enter");
+    await updates();
+    assert.equal(await page.textContent("details[open] > summary:focus"), "Backlog as a table");
+    await page.locator("h1").selectText();
+    await holds("In use");
+    await page.evaluate("getSelection().removeAllRanges()");
+    await control.getByRole("button", { name: "Pause updates" }).click();
+    await holds("Paused");
+    await control.getByRole("button", { name: "Resume updates" }).click();
+    await updates();
+    await holds("Idle", "31:00");
+    await page.getByText("Pause channel sms").click();
+    await page.locator("details[open]").getByLabel("Reason").fill("half a sentence");
+    await page.getByText("Pause channel sms").click();
+    await holds("In use");
+
+    await page.reload();
+    await page.context().clearCookies();
+    await page.clock.fastForward("01:00");
+    await control.getByText("Logged out").waitFor();
   },
 
   async "a form on another site is refused"() {

@@ -40,6 +40,8 @@ async fn closed_and_paused_providers_and_dying_workers_are_told_with_what_to_do(
     };
     assert!(closed.contains("it refuses the account"), "{closed}");
     assert!(dying.contains("web-2 is crash-looping"), "{dying}");
+    let headline = &page.json()["troubles"][0]["headline"];
+    assert_eq!(headline, "Provider sms is unavailable");
     assert_eq!(page.json()["troubles"][0]["act"]["path"], "/test");
 
     let typo = [("channel", "smss"), ("reason", "ticket 7")];

@@ -1,0 +1,106 @@
+//! Delivery statistics, health findings and reconciliation reports in the console.
+
+use serde_json::json;
+
+use super::{Asker, address, config};
+use crate::harness::{World, wait_until};
+
+/// 90 undelivered texts to France, and 60 delivered ones to Germany.
+const TEXTS: &str = "
+    with sent as (
+        insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider,
+            request_hash, owner, first_request_at, last_request_at, settled_by, settled_at, delivery, delivery_at)
+        select gen_random_uuid(), 'sms', 'k-' || n, case when n <= 90 then '+33612345678' else '+491711234567' end,
+            '{\"text\":\"Hello\"}', at, 'sent', 1, 1, 'sms', sha256('x'), gen_random_uuid(), at, at, 'answer', at,
+            case when n <= 90 then 'undelivered' else 'delivered' end::delivery, at
+        from generate_series(1, 150) n, (select now() - interval '5 minutes' as at) time
+        returning id, delivery, delivery_at
+    ), receipts as (
+        insert into history (notification_id, attempt, actor, event, detail)
+        select id, 1, 'provider', 'receipt', 'sms reports: undelivered' from sent where delivery = 'undelivered')
+    insert into error_detail (notification_id, attempt, status, at, reason, code)
+    select id, 1, 'undelivered', delivery_at, 'undelivered', '30007' from sent where delivery = 'undelivered'";
+
+/// The target of the first link after `marker`.
+fn link_after(html: &str, marker: &str) -> String {
+    let (_, rest) = html.split_once(marker).expect(marker);
+    let href = rest.split("href=\"").nth(1).expect("a link");
+    let href = href.split('"').next().expect("its target");
+    href.replace("&amp;", "&").replace("&#x2f;", "/")
+}
+
+#[tokio::test]
+async fn a_failing_country_is_reported_and_its_figures_lead_to_its_notifications() {
+    let world = World::new().await;
+    let mut process = world.start_as(&config(&world, ""), "console").await;
+    let console = Asker::new(address(&mut process).await);
+    let json = async |path: &str| {
+        let page = console.get(path, &[("accept", "application/json")]).await;
+        assert_eq!(page.status, 200, "{path}: {}", page.text);
+        page.json()
+    };
+    // Backdated rows are counted only when counting starts again.
+    for statement in [TEXTS, "delete from stats_state"] {
+        let done = sqlx::query(statement).execute(&world.database.pool).await;
+        done.expect("the fixture is valid");
+    }
+    let start = wait_until("the texts are counted", async || {
+        Some(json("/").await).filter(|page| page["groups"][0]["sent"] == 150 && page["urgent"] != 0)
+    });
+    let start = start.await;
+    let (group, problem) = (&start["groups"][0], &start["troubles"][0]);
+    assert_eq!(
+        json!([group["provider"], group["delivered"], group["undelivered"]]),
+        json!(["sms", 60, 90])
+    );
+    assert_eq!(problem["code"], "undelivered");
+    let listed = json(problem["href"].as_str().expect("a link")).await;
+    assert_eq!(listed["count"], 90);
+
+    for (by, name) in [("country", "FR"), ("error", "30007")] {
+        let path = format!("/stats?by={by}&period=1h");
+        let page = json(&path).await;
+        assert_eq!(page["groups"][0][by], name);
+        let series = &page["delivery"]["chart"]["series"][2];
+        let values = series["values"].as_array().expect("values").iter();
+        assert_eq!(values.filter_map(|value| value.as_u64()).sum::<u64>(), 90);
+        let html = console.get(&path, &[]).await.text;
+        let href = link_after(&html, "data-label=\"Undelivered\"");
+        assert!(href.contains(&format!("{by}={name}")), "{href}");
+        assert_eq!(json(&href).await["count"], 90, "{href}");
+    }
+    assert_eq!(json("/list?country=DE&phase=any").await["count"], 60);
+    let id = &json("/list?error=30007").await["rows"][0]["id"];
+    let path = format!("/notifications/{}", id.as_str().expect("an id"));
+    assert!(console.get(&path, &[]).await.text.contains("30007"));
+    for invalid in ["/stats?by=color", "/stats?contry=FR", "/?period=1y"] {
+        assert_eq!(console.get(invalid, &[]).await.status, 400, "{invalid}");
+    }
+    process.stop().await;
+}
+
+#[tokio::test]
+async fn an_incomplete_reconciliation_says_why_and_is_not_green() {
+    let world = World::new().await;
+    let mut process = world.start_as(&config(&world, ""), "console").await;
+    let console = Asker::new(address(&mut process).await);
+    let summary = console.get("/reconciliation.json", &[]).await.json();
+    assert_eq!(summary["not_reconciled"], json!(["sms"]));
+    let limit =
+        json!([{ "reason": "truncated", "messages": 7, "detail": "<b>A page</b> was cut." }]);
+    for (status, limits, is_green) in [("matches", json!([]), true), ("incomplete", limit, false)] {
+        let stored = sqlx::query(
+            "insert into reconciliation (id, provider, is_continuous, report)
+             values (gen_random_uuid(), 'sms', false,
+                json_build_object('provider', 'sms', 'finished_at', now(), 'status', $1::text, 'not_compared', $2::json))",
+        );
+        let stored = stored.bind(status).bind(limits.to_string());
+        stored.execute(&world.database.pool).await.expect("stored");
+        for path in ["/reconciliation", "/reconciliation/sms"] {
+            let html = console.get(path, &[]).await.text;
+            assert_eq!(html.contains("state good"), is_green, "{html}");
+            assert_eq!(html.contains("&lt;b&gt;A page"), !is_green, "{html}");
+        }
+    }
+    process.stop().await;
+}
