@@ -19,6 +19,7 @@ mod infobip;
 mod listing;
 mod mailgun;
 pub mod postmark;
+mod reconcile;
 mod resend;
 mod sendgrid;
 mod ses;

@@ -1,0 +1,202 @@
+//! `nuncio reconcile --full` against a vendor's log of messages, and against a log of events.
+
+use chrono::Utc;
+use nuncio::domain::phase::Phase::{Failed, Sent};
+use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::receipt::Delivery;
+use serde_json::{Value, json};
+
+use super::account::says;
+use super::effects::{config, message};
+use super::fake::{Book, Fake, Fault, Reply, Seen};
+use crate::harness::{Config, World};
+
+/// Returns the exit code and the provider's report.
+async fn reconcile(world: &World, config: &Config) -> (Option<i32>, Value) {
+    let arguments = ["reconcile", "--full", "--since", "1h", "--json"];
+    let ended = world.nuncio(config, &arguments).await;
+    let report: Value = serde_json::from_str(&ended.stdout).expect(&ended.stderr);
+    (ended.code, report["providers"][0].clone())
+}
+
+fn field(seen: &Seen, name: &str) -> String {
+    let field = seen.form().into_iter().find(|(key, _)| key == name);
+    field.map(|(_, value)| value).unwrap_or_default()
+}
+
+fn twilio_record(to: &str, from: &str, body: &str, status: &str, code: Option<u32>) -> Value {
+    json!({
+        "to": to, "from": from, "body": body, "status": status, "error_code": code, "direction": "outbound-api",
+        "date_created": Utc::now().to_rfc2822(), "num_segments": "1", "price": "-0.00790", "price_unit": "USD"
+    })
+}
+
+fn twilio(book: &mut Book, seen: &Seen) -> Reply {
+    if seen.method == "POST" {
+        let (to, from, body) = (field(seen, "To"), field(seen, "From"), field(seen, "Body"));
+        let record = match &*body {
+            "undelivered" => twilio_record(&to, &from, &body, "undelivered", Some(30005)),
+            _ => twilio_record(&to, &from, &body, "delivered", None),
+        };
+        return Reply::json(201, json!({ "sid": book.take("", &to, record) }));
+    }
+    let start: usize = seen.asked("PageToken").parse().unwrap_or_default();
+    let page = book.log().iter().rev().skip(start).take(1000).map(|taken| {
+        let mut record = taken.request.clone();
+        record["sid"] = json!(taken.id);
+        record
+    });
+    let end = start + 1000;
+    let next = (end < book.log().len()).then(|| format!("{}?PageToken={end}", seen.path));
+    Reply::json(
+        200,
+        json!({ "messages": page.collect::<Vec<_>>(), "next_page_uri": next }),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn twilios_pages_settle_doubt_bring_statuses_and_show_another_application() {
+    let world = World::new().await;
+    let fake = Fake::serve(twilio).await;
+    let service = format!(
+        "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"token\"\ntest_url = \"{}\"\n\
+         receipts = {{ secret = \"token\" }}",
+        fake.url
+    );
+    let config = config(&world, "sms", AtMostOnce, service);
+    let worker = world.start_as(&config, "worker").await;
+    let publisher = world.publisher(&config).await;
+    let faults = [
+        ("delivered", None),
+        ("undelivered", None),
+        ("lost", Some(Fault::LoseAnswer)),
+        ("refused", Some(says(400, json!({ "code": 21211 })))),
+    ];
+    for (index, (key, fault)) in faults.into_iter().enumerate() {
+        fault.into_iter().for_each(|fault| fake.next(fault));
+        publisher
+            .json("c", &message(key, &format!("+44207946001{index}")))
+            .await;
+        world
+            .row_when("has an outcome", "c", key, |row| {
+                row.phase.is_final() || row.doubt_cause.is_some()
+            })
+            .await;
+    }
+    worker.stop().await;
+    // As if an earlier release, whose callback URL had no fragment, had made the request.
+    let rehash =
+        sqlx::query("update entry set request_hash = sha256('earlier') where key = 'lost'");
+    rehash.execute(&world.database.pool).await.unwrap();
+    let refused = twilio_record(
+        "+442079460013",
+        "+442079460000",
+        "refused",
+        "failed",
+        Some(21211),
+    );
+    fake.book().take("", "", refused);
+    for index in 0..2100 {
+        let to = format!("+3361234{index:04}");
+        fake.book().take(
+            "",
+            &to,
+            twilio_record(&to, "Other", "Hello", "delivered", None),
+        );
+    }
+
+    let (code, report) = reconcile(&world, &config).await;
+    let counts =
+        ["settled", "only_in_log", "contradicted", "missing"].map(|name| &report["counts"][name]);
+    assert_eq!(
+        (code, json!(counts)),
+        (Some(1), json!([1, 2100, 0, 0])),
+        "{report}"
+    );
+    let totals = report["totals"].as_array().unwrap().iter();
+    let micros: i64 = totals
+        .filter_map(|total| total["cost_micros"]["USD"].as_i64())
+        .sum();
+    assert_eq!(micros, 2103 * 7900, "{report}");
+    for (key, phase, delivery) in [
+        ("delivered", Sent, Some(Delivery::Delivered)),
+        ("undelivered", Sent, Some(Delivery::Undelivered)),
+        ("lost", Sent, Some(Delivery::Delivered)),
+        ("refused", Failed, None),
+    ] {
+        let row = world.row("c", key).await;
+        assert_eq!((row.phase, row.delivery), (phase, delivery), "{key}");
+    }
+}
+
+/// Each email is accepted, and then has the event that its subject names. One event per page.
+fn mailgun(book: &mut Book, seen: &Seen) -> Reply {
+    if seen.method == "POST" {
+        let request = json!({ "event": field(seen, "subject"), "at": Utc::now().timestamp() });
+        let id = book.take(&field(seen, "v:ref"), &field(seen, "to"), request);
+        return Reply::json(200, json!({ "id": format!("<{id}>") }));
+    }
+    let events = book.log().iter().flat_map(|email| {
+        [json!("accepted"), email.request["event"].clone()].map(|event| {
+            json!({
+                "event": event, "severity": "permanent", "reason": "bounce", "timestamp": email.request["at"],
+                "recipient": email.to, "user-variables": { "ref": email.reference },
+                "message": { "headers": { "message-id": email.id } }
+            })
+        })
+    });
+    let index: usize = seen.asked("page").parse().unwrap_or_default();
+    let items: Vec<Value> = events.skip(index).take(1).collect();
+    let next = format!("{}?page={}", seen.path, index + 1);
+    Reply::json(200, json!({ "items": items, "paging": { "next": next } }))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mailguns_events_count_once_per_email_and_suppress_like_receipts() {
+    let world = World::new().await;
+    let fake = Fake::serve(mailgun).await;
+    let service = format!(
+        "kind = \"mailgun\"\ndomain = \"mg.example.com\"\napi_key = \"key\"\ntest_url = \"{}\"",
+        fake.url
+    );
+    let config = config(&world, "email", AtMostOnce, service);
+    let worker = world.start_as(&config, "worker").await;
+    let publisher = world.publisher(&config).await;
+    let table = [
+        ("delivered", Delivery::Delivered, Value::Null),
+        ("failed", Delivery::Bounced, json!("bounced")),
+        ("complained", Delivery::Complained, json!("complained")),
+    ];
+    for (event, ..) in &table {
+        publisher
+            .json("c", &message(event, &format!("{event}@example.org")))
+            .await;
+    }
+    world.rest(table.len()).await;
+    worker.stop().await;
+    // A complaint can be about an email from before the period. It is applied, but not counted.
+    let backdate = sqlx::query(
+        "update entry set accepted_at = accepted_at - interval '3 days',
+            first_request_at = first_request_at - interval '3 days', last_request_at = last_request_at - interval '3 days'
+         where key = 'complained'",
+    );
+    backdate.execute(&world.database.pool).await.unwrap();
+
+    let (code, report) = reconcile(&world, &config).await;
+    let counts = ["deliveries", "log_messages", "matched", "extra_copies"]
+        .map(|name| &report["counts"][name]);
+    assert_eq!(
+        (code, json!(counts)),
+        (Some(0), json!([3, 2, 2, 0])),
+        "{report}"
+    );
+    for (event, delivery, reason) in table {
+        assert_eq!(world.row("c", event).await.delivery, Some(delivery));
+        let address = format!("{event}@example.org");
+        let shown = world
+            .nuncio(&config, &["suppress", "show", &address, "--json"])
+            .await;
+        let shown: Value = serde_json::from_str(&shown.stdout).unwrap();
+        assert_eq!(shown["entries"][0]["reason"], reason, "{event}");
+    }
+}
