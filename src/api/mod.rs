@@ -1,6 +1,7 @@
 //! The HTTP API: applications submit notifications, query their status and cancel them. It is documented in
 //! `docs/guides/http.md` and `docs/openapi.json`.
 
+mod body_budget;
 mod callers;
 mod in_flight;
 mod post;
@@ -14,8 +15,8 @@ use std::sync::Arc;
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
-use tokio::sync::Semaphore;
 
+use self::body_budget::BodyBudget;
 use self::callers::Callers;
 use self::in_flight::InFlightKeys;
 use crate::config::intake::IntakeConfig;
@@ -30,7 +31,7 @@ pub struct Api {
     callers: Callers,
     channels: BTreeMap<Arc<str>, Submissions>,
     in_flight: Arc<InFlightKeys>,
-    body_budget: Arc<Semaphore>,
+    body_budget: BodyBudget,
 }
 
 impl Api {
@@ -40,12 +41,13 @@ impl Api {
         let channels = channels.into_iter().map(|one| (one.channel.clone(), one));
         let channels: BTreeMap<_, _> = channels.collect();
         let names: BTreeSet<_> = channels.keys().cloned().collect();
+        let body_budget = BodyBudget::new(channels.values().map(|one| one.max_body_bytes));
         Self {
             ledger,
             callers: Callers::new(&config.callers, names),
             channels,
             in_flight: Arc::default(),
-            body_budget: Arc::new(Semaphore::new(post::BODY_BUDGET_KIB)),
+            body_budget,
         }
     }
 

@@ -10,11 +10,9 @@ use axum::extract::{Query, State};
 use axum::http::header::LOCATION;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -22,17 +20,10 @@ use super::Api;
 use super::in_flight::MAX_WAIT;
 use super::problem::Problem;
 use super::request_body::{self, ParsedBody, PostedMessage};
-use crate::http::limits::{BodyError, BodyReader};
 use crate::intake::batch::{IngestResult, Ingested};
 use crate::intake::submit::SubmitError;
 use crate::ledger::claim::Claim;
 use crate::ledger::claim::submission::SubmissionStatus;
-
-/// Room for 500 messages of 16 kB.
-pub(super) const MAX_BODY_BYTES: usize = 8 << 20;
-
-/// The total size of the bodies of all requests in flight.
-pub(super) const BODY_BUDGET_KIB: usize = 64 << 10;
 
 /// Applies to reading the body, and again to the ledger. Slightly above the statement timeout.
 const TIMEOUT: Duration = Duration::from_secs(11);
@@ -75,14 +66,17 @@ pub(super) async fn post(
     body: Body,
 ) -> Result<Response, Problem> {
     let caller = api.callers.authenticate(&headers)?;
-    let body = timeout(TIMEOUT, read_body(&api.body_budget, body)).await;
-    let (body, permit) = body.map_err(|_| {
+    let body = timeout(TIMEOUT, api.body_budget.read(body)).await;
+    let (body, mut permit) = body.map_err(|_| {
         let detail = format!("the body did not arrive within {} s", TIMEOUT.as_secs());
         Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
     })??;
     let ParsedBody { items, is_array } =
-        request_body::parse(&caller, query.channel.as_deref(), &headers, &body)?;
+        request_body::parse(&api, &caller, query.channel.as_deref(), &headers, &body)?;
     drop(body);
+    // A compressed body has grown.
+    let sizes = items.iter().flatten().map(|item| item.message.body.len());
+    api.body_budget.grow(&mut permit, sizes.sum())?;
     caller.check_rate(items.len())?;
     // A task survives a disconnect or timeout: whatever is claimed has to be sent.
     let task = tokio::spawn(async move {
@@ -108,42 +102,6 @@ pub(super) async fn post(
             let location = [(LOCATION, format!("/v1/notifications/{}", body.id))];
             let replayed = body.duplicate.then_some([("idempotent-replayed", "true")]);
             Ok((StatusCode::ACCEPTED, location, replayed, Json(body)).into_response())
-        }
-    }
-}
-
-/// Reads a body, taking one permit per KiB from `budget`. Fails instead of waiting if the budget is exhausted.
-async fn read_body(
-    budget: &Arc<Semaphore>,
-    body: Body,
-) -> Result<(Bytes, OwnedSemaphorePermit), Problem> {
-    let acquire = |kib: usize| {
-        let kib = u32::try_from(kib).unwrap_or(u32::MAX);
-        let permit = budget.clone().try_acquire_many_owned(kib);
-        permit.map_err(|_| Problem::busy())
-    };
-    let mut permit = acquire(1)?;
-    let mut reader = BodyReader::new(body, MAX_BODY_BYTES);
-    while let Some(length) = reader.read_chunk().await? {
-        let missing = (1 + length / 1024).saturating_sub(permit.num_permits());
-        if missing > 0 {
-            permit.merge(acquire(missing)?);
-        }
-    }
-    Ok((reader.into_bytes(), permit))
-}
-
-impl From<BodyError> for Problem {
-    fn from(error: BodyError) -> Self {
-        match error {
-            BodyError::Interrupted => {
-                let detail = "the body is incomplete";
-                Self::new(StatusCode::BAD_REQUEST, "not_json", detail)
-            }
-            BodyError::TooLarge => {
-                let detail = format!("the body exceeds {MAX_BODY_BYTES} bytes");
-                Self::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
-            }
         }
     }
 }

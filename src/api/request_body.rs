@@ -7,8 +7,8 @@ use axum::http::{HeaderMap, StatusCode};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
+use super::Api;
 use super::callers::ApiCaller;
-use super::post::MAX_BODY_BYTES;
 use super::problem::Problem;
 use crate::domain::identity::notification_id;
 use crate::domain::trace::TRACEPARENT;
@@ -35,6 +35,7 @@ pub(super) struct PostedMessage {
 
 /// Splits a body into messages. `channel` is the default for messages without one.
 pub(super) fn parse(
+    api: &Api,
     caller: &ApiCaller,
     channel: Option<&str>,
     headers: &HeaderMap,
@@ -60,7 +61,7 @@ pub(super) fn parse(
         ));
     }
     let encoding = header(CONTENT_ENCODING.as_str());
-    let text = body::text_within(MAX_BODY_BYTES, bytes, encoding.as_deref())?;
+    let text = body::text(api.body_budget.max_body_bytes, bytes, encoding.as_deref())?;
     let named = header(IDEMPOTENCY_KEY).map(|key| unquote(&key));
     let envelope = Envelope {
         message_id: named.clone(),
@@ -88,7 +89,7 @@ pub(super) fn parse(
         );
         return Err(Problem::new(StatusCode::BAD_REQUEST, "wrong_shape", detail));
     }
-    let item = |text: &[u8]| item(caller, channel, named.as_deref(), &envelope, text);
+    let item = |text: &[u8]| item(api, caller, channel, named.as_deref(), &envelope, text);
     let items = match is_array {
         true => each
             .into_iter()
@@ -100,6 +101,7 @@ pub(super) fn parse(
 }
 
 fn item(
+    api: &Api,
     caller: &ApiCaller,
     channel: Option<&str>,
     named: Option<&str>,
@@ -123,10 +125,14 @@ fn item(
     let given = glance.channel().filter(|name| !name.is_empty());
     let channel = resolve_channel(caller, given.as_deref().or(channel))?;
     let key = named.map(str::to_owned).or(key);
+    let limit = api
+        .channels
+        .get(&channel)
+        .map_or(0, |one| one.max_body_bytes);
     Ok(PostedMessage {
         id: key.map(|key| notification_id(&channel, &key)),
         channel,
-        message: RawMessage::new(text.to_vec(), envelope.clone(), false),
+        message: RawMessage::new(text.to_vec(), limit, envelope.clone(), false),
     })
 }
 

@@ -32,6 +32,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// are idle, and could exceed the broker's 30-minute consumer timeout.
 const PREFETCH_WINDOW: Duration = Duration::from_secs(10);
 
+/// On a channel with attachments, prefetch is limited to this many bytes of the largest messages. RabbitMQ can only
+/// limit their number.
+const PREFETCH_BYTES: usize = 64 << 20;
+
 /// Consumes one channel's queue.
 pub struct QueueConsumer {
     /// The channel.
@@ -81,8 +85,8 @@ impl QueueConsumer {
                 0 => ConsumeMode::Batches,
                 left => ConsumeMode::OneByOne(left),
             };
-            // A poison message must not close a shared connection.
-            dedicated |= one_by_one > 0;
+            // A poison message must not close a shared connection, and attachments must not congest one.
+            dedicated |= one_by_one > 0 || self.lane.channel.max_attachments.is_some();
             // After a long wait, declare again: a binding may have been removed.
             let is_declared = declared
                 .take()
@@ -221,7 +225,13 @@ impl QueueConsumer {
     /// The prefetch count: how many unacked deliveries the broker may send.
     fn prefetch(&self, mode: ConsumeMode) -> u16 {
         // Twice the slots, so that a free slot finds a message at once. The rest stays at the broker for other workers.
-        let prefetch = 2 * self.lane.channel.concurrency;
+        let channel = &self.lane.channel;
+        let mut prefetch = 2 * channel.concurrency;
+        if channel.max_attachments.is_some() {
+            prefetch = prefetch
+                .min(PREFETCH_BYTES / channel.max_body_bytes())
+                .max(1);
+        }
         let prefetch = match self.rate() {
             _ if mode != ConsumeMode::Batches => 1,
             Some(rate) => prefetch.min(rate.requests_in(PREFETCH_WINDOW)),

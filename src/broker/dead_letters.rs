@@ -224,6 +224,7 @@ impl RedriveOptions<'_> {
             let envelope = Envelope::from(&dead.properties);
             fits(&RawMessage::new(
                 dead.data.clone(),
+                usize::MAX,
                 envelope,
                 dead.redelivered,
             ))

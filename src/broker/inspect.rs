@@ -203,6 +203,7 @@ impl QueueInspection<'_> {
             .then(|| Box::new((delivery.data.clone(), copy_properties(properties, &[]))));
         let message = RawMessage::new(
             delivery.data,
+            self.channel.max_body_bytes(),
             Envelope::from(properties),
             delivery.redelivered,
         );

@@ -302,7 +302,7 @@ impl<'a> ConsumerSession<'a> {
         DeliveryBatch::new(deliveries, slots).ok_or(SessionEnd::Over)
     }
 
-    /// How many waiting deliveries fit into one claim, up to `max`.
+    /// How many waiting deliveries fit into one claim, up to `max`. A larger one is claimed alone.
     fn batch_len(&self, max: usize) -> usize {
         let mut bytes = 0;
         let first = self.subscription.waiting.iter().take(max);
@@ -310,7 +310,7 @@ impl<'a> ConsumerSession<'a> {
             bytes += one.message.body.len();
             bytes <= MAX_BATCH_BYTES
         });
-        fitting.count()
+        fitting.count().max(self.subscription.waiting.len().min(1))
     }
 
     /// How long a delivery may wait for a slot. Longer for a rate-limited provider, whose rate other workers may share.

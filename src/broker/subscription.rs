@@ -27,6 +27,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct Subscription {
     queue: String,
+    max_body_bytes: usize,
     pub(crate) connection: Arc<Connection>,
     amqp: AmqpChannel,
     pub(crate) progress: Arc<DeliveryProgress>,
@@ -57,13 +58,15 @@ impl Subscription {
         });
         let amqp = amqp.await?;
         let progress = Arc::<DeliveryProgress>::default();
+        let max_body_bytes = channel.max_body_bytes();
         let consuming = with_timeout(async {
             amqp.basic_qos(prefetch, BasicQosOptions::default()).await?;
-            Ok(consume(&amqp, &channel.queue, progress.clone()).await?)
+            Ok(consume(&amqp, &channel.queue, max_body_bytes, progress.clone()).await?)
         });
         match consuming.await {
             Ok((consumer, inbox)) => Ok(Self {
                 queue: channel.queue.clone(),
+                max_body_bytes,
                 connection,
                 amqp,
                 progress,
@@ -99,8 +102,13 @@ impl Subscription {
         let renewed = async {
             self.cancel().await?;
             with_timeout(async {
-                (self.consumer, self.inbox) =
-                    consume(&self.amqp, &self.queue, self.progress.clone()).await?;
+                (self.consumer, self.inbox) = consume(
+                    &self.amqp,
+                    &self.queue,
+                    self.max_body_bytes,
+                    self.progress.clone(),
+                )
+                .await?;
                 self.ended = false;
                 Ok(())
             })
@@ -123,7 +131,8 @@ impl Subscription {
             }
             // Deliveries between the cancel and its confirmation bypass the inbox. All have arrived by now.
             while let Some(Some(delivery)) = self.consumer.next().now_or_never() {
-                self.waiting.push_back(delivery?.into());
+                self.waiting
+                    .push_back(ReceivedDelivery::new(delivery?, self.max_body_bytes));
             }
             Ok(())
         })
@@ -161,6 +170,7 @@ impl Subscription {
 async fn consume(
     amqp: &AmqpChannel,
     queue: &str,
+    max_body_bytes: usize,
     progress: Arc<DeliveryProgress>,
 ) -> lapin::Result<(Consumer, Inbox)> {
     let consumer = amqp
@@ -171,7 +181,7 @@ async fn consume(
             FieldTable::default(),
         )
         .await?;
-    let (deliver, inbox) = inbox();
+    let (deliver, inbox) = inbox(max_body_bytes);
     consumer.set_delegate(move |result: DeliveryResult| {
         if let Ok(Some(delivery)) = &result {
             progress.delivered.fetch_max(delivery.delivery_tag, Relaxed);
@@ -188,11 +198,16 @@ pub(crate) struct ReceivedDelivery {
     pub received: Instant,
 }
 
-impl From<Delivery> for ReceivedDelivery {
-    fn from(delivery: Delivery) -> Self {
+impl ReceivedDelivery {
+    fn new(delivery: Delivery, max_body_bytes: usize) -> Self {
         let envelope = Envelope::from(&delivery.properties);
         Self {
-            message: RawMessage::new(delivery.data, envelope, delivery.redelivered),
+            message: RawMessage::new(
+                delivery.data,
+                max_body_bytes,
+                envelope,
+                delivery.redelivered,
+            ),
             tag: delivery.delivery_tag,
             received: Instant::now(),
         }
@@ -204,14 +219,17 @@ type Inbox = UnboundedReceiver<lapin::Result<Option<ReceivedDelivery>>>;
 
 /// A delegate for lapin and the inbox that it fills. lapin stops reading the socket while it calls the delegate, so at
 /// most one oversized body is in memory.
-fn inbox() -> (
+fn inbox(
+    max_body_bytes: usize,
+) -> (
     impl Fn(DeliveryResult) -> Ready<()> + Send + Sync + 'static,
     Inbox,
 ) {
     let (sender, inbox): (UnboundedSender<_>, _) = unbounded_channel();
     let deliver = move |result: DeliveryResult| {
+        let receive = |delivery| ReceivedDelivery::new(delivery, max_body_bytes);
         // Without a receiver, the broker requeues the delivery when the AMQP channel closes.
-        let _ = sender.send(result.map(|delivery| delivery.map(ReceivedDelivery::from)));
+        let _ = sender.send(result.map(|delivery| delivery.map(receive)));
         ready(())
     };
     (deliver, inbox)
@@ -230,7 +248,7 @@ mod tests {
 
     #[test]
     fn an_oversized_body_is_replaced_by_its_size_and_hash() {
-        let (deliver, mut inbox) = inbox();
+        let (deliver, mut inbox) = inbox(MAX_BODY_BYTES);
         for bytes in [MAX_BODY_BYTES, MAX_BODY_BYTES + 1] {
             drop(deliver(Ok(Some(delivery(bytes)))));
         }

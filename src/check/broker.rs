@@ -41,8 +41,9 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) {
             for (what, error) in unusable {
                 report.record(what, Err(error));
             }
-            if publishes && accepts_oversized(&connection).await {
-                report.warnings.push(oversized_warning());
+            if publishes {
+                let warning = size_warning(&connection, config.max_body_bytes()).await;
+                report.warnings.extend(warning);
             }
         }
         Err(_) => {
@@ -84,23 +85,35 @@ async fn publishing(connection: &Connection) -> Result<(), String> {
     }
 }
 
-/// Whether the broker accepts an oversized message. It does not report its limit, so this publishes an unroutable one,
-/// which is dropped.
-async fn accepts_oversized(connection: &Connection) -> bool {
+/// Warns if the broker's size limit is far above ours, or too low for attachments.
+async fn size_warning(connection: &Connection, max_body_bytes: usize) -> Option<String> {
+    if max_body_bytes <= MAX_BODY_BYTES {
+        let accepts = accepts(connection, OVERSIZED_BYTES).await?;
+        return accepts.then(oversized_warning);
+    }
+    let accepts = accepts(connection, max_body_bytes).await?;
+    (!accepts).then(|| format!(
+        "the broker refuses messages that `max_attachments` allows: set `max_message_size = {max_body_bytes}` in rabbitmq.conf"
+    ))
+}
+
+/// Whether the broker accepts a message of this size, if that can be determined. It does not report its limit, so this
+/// publishes an unroutable one, which is dropped.
+async fn accepts(connection: &Connection, bytes: usize) -> Option<bool> {
     let published = async {
         let amqp = connection.create_channel().await?;
         amqp.confirm_select(ConfirmSelectOptions::default()).await?;
         let nowhere = format!("nuncio check {}", Uuid::new_v4());
-        let body = vec![b' '; OVERSIZED_BYTES];
+        let body = vec![b' '; bytes];
         // `mandatory` would return the whole body.
         let (options, properties) = (BasicPublishOptions::default(), BasicProperties::default());
         let publish = amqp.basic_publish("".into(), nowhere.into(), options, &body, properties);
         publish.await?.await
     };
-    matches!(
-        timeout(OVERSIZED_TIMEOUT, published).await,
-        Ok(Ok(Confirmation::Ack(_)))
-    )
+    match timeout(OVERSIZED_TIMEOUT, published).await.ok()? {
+        Ok(confirmation) => matches!(confirmation, Confirmation::Ack(_)).then_some(true),
+        Err(error) => error.to_string().contains("message size").then_some(false),
+    }
 }
 
 fn oversized_warning() -> String {

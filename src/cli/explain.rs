@@ -163,6 +163,13 @@ pub(super) fn render_details(
             // Quoted, so that a multi-line message cannot look like several fields.
             (part.iter()).for_each(|part| field(label, format!("{part:?}")));
         }
+        for one in &content.attachments {
+            let (name, size) = (&one.filename, one.size);
+            field(
+                "attachment",
+                format!("{name:?}, {}, {size} bytes", one.content_type),
+            );
+        }
         for (name, value) in content.headers.iter() {
             field("header", format!("{name}: {value}"));
         }

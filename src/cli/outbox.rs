@@ -4,6 +4,8 @@ use anyhow::Context as _;
 
 use crate::config::outbox::SCHEMA;
 use crate::config::{Config, ConfigErrors};
+use crate::domain::attachment::{max_body_bytes, parse_max_total};
+use crate::intake::decode::MAX_BODY_BYTES;
 use crate::outbox;
 use crate::section::values::unknown_name;
 
@@ -24,6 +26,10 @@ enum OutboxCommand {
         /// Apply the SQL to the database of this configured outbox, as the user in its URL.
         #[arg(long, value_name = "OUTBOX", conflicts_with = "schema")]
         apply: Option<String>,
+        /// Accept messages with attachments of this size, such as 7MB. [default: none; with --apply, the largest
+        /// `max_attachments` of the configuration]
+        #[arg(long, value_name = "SIZE", value_parser = parse_max_total)]
+        max_attachments: Option<usize>,
     },
 }
 
@@ -32,15 +38,22 @@ pub async fn run(
     args: &OutboxArgs,
     config: impl FnOnce() -> Result<Config, ConfigErrors>,
 ) -> anyhow::Result<String> {
-    let OutboxCommand::Install { schema, apply } = &args.command;
+    let OutboxCommand::Install {
+        schema,
+        apply,
+        max_attachments,
+    } = &args.command;
+    let max_bytes = max_attachments.map(max_body_bytes);
     let Some(name) = apply else {
-        return Ok(outbox::sql(schema.as_deref().unwrap_or(SCHEMA)));
+        let schema = schema.as_deref().unwrap_or(SCHEMA);
+        return Ok(outbox::sql(schema, max_bytes.unwrap_or(MAX_BODY_BYTES)));
     };
-    let outboxes = config()?.outboxes;
+    let config = config()?;
+    let outboxes = &config.outboxes;
     let names = outboxes.iter().map(|outbox| &*outbox.name);
     let selected = outboxes.iter().find(|outbox| *outbox.name == **name);
     let selected = selected.with_context(|| unknown_name("outbox", name, names))?;
-    outbox::install(selected).await?;
+    outbox::install(selected, max_bytes.unwrap_or(config.max_body_bytes())).await?;
     let schema = outbox::quote_if_needed(&selected.schema);
     Ok(format!(
         "Outbox installed. Grant your application's role these privileges:\n  \

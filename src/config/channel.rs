@@ -9,6 +9,7 @@ use toml_span::value::ValueInner;
 
 use super::process::{amqp_name, queue_of};
 use super::types::{Channel, LEASE_MARGIN};
+use crate::domain::attachment::parse_max_total;
 use crate::domain::limit::Priority;
 use crate::domain::notification::Kind;
 use crate::domain::only_to::OnlyTo;
@@ -147,11 +148,19 @@ fn read(
     let max_segments = section.optional("max_segments", integer(1..=255));
     let max_segments = max_segments.unwrap_or(MAX_SEGMENTS);
     let limits = super::limits::read(&mut section, kind, max_segments);
+    let max_attachments =
+        section.optional("max_attachments", |value| parse_max_total(&string(value)?));
     let only_to = only_to(&mut section, kind, default_region);
     let same_text_within = section.optional("same_text_within", duration);
     let ignores_suppression = section.optional("ignores_suppression", boolean);
     if kind == Some(Kind::Sms) {
         recipient::load_plans();
+        if section.was_given("max_attachments") {
+            section.error(
+                "max_attachments",
+                "only applies to channels of kind \"email\"",
+            );
+        }
     }
     if kind == Some(Kind::Email) {
         for name in ["default_region", "max_segments", "regions"] {
@@ -181,6 +190,7 @@ fn read(
         default_region,
         max_segments,
         limits,
+        max_attachments,
         from,
         only_to,
         same_text_within,

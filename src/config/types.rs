@@ -12,6 +12,7 @@ use super::console::ConsoleConfig;
 use super::events::EventsConfig;
 use super::intake::IntakeConfig;
 use super::outbox::Outbox;
+use crate::domain::attachment::max_body_bytes;
 use crate::domain::limit::Priority;
 use crate::domain::notification::{Kind, Notification};
 use crate::domain::only_to::OnlyTo;
@@ -54,6 +55,15 @@ pub struct Config {
     pub providers: Vec<Provider>,
     /// Logged at every start.
     pub warnings: Vec<String>,
+}
+
+impl Config {
+    /// The largest [`Channel::max_body_bytes`].
+    #[must_use]
+    pub fn max_body_bytes(&self) -> usize {
+        let limits = self.channels.iter().map(|channel| channel.max_body_bytes());
+        limits.max().unwrap_or(0)
+    }
 }
 
 /// `[database]`.
@@ -179,6 +189,8 @@ pub struct Channel {
     pub max_segments: u32,
     /// Limits on regions, volume and time of day.
     pub limits: super::limits::SendLimits,
+    /// Email: the maximum bytes of a message's attachments. `None` rejects attachments.
+    pub max_attachments: Option<usize>,
     /// The default sender.
     pub from: Option<String>,
     /// The recipient allowlist. `None` allows everyone.
@@ -209,6 +221,12 @@ impl Channel {
         let mut providers = self.providers.iter();
         let first = providers.position(|provider| provider.serves(notification));
         first.unwrap_or_default()
+    }
+
+    /// The maximum size of a message as it is published, in bytes.
+    #[must_use]
+    pub fn max_body_bytes(&self) -> usize {
+        max_body_bytes(self.max_attachments.unwrap_or(0))
     }
 
     /// Whether every provider accepts non-ASCII local parts. Otherwise such an email could not fail over.

@@ -63,9 +63,12 @@ pub(super) async fn show(
     let text = text(name, servers, provider.local_addr()?, listen);
     let config = || config::parse("nuncio demo", &text, &|_| None);
     tokio::spawn(serve(provider, Settings::default(), stop.clone()));
-    sqlx::raw_sql(AssertSqlSafe(outbox::sql(SCHEMA)))
-        .execute(&setup.pool)
-        .await?;
+    sqlx::raw_sql(AssertSqlSafe(outbox::sql(
+        SCHEMA,
+        crate::intake::decode::MAX_BODY_BYTES,
+    )))
+    .execute(&setup.pool)
+    .await?;
     let own = config()?;
     let connection = connect(&own.broker, "nuncio demo").await?;
     topology::declare(&connection, &own.broker, &own.channels[0]).await?;

@@ -2,6 +2,7 @@
 //!
 //! Clock readings and random numbers are arguments, so every decision can be table-tested and model-checked.
 
+pub mod attachment;
 pub mod attribution;
 pub mod breaker;
 pub mod capability;

@@ -9,6 +9,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::attachment::Attachment;
 use super::{identity, trace};
 
 /// What a channel carries.
@@ -55,6 +56,10 @@ impl fmt::Display for Kind {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Content {
+    /// The attachments of an email. The exception to that rule, because released workers must not send the rest alone.
+    /// The ledger relies on this being the first field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub attachments: Vec<Attachment>,
     /// Plain text. Required for an SMS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
@@ -99,6 +104,7 @@ impl Content {
             html,
             from,
             reply_to,
+            attachments: _,
             metadata: _,
             headers: _,
             time_zone: _,
@@ -113,12 +119,13 @@ impl Content {
         trace::read(self.metadata.get(trace::TRACEPARENT)?)
     }
 
-    /// Whether the text fields are equal, treating empty as absent. Metadata and headers may differ: a new trace id or
+    /// Whether the text fields and attachments are equal, treating empty as absent. Metadata and headers may differ: a new trace id or
     /// unsubscribe token on each publish does not make a different notification.
     #[must_use]
     pub fn has_same_fields(&self, other: &Self) -> bool {
         let mut pairs = self.fields().zip(other.fields());
         pairs.all(|((_, a), (_, b))| a.unwrap_or_default() == b.unwrap_or_default())
+            && self.attachments == other.attachments
     }
 }
 

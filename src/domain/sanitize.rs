@@ -97,8 +97,9 @@ pub fn redact_message(message: &str, recipient: &str, content: &Content) -> Stri
     }
     let parts = [&content.text, &content.subject, &content.html];
     let parts = parts.into_iter().flatten();
+    let filenames = content.attachments.iter().map(|one| &one.filename);
     // An unsubscribe link identifies the recipient.
-    for part in parts.chain(content.headers.values()) {
+    for part in parts.chain(content.headers.values()).chain(filenames) {
         for form in [part.clone(), in_json(part, false), in_json(part, true)] {
             // Sanitized like the text, or it would not match.
             redacted = without(redacted, &sanitize(&form, form.len()));

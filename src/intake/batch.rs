@@ -19,6 +19,7 @@ use crate::ledger::claim::{Claim, ClaimTerms, NewClaim};
 use crate::provider::Request;
 use crate::section::values::format_duration;
 use crate::telemetry::metrics::{self, result};
+use crate::worker::attachments::run_blocking;
 use crate::worker::lane::{Job, Lane, Route};
 use crate::worker::slots::Slots;
 
@@ -99,7 +100,7 @@ impl Ingester {
                 Ok(taken) => taken.rejection(lane.terms.retention)?,
                 Err(rejection) => rejection,
             };
-            Some(quarantined(&lane.channel.queue, message, rejection))
+            Some(quarantined(&lane.channel, message, rejection))
         });
         let rejected: Vec<_> = rejected.collect();
         self.quarantine(lane, &rejected, stop).await
@@ -140,11 +141,13 @@ impl Ingester {
             is_catching_up && times.is_some_and(|times| times.send_at.is_some() || times.reschedule)
         };
         for (index, message) in batch.iter().enumerate() {
-            match read(lane, provider, message, now) {
+            match run_blocking(message.body.len(), || read(lane, provider, message, now)) {
                 Ok(readable) => {
                     // Slots may hold reservations at the limiter of `provider`.
                     let has_slot = readable.provider == provider || lane.channel.routes_by_region();
-                    let is_queued = !has_slot || may_move(&readable);
+                    // The due-row poller sends these within its memory budget.
+                    let has_files = !readable.claim.notification.content.attachments.is_empty();
+                    let is_queued = !has_slot || has_files || may_move(&readable);
                     let group = groups.entry((is_queued, readable.provider)).or_default();
                     group.push((index, readable));
                 }
@@ -158,6 +161,9 @@ impl Ingester {
         }
         for claimed in claimed {
             results.extend(claimed?);
+        }
+        if lane.channel.max_attachments.is_some() {
+            lane.due.notify_one();
         }
         results.sort_by_key(|(index, _)| *index);
         Some(results.into_iter().map(|(_, outcome)| outcome).collect())

@@ -2,17 +2,19 @@
 
 use std::borrow::Cow;
 use std::io::Read as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::decode::body;
 use super::decode::{DecodedMessage, Rejection, decode_message};
 use super::envelope::Envelope;
+use super::prepare::body_too_large;
 use crate::config::Channel;
+use crate::provider::attachments::Base64;
 use crate::section::values::unknown_name;
 
 /// The options that describe a message.
@@ -56,6 +58,10 @@ struct MessageFields {
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = header)]
     #[serde(skip)]
     headers: Vec<(String, String)>,
+    /// Attach a file to an email; can be repeated. Its extension decides the content type.
+    #[arg(long, value_name = "FILE")]
+    #[serde(skip)]
+    attach: Vec<PathBuf>,
     /// Do not send it before this time, such as 2027-01-31T09:00:00+01:00. Without an offset, it needs
     /// --time-zone.
     #[arg(long, value_name = "TIME")]
@@ -133,9 +139,21 @@ impl MessageArgs {
         if !fields.headers.is_empty() {
             message.insert("headers".into(), fields.headers.iter().cloned().collect());
         }
+        if !fields.attach.is_empty() {
+            let attachments = fields.attach.iter().map(|path| attachment(path));
+            message.insert("attachments".into(), attachments.collect::<Result<_, _>>()?);
+        }
         message.retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)));
         Ok(serde_json::to_vec(&message)?)
     }
+}
+
+fn attachment(path: &Path) -> anyhow::Result<Value> {
+    let bytes = std::fs::read(path);
+    let bytes = bytes.map_err(|error| anyhow!("{} cannot be read: {error}", path.display()))?;
+    let filename = path.file_name().and_then(|name| name.to_str());
+    let filename = filename.with_context(|| format!("the name of {path:?} is not UTF-8"))?;
+    Ok(json!({ "filename": filename, "content": Base64(&bytes) }))
 }
 
 /// Reads a file, or standard input for `-`.
@@ -154,7 +172,10 @@ pub fn read<'b>(
     channel: &Channel,
     given: &'b [u8],
 ) -> Result<(Cow<'b, [u8]>, DecodedMessage), Rejection> {
-    let text = body::text(given, None)?;
+    if given.len() > channel.max_body_bytes() {
+        return Err(body_too_large(channel, given.len()));
+    }
+    let text = body::text(channel.max_body_bytes(), given, None)?;
     let arrived = decode_message(channel, &text, &Envelope::default())?;
     Ok((text, arrived))
 }

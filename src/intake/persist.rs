@@ -46,7 +46,10 @@ impl Ingester {
             },
         );
         match claimed.await? {
-            Ok(results) => Some(results.into_iter().map(Ok).collect()),
+            Ok(results) => {
+                self.release_unused_files(claims, &results).await;
+                Some(results.into_iter().map(Ok).collect())
+            }
             Err(error) if claims.len() == 1 => Some(vec![Err(unstorable(&error))]),
             Err(_) => {
                 let (left, right) = claims.split_at(claims.len() / 2);
@@ -60,6 +63,18 @@ impl Ingester {
         }
     }
 
+    /// Deletes files that were stored for a key whose row has other content, or was erased.
+    async fn release_unused_files(&self, claims: &[NewClaim], results: &[Claim]) {
+        let repeats = claims.iter().zip(results).filter(|(claim, result)| {
+            !claim.notification.content.attachments.is_empty()
+                && matches!(result, Claim::Duplicate(_) | Claim::Conflict { .. })
+        });
+        let ids: Vec<Uuid> = repeats.map(|(claim, _)| claim.notification.id).collect();
+        if let Err(error) = self.ledger.release_attachments(&ids).await {
+            tracing::warn!(%error, "cannot delete unused attachments; the next prune does");
+        }
+    }
+
     /// One try. Messages that may have been sent in a gap are inserted as in doubt.
     async fn try_to_claim(
         &self,
@@ -69,6 +84,7 @@ impl Ingester {
         token: Uuid,
     ) -> Result<Vec<Claim>, LedgerError> {
         let ledger = self.ledger.pin().await?;
+        ledger.store_attachments(claims).await?;
         // Rows with strict ordering go to the resolver when their turn comes.
         let has_a_line = matches!(lane.channel.ordering, Some(Ordering::Strict { .. }));
         let comes_into_doubt = |claim: &NewClaim| {

@@ -9,7 +9,7 @@ use super::decode::body::{decompress, too_large};
 use super::decode::{DecodedMessage, Rejection, decode_message};
 use super::raw::RawMessage;
 use crate::config::Channel;
-use crate::domain::notification::Notification;
+use crate::domain::notification::{Kind, Notification};
 use crate::domain::route;
 use crate::ledger::claim::NewClaim;
 use crate::ledger::claim::reschedule::RequestedTimes;
@@ -37,10 +37,10 @@ pub(super) fn read(
     message: &RawMessage,
     now: Option<DateTime<Utc>>,
 ) -> Result<PreparedMessage, Rejection> {
-    if let Some(large) = message.large {
-        return Err(too_large(large.size));
-    }
     let channel = &lane.channel;
+    if let Some(large) = message.large {
+        return Err(body_too_large(channel, large.size));
+    }
     let decoded = || decode_message(channel, &message.body, &message.envelope);
     // A panic on one message must not end the task that reads the queue.
     let decoded = catch_unwind(AssertUnwindSafe(decoded));
@@ -71,6 +71,16 @@ pub(super) fn read(
         request,
         times,
     })
+}
+
+/// The rejection for a body over the channel's limit, with the setting that raises it.
+#[must_use]
+pub fn body_too_large(channel: &Channel, bytes: usize) -> Rejection {
+    let mut rejection = too_large(bytes, channel.max_body_bytes());
+    if channel.kind == Kind::Email {
+        rejection.detail += ". For attachments, it follows the channel's `max_attachments`";
+    }
+    rejection
 }
 
 /// Renders the first request for `provider`, or else for the first other provider of the channel that can render it.
@@ -106,14 +116,18 @@ pub fn unrenderable(provider: &Provider, error: &RenderError) -> Rejection {
 /// Builds the quarantine record. The body is decompressed, so that operators can read it and a release needs no
 /// content encoding.
 #[must_use]
-pub fn quarantined(queue: &str, message: &RawMessage, rejection: Rejection) -> Quarantined {
+pub fn quarantined(channel: &Channel, message: &RawMessage, rejection: Rejection) -> Quarantined {
     let beside = &message.envelope;
-    let body = match decompress(&message.body, beside.content_encoding.as_deref()) {
+    let body = match decompress(
+        channel.max_body_bytes(),
+        &message.body,
+        beside.content_encoding.as_deref(),
+    ) {
         Ok(body) => body.into_owned(),
         Err(_) => message.body.clone(),
     };
     Quarantined {
-        queue: queue.to_owned(),
+        queue: channel.queue.clone(),
         reason: rejection.reason,
         detail: rejection.detail,
         message: quarantine::StoredMessage {

@@ -1,13 +1,12 @@
 //! A message as received, before decoding.
 
-use super::decode::MAX_BODY_BYTES;
 use super::envelope::Envelope;
 use crate::ledger::quarantine::{self, BodyDigest};
 
 /// A message's body and envelope.
 #[derive(Clone, Debug)]
 pub struct RawMessage {
-    /// Empty if there are more than [`MAX_BODY_BYTES`].
+    /// Empty if it exceeds the limit of its channel.
     pub body: Vec<u8>,
     /// The size and hash of a body over the limit.
     pub large: Option<BodyDigest>,
@@ -18,10 +17,10 @@ pub struct RawMessage {
 }
 
 impl RawMessage {
-    /// Drops an oversized body at once: the broker may deliver hundreds together, each of several megabytes.
+    /// Drops a body over `limit` at once: the broker may deliver hundreds together, each of several megabytes.
     #[must_use]
-    pub fn new(body: Vec<u8>, beside: Envelope, redelivered: bool) -> Self {
-        let large = (body.len() > MAX_BODY_BYTES).then(|| BodyDigest::of(&body));
+    pub fn new(body: Vec<u8>, limit: usize, beside: Envelope, redelivered: bool) -> Self {
+        let large = (body.len() > limit).then(|| BodyDigest::of(&body));
         Self {
             body: if large.is_some() { Vec::new() } else { body },
             large,

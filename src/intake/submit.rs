@@ -44,6 +44,8 @@ pub struct Submissions {
     pub provider: Arc<str>,
     /// The retention of its rows.
     pub retention: Duration,
+    /// The size limit of its messages.
+    pub max_body_bytes: usize,
     inbox: async_channel::Sender<Submission>,
 }
 
@@ -74,6 +76,7 @@ impl Submissions {
             channel: lane.channel.name.clone(),
             provider: lane.terms.provider.clone(),
             retention: lane.terms.retention,
+            max_body_bytes: lane.channel.max_body_bytes(),
             inbox: outbox,
         };
         (submissions, claimers)

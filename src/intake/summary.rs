@@ -6,8 +6,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use chrono::{DateTime, Utc};
 
 use super::decode::body;
-use super::decode::decode_message;
 use super::decode::times;
+use super::decode::{MAX_BODY_BYTES, decode_message};
 use super::peek::PeekedFields;
 use super::raw::RawMessage;
 use crate::config::Channel;
@@ -50,7 +50,8 @@ impl MessageSummary {
     /// Extracts what it can from an invalid message.
     fn from_peek(channel: Option<&Channel>, message: &RawMessage) -> Option<Self> {
         let beside = &message.envelope;
-        let text = body::text(&message.body, beside.content_encoding.as_deref()).ok()?;
+        let limit = channel.map_or(MAX_BODY_BYTES, Channel::max_body_bytes);
+        let text = body::text(limit, &message.body, beside.content_encoding.as_deref()).ok()?;
         let outer = PeekedFields::read(&text).ok()?;
         let inner = outer
             .data

@@ -3,6 +3,7 @@
 //! | folder | subject |
 //! |---|---|
 //! | [`claim`] | inserting notifications, deduplication, the stored content format, rescheduling |
+//! | [`attachments`] | the files of attachments |
 //! | [`transition`] | phase changes: settling, claiming due rows, takeover, resends |
 //! | [`stream`] | `latest` and `strict` ordering |
 //! | [`restore`] | detecting a restore or failover, and marking possibly sent rows as in doubt |
@@ -25,6 +26,7 @@
 //! Any method fails with a [`LedgerError`] when the database is unreachable. A statement that times out is abandoned
 //! with its connection, so **a failed write may still have been committed**. Claims and moves are safe to retry.
 
+pub mod attachments;
 pub mod claim;
 pub mod control;
 mod error;

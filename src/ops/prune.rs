@@ -37,6 +37,8 @@ pub struct PruneReport {
     /// Notifications by final phase.
     #[serde(serialize_with = "by_phase_name")]
     pub notifications: BTreeMap<Phase, u64>,
+    /// Files of attachments. Not counted in a dry run.
+    pub attachments: u64,
     /// Stream positions.
     pub streams: u64,
     /// Quarantined messages.
@@ -74,6 +76,7 @@ pub async fn run(
     let needed = ledger.event_retention_horizon().await?.unwrap_or_default();
     while prune_scan(ledger, retention.keep.max(needed), request, &mut report).await? {}
     while ledger.prune_acceptances(retention.keep, SCAN).await? {}
+    report.attachments = ledger.prune_attachments().await?;
     while ledger.prune_gap_rows(SCAN).await? {}
     while ledger.prune_reschedules(retention.keep, SCAN).await? {}
     report.streams = drain(SCAN, async || {
@@ -159,6 +162,9 @@ impl fmt::Display for PruneReport {
             .collect();
         if !phases.is_empty() {
             write!(f, " ({})", phases.join(", "))?;
+        }
+        if self.attachments > 0 {
+            write!(f, ", {}", plural(self.attachments, "attachment"))?;
         }
         if self.streams > 0 {
             write!(f, ", {}", plural(self.streams, "stream"))?;

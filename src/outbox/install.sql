@@ -26,9 +26,10 @@ begin
         raise exception 'a notification needs a channel, and a key of 1 to 1024 bytes'
             using errcode = 'invalid_parameter_value';
     end if;
-    if message is null or octet_length(message) > 262144 then
-        raise exception 'a notification needs a message of at most 262144 bytes'
-            using errcode = 'invalid_parameter_value';
+    if message is null or octet_length(message) > MAX_BYTES then
+        raise exception 'a notification needs a message of at most MAX_BYTES bytes'
+            using errcode = 'invalid_parameter_value',
+                hint = 'For attachments, run `nuncio outbox install` with --max-attachments or --apply.';
     end if;
     insert into SCHEMA.outbox (channel, key, message) values (channel, coalesce(key, ''), message);
 end $$;

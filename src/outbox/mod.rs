@@ -147,10 +147,14 @@ impl OutboxRelay {
         backlog: &mut OutboxBacklog,
         stop: &CancellationToken,
     ) -> Result<usize, RelayError> {
-        let known: Vec<&str> = self.channels.keys().map(String::as_str).collect();
-        let rows = self.table.oldest(&known, MAX_BATCH).await?;
+        let (mut rows, mut last_ids) = (Vec::new(), Vec::new());
+        for group in self.channel_groups() {
+            let oldest = self.table.oldest(&group, MAX_BATCH).await?;
+            last_ids.extend(oldest.last().map(|row| row.id));
+            rows.extend(oldest);
+        }
         backlog.begin_batch(&rows, &self.table).await?;
-        let (count, last_id) = (rows.len(), rows.last().map(|row| row.id));
+        let (count, last_id) = (rows.len(), last_ids.into_iter().min());
         let mut by_channel: BTreeMap<String, Vec<OutboxRow>> = BTreeMap::new();
         for row in rows {
             by_channel.entry(row.channel.clone()).or_default().push(row);
@@ -164,6 +168,19 @@ impl OutboxRelay {
         Ok(count)
     }
 
+    /// The channels that share a batch. Each channel with attachments has its own, because a few of its rows fill one.
+    fn channel_groups(&self) -> Vec<Vec<&str>> {
+        let mut groups = vec![Vec::new()];
+        for (name, (lane, _)) in &self.channels {
+            match lane.channel.max_attachments {
+                Some(_) => groups.push(vec![name.as_str()]),
+                None => groups[0].push(name.as_str()),
+            }
+        }
+        groups.retain(|group| !group.is_empty());
+        groups
+    }
+
     async fn relay(
         &self,
         channel: String,
@@ -175,6 +192,7 @@ impl OutboxRelay {
         };
         let (rows, bad_keys): (Vec<OutboxRow>, Vec<OutboxRow>) =
             rows.into_iter().partition(|row| key_error(row).is_none());
+        let message = |row: &OutboxRow| message(row, submissions.max_body_bytes);
         let messages: Vec<RawMessage> = rows.iter().map(message).collect();
         let claims = match messages.is_empty() {
             true => Vec::new(),
@@ -200,8 +218,7 @@ impl OutboxRelay {
             return Ok(());
         }
         let kept = rejected.iter();
-        let kept =
-            kept.map(|(row, why)| quarantined(&lane.channel.queue, &message(row), why.clone()));
+        let kept = kept.map(|(row, why)| quarantined(&lane.channel, &message(row), why.clone()));
         let kept: Vec<_> = kept.collect();
         if !self.intake.quarantine(lane, &kept, stop).await {
             return Err(SubmitError.into());
@@ -226,7 +243,7 @@ fn key_error(row: &OutboxRow) -> Option<Rejection> {
     })
 }
 
-fn message(row: &OutboxRow) -> RawMessage {
+fn message(row: &OutboxRow, limit: usize) -> RawMessage {
     let key = String::from_utf8_lossy(&row.key);
     let envelope = Envelope {
         message_id: (!key.is_empty()).then(|| key.into_owned()),
@@ -234,7 +251,7 @@ fn message(row: &OutboxRow) -> RawMessage {
         time: Some(row.at),
         ..Envelope::default()
     };
-    RawMessage::new(row.message.clone(), envelope, false)
+    RawMessage::new(row.message.clone(), limit, envelope, false)
 }
 
 #[derive(Debug, thiserror::Error)]

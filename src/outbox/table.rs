@@ -38,16 +38,17 @@ pub struct OutboxTable {
     name: String,
 }
 
-/// The SQL that installs an outbox in `schema`.
+/// The SQL that installs an outbox in `schema`, for messages of up to `max_bytes`.
 #[must_use]
-pub fn sql(schema: &str) -> String {
-    include_str!("install.sql").replace("SCHEMA", &quote_if_needed(schema))
+pub fn sql(schema: &str, max_bytes: usize) -> String {
+    let sql = include_str!("install.sql").replace("MAX_BYTES", &max_bytes.to_string());
+    sql.replace("SCHEMA", &quote_if_needed(schema))
 }
 
 /// Installs the outbox in its database. Idempotent.
-pub async fn install(config: &Outbox) -> Result<(), sqlx::Error> {
+pub async fn install(config: &Outbox, max_bytes: usize) -> Result<(), sqlx::Error> {
     let mut connection = PgConnection::connect(config.url.expose_secret()).await?;
-    let statements = sqlx::raw_sql(AssertSqlSafe(sql(&config.schema)));
+    let statements = sqlx::raw_sql(AssertSqlSafe(sql(&config.schema, max_bytes)));
     statements.execute(&mut connection).await?;
     connection.close().await
 }

@@ -7,6 +7,7 @@ mod request;
 mod response;
 
 use anyhow::{Context as _, anyhow, ensure};
+use bytes::Bytes;
 use chrono::Utc;
 use serde::Serialize;
 use serde_json::Value;
@@ -17,7 +18,7 @@ use crate::domain::notification::Notification;
 use crate::intake::manual;
 use crate::intake::prepare::{render, unrenderable};
 
-use crate::provider::{Message, Provider, SERVICES};
+use crate::provider::{Message, Provider, RenderError, Request, SERVICES};
 use crate::section::values::unknown_name;
 use crate::worker::gate::{not_in_only_to, region_fault};
 pub use classification::ResponsePreview;
@@ -93,7 +94,13 @@ pub fn run(
             &notification.content,
             &request,
         ));
-        shown = Some(RequestPreview::new(request));
+        shown = Some(match notification.content.attachments.is_empty() {
+            true => RequestPreview::new(request),
+            false => {
+                notes.push("the bytes of the attachments are not shown".into());
+                RequestPreview::new(without_files(channel, provider, notification)?)
+            }
+        });
     }
     if provider.name != channel.providers[0].name && named.is_none() {
         let first = &channel.providers[0].name;
@@ -118,6 +125,18 @@ pub fn run(
         notes,
         response: classified,
     })
+}
+
+/// The request with empty files, which a terminal can show.
+fn without_files(
+    channel: &Channel,
+    provider: &Provider,
+    mut notification: Notification,
+) -> Result<Request, RenderError> {
+    for attachment in &mut notification.content.attachments {
+        attachment.bytes = Some(Bytes::new());
+    }
+    provider.request(&Message::new(channel, &notification, 1))
 }
 
 /// Finds a provider that supports the channel's kind, even if the channel does not list it.

@@ -4,6 +4,7 @@
 //! tested and fuzzed as plain functions. Only [`client`] decides on timeouts, redirects and retries.
 
 pub mod adapters;
+pub mod attachments;
 pub mod base_url;
 #[cfg(test)]
 pub(crate) mod bytes_tests;
@@ -12,6 +13,7 @@ pub mod email_headers;
 pub mod guarantees;
 pub mod listing;
 pub mod log;
+pub mod multipart;
 pub mod request;
 pub mod response;
 pub mod retry_after;
@@ -166,6 +168,11 @@ pub trait Adapter: Send + Sync {
     /// [`RenderError`] when no request can be built from the message.
     fn request(&self, message: &Message<'_>) -> Result<Request, RenderError>;
 
+    /// What [`Adapter::request`] can attach. `None` if it ignores attachments: it is then never called with any.
+    fn attachment_limits(&self) -> Option<attachments::AttachmentLimits> {
+        None
+    }
+
     /// Classifies the response to [`Adapter::request`]. Never `Accepted` without positive proof.
     fn outcome(&self, response: &Response) -> Outcome;
 
@@ -261,6 +268,8 @@ pub struct Provider {
     pub regions: Option<Regions>,
     /// Its default sender, which replaces the channel's.
     pub from: Option<String>,
+    /// Overrides the service's size limit for emails with attachments, in bytes.
+    pub max_email_size: Option<usize>,
     /// Whether its emails have an `Auto-Submitted` header. Those of the first release did not.
     pub auto_submitted: bool,
     /// The request template, which is stored so that a replay survives a configuration change.
@@ -282,6 +291,7 @@ impl Provider {
     #[must_use]
     pub fn serves(&self, notification: &Notification) -> bool {
         self.serves_region_of(&notification.to)
+            && self.check_attachments(&notification.content).is_ok()
     }
 
     /// Whether its `regions` allow this recipient.
@@ -305,6 +315,8 @@ impl Provider {
     /// When no request can be built from the message.
     pub fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {
         let message = &self.message(message);
+        self.check_attachments(message.content)
+            .map_err(RenderError::Message)?;
         let request = catch_unwind(AssertUnwindSafe(|| self.adapter.request(message)));
         Ok(Request {
             own_sender: message.has_own_sender(),

@@ -8,11 +8,12 @@ use url::Url;
 
 use super::template::{RequestTemplate, as_json};
 use super::{Adapter, Provider, SERVICES};
+use crate::domain::attachment::parse_size;
 use crate::domain::capability::Capability;
 use crate::domain::mailbox;
 use crate::domain::notification::Kind;
 use crate::section::values::{
-    boolean, choice, duration, format_duration, line, name as check_name, rate, regions,
+    boolean, choice, duration, format_duration, line, name as check_name, rate, regions, string,
 };
 #[cfg(test)]
 use crate::section::{self, ConfigErrors, ParseContext};
@@ -125,6 +126,7 @@ pub(super) fn read(
     let lookup_rate = section.optional("lookup_rate", rate);
     let rate = section.optional("rate", rate);
     let smtputf8 = section.optional("smtputf8", boolean).unwrap_or_default();
+    let max_email_size = section.optional("max_email_size", |value| parse_size(&string(value)?));
     let mails_only = service.is_some_and(|service| service.carries == [Kind::Email]);
     let auto_submitted = mails_only && section.optional(AUTO_SUBMITTED, boolean).unwrap_or(true);
     let regions = section.optional("regions", regions);
@@ -159,6 +161,7 @@ pub(super) fn read(
             smtputf8,
             regions,
             from,
+            max_email_size,
             auto_submitted,
             template: Arc::default(),
         }),

@@ -28,6 +28,7 @@ const EXCLUDED_KEYS: &[&str] = &[
     "listing",
     "lookup",
     "lookup_rate",
+    "max_email_size",
     "rate",
     "receipts",
     "region",

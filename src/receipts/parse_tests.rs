@@ -59,6 +59,7 @@ async fn set_up() -> (ReceiptParser, Url, Arc<AtomicUsize>) {
         smtputf8: false,
         regions: None,
         from: None,
+        max_email_size: None,
         auto_submitted: false,
         rate: None,
         lookup_rate: None,

@@ -4,9 +4,11 @@ use std::time::{Duration, Instant};
 
 use super::{Lease, RATE_LIMIT_WAIT, Resolver};
 use crate::config::Channel;
+use crate::domain::attachment::total_size;
 use crate::domain::breaker::Availability;
 use crate::domain::capability::{Capability, Lookup};
 use crate::domain::gate::{Blocked, Path, final_phase};
+use crate::domain::notification::Notification;
 use crate::domain::outcome::{Doubt, NotSent, Outcome, UnclassifiedResponse};
 use crate::domain::policy::Policy;
 use crate::domain::resolve::{Case, Evidence, PAUSED_RECHECK, Verdict, resolve};
@@ -17,6 +19,7 @@ use crate::ledger::suppression::{SuppressionCause, SuppressionReason};
 use crate::ledger::transition::takeover::StaleRow;
 use crate::ledger::transition::unclassified::NewUnclassified;
 use crate::provider::{Message, Provider, Request};
+use crate::worker::attachments::{LoadError, run_blocking};
 use crate::worker::breakers::provider_unavailable;
 use crate::worker::gate::Gate;
 use crate::worker::limiter::Permit;
@@ -24,23 +27,37 @@ use crate::worker::request::{AttemptResult, attempt, report_unclassified};
 
 impl Resolver {
     /// Gathers evidence until [`resolve`] needs no more. Also returns whether a request was made. A dry run makes no
-    /// replay.
-    ///
-    /// A replay is announced in the ledger first: if this process dies during it, the next one must not trust a log
-    /// that cannot show it yet.
+    /// replay. `None`: there was no memory for the row's attachments, and nothing was done.
     pub(super) async fn decide(
         &self,
         row: &StaleRow,
         channel: &Channel,
         lease: &Lease,
+    ) -> Result<Option<(Case, bool)>, LedgerError> {
+        let request = match self.load_request(row, channel, lease.since).await {
+            Ok(request) => request,
+            Err(LoadError::Missing) => None,
+            Err(LoadError::Busy) => return Ok(None),
+            Err(LoadError::Ledger(error)) => return Err(error),
+        };
+        self.gather(row, channel, lease, request).await.map(Some)
+    }
+
+    /// A replay is announced in the ledger first: if this process dies during it, the next one must not trust a log
+    /// that cannot show it yet.
+    async fn gather(
+        &self,
+        row: &StaleRow,
+        channel: &Channel,
+        lease: &Lease,
+        request: Option<Request>,
     ) -> Result<(Case, bool), LedgerError> {
         let provider = self.providers.get(&*row.provider);
         let since = lease.since;
-        let request = match provider.filter(|_| row.undecodable.is_none()) {
-            Some(provider) => self.request(row, channel, provider, since).await?,
-            None => None,
-        };
-        let mut case = case(row, channel, provider, request.as_ref());
+        let size = total_size(&row.notification.content.attachments);
+        let mut case = run_blocking(size, || case(row, channel, provider, request.as_ref()));
+        // Only a replay needs it, and it may hold memory for attachments.
+        let request = request.filter(|_| case.capability.dedupe.window().is_some());
         if row.undecodable.is_some() {
             // It can be neither resent nor recognised by its text.
             case.policy = Policy::AtMostOnce;
@@ -126,25 +143,51 @@ impl Resolver {
         }
     }
 
+    /// [`Resolver::request`] with the row's attachments, if a request can be built.
+    async fn load_request(
+        &self,
+        row: &StaleRow,
+        channel: &Channel,
+        since: Instant,
+    ) -> Result<Option<Request>, LoadError> {
+        let provider = self.providers.get(&*row.provider);
+        let Some(provider) = provider.filter(|_| row.undecodable.is_none()) else {
+            return Ok(None);
+        };
+        let mut notification = row.notification.clone();
+        let attachments = &mut notification.content.attachments;
+        let memory = self
+            .attachments
+            .load(&self.ledger, attachments, since + RATE_LIMIT_WAIT)
+            .await?;
+        let request = self
+            .request(row, &notification, channel, provider, since)
+            .await?;
+        Ok(request.map(|request| memory.transfer(&mut notification.content.attachments, request)))
+    }
+
     /// The request with the claimed bytes, even after a configuration change, if the provider would deduplicate it.
     /// Otherwise the request by the current configuration, if any. `since`: a moment before the row was taken over.
     async fn request(
         &self,
         row: &StaleRow,
+        notification: &Notification,
         channel: &Channel,
         provider: &Provider,
         since: Instant,
     ) -> Result<Option<Request>, LedgerError> {
-        let message = Message::new(channel, &row.notification, row.generation);
-        let present = provider.request(&message).ok();
-        let hash = &row.request_hash[..];
-        let is_unchanged = present.as_ref().is_some_and(|r| r.hash()[..] == *hash);
+        let (generation, hash) = (row.generation, &row.request_hash[..]);
+        let message = Message::new(channel, notification, generation);
+        let size = total_size(&notification.content.attachments);
+        let present = run_blocking(size, || provider.request(&message).ok());
+        let is_unchanged = run_blocking(size, || {
+            present.as_ref().is_some_and(|r| r.hash()[..] == *hash)
+        });
         let dedupes = provider.adapter.capability().dedupe.window().is_some();
         // Without a hash no request was made.
         if is_unchanged || !dedupes || hash.is_empty() {
             return Ok(present);
         }
-        let (notification, generation) = (&row.notification, row.generation);
         let earlier =
             self.templates
                 .request(hash, channel, provider, notification, generation, since);

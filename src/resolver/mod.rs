@@ -26,6 +26,7 @@ use crate::provider::Provider;
 use crate::provider::client::Client;
 use crate::receipts::record::ReceiptRecorder;
 use crate::telemetry::metrics::{Metrics, channel as channel_label, result};
+use crate::worker::attachments::AttachmentBudget;
 use crate::worker::breakers::Breakers;
 use crate::worker::limiter::{Limiter, Limiters};
 use crate::worker::templates::TemplateCache;
@@ -115,6 +116,8 @@ pub struct Resolver {
     pub limiters: Limiters,
     /// Request templates of earlier configurations.
     pub templates: TemplateCache,
+    /// Bounds the memory of replays with attachments.
+    attachments: AttachmentBudget,
     /// The maximum number of rows that one queue holds.
     batch: u32,
     every: Duration,
@@ -162,6 +165,7 @@ impl Resolver {
                 &config.channels,
             ),
             templates: TemplateCache::new(ledger.clone()),
+            attachments: AttachmentBudget::default(),
             ledger,
             client,
             breakers,
@@ -208,7 +212,9 @@ impl Resolver {
             let Some(channel) = self.channels.get(&row.notification.channel) else {
                 return Ok(verdict::CheckResult::nothing(row));
             };
-            let (mut case, _) = self.decide(row, channel, &lease).await?;
+            let Some((mut case, _)) = self.decide(row, channel, &lease).await? else {
+                return Ok(verdict::CheckResult::nothing(row));
+            };
             let own = backlog.iter().find(|one| one.provider == row.provider);
             case.failing_for = own.and_then(|one| one.log_failing_for).unwrap_or_default();
             let verdict = resolve(&case, &channel.schedule, 1.0);
@@ -272,18 +278,12 @@ impl Resolver {
         let Some(channel) = self.channels.get(&row.notification.channel) else {
             return Ok(verdict::CheckResult::nothing(&row));
         };
-        let (case, requested) = self.decide(&row, channel, lease).await?;
+        let Some((case, requested)) = self.decide(&row, channel, lease).await? else {
+            return self.defer(&row).await;
+        };
         let decided = resolve(&case, &channel.schedule, fastrand::f64());
         if decided == Verdict::LookUp && !requested {
-            // It got no permit. Nothing was learned, so the row returns to the backlog as it was.
-            let id = row.notification.id;
-            self.ledger
-                .renew_lease(id, row.attempt, Duration::ZERO)
-                .await?;
-            return Ok(verdict::CheckResult {
-                deferred: Some(id),
-                ..verdict::CheckResult::nothing(&row)
-            });
+            return self.defer(&row).await;
         }
         let held_back = matches!(decided, Verdict::SendAgain { .. })
             && !lock(&self.resends).try_take(Instant::now());
@@ -338,6 +338,18 @@ impl Resolver {
             took_place,
             held_back,
             ..verdict::CheckResult::nothing(&row)
+        })
+    }
+
+    /// Returns a row to the backlog as it was. It got no permit for a lookup, or no memory for its attachments.
+    async fn defer(&self, row: &StaleRow) -> Result<verdict::CheckResult, LedgerError> {
+        let id = row.notification.id;
+        self.ledger
+            .renew_lease(id, row.attempt, Duration::ZERO)
+            .await?;
+        Ok(verdict::CheckResult {
+            deferred: Some(id),
+            ..verdict::CheckResult::nothing(row)
         })
     }
 

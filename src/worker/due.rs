@@ -7,9 +7,12 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::attachments::run_blocking;
 use super::finish::finish;
 use super::lane::{Job, Lane, Route};
 use super::slots::Slot;
+use crate::config::LEASE_MARGIN;
+use crate::domain::attachment::total_size;
 use crate::domain::breaker::Availability;
 use crate::domain::gate::Path;
 use crate::domain::outcome::{NotSent, Outcome};
@@ -17,7 +20,7 @@ use crate::domain::route;
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::transition::due::{DueQuery, DueRow};
 use crate::ledger::{Ledger, LedgerError};
-use crate::provider::Request;
+use crate::provider::{RenderError, Request};
 use crate::reconnect::Reconnect;
 use crate::telemetry::metrics::result;
 
@@ -146,11 +149,7 @@ async fn pass(
             Some(_) | None => return Ok(false),
         },
     };
-    // Do not reserve rate limit capacity only to find that nothing is due.
-    let max = match lane.limiter() {
-        Some(_) => ledger.count_due(&channel.name, &unavailable(), max).await?,
-        None => max,
-    };
+    let (max, has_more) = claim_limit(lane, ledger, &unavailable(), max, stop).await?;
     if max == 0 {
         return Ok(false);
     }
@@ -176,8 +175,7 @@ async fn pass(
     let claimed = ledger.claim_due(&due).await;
     let page = claimed.inspect_err(|_| unconfirmed.push(UnconfirmedClaim { token, started }))?;
     let wanted = slots.count();
-    let full =
-        (max == MAX_CLAIM || wanted < max) && page.claimed.len() + page.finalized.len() == wanted;
+    let full = (has_more || wanted < max) && page.claimed.len() + page.finalized.len() == wanted;
     // An expired row made no request, so the probe is still due.
     let no_probe = only.is_some() && page.claimed.is_empty() && !page.finalized.is_empty();
     let due = page.claimed.iter().map(|_| "due");
@@ -199,6 +197,32 @@ async fn pass(
         }
     }
     Ok(full || no_probe)
+}
+
+/// How many of `max` rows to claim, and whether more may be due.
+async fn claim_limit(
+    lane: &Lane,
+    ledger: &Ledger,
+    unavailable: &[&str],
+    max: usize,
+    stop: &CancellationToken,
+) -> Result<(usize, bool), LedgerError> {
+    let channel = &lane.channel;
+    if channel.max_attachments.is_some() {
+        // A row that waited for memory after its claim would use up its lease.
+        let sizes = ledger
+            .due_attachment_sizes(&channel.name, unavailable, max)
+            .await?;
+        let capacity = stop.run_until_cancelled(lane.attachments.wait_for_capacity(&sizes));
+        let limit = capacity.await.unwrap_or(0);
+        return Ok((limit, limit < sizes.len() || limit == MAX_CLAIM));
+    }
+    // Do not reserve rate limit capacity only to find that nothing is due.
+    let limit = match lane.limiter() {
+        Some(_) => ledger.count_due(&channel.name, unavailable, max).await?,
+        None => max,
+    };
+    Ok((limit, limit == MAX_CLAIM))
 }
 
 /// Whether due rows have to wait, because an unread `reschedule` may move one of them.
@@ -228,8 +252,8 @@ fn may_probe(tries: u32, due_for: Duration) -> bool {
 }
 
 /// Hands a claimed row to the send tasks, or settles it as not sent.
-async fn dispatch(lane: &Lane, ledger: &Ledger, row: DueRow, claimed_at: Instant, slot: Slot) {
-    let (provider, prepared) = prepare(lane, ledger, &row).await;
+async fn dispatch(lane: &Lane, ledger: &Ledger, mut row: DueRow, claimed_at: Instant, slot: Slot) {
+    let (provider, prepared) = prepare(lane, ledger, &mut row, claimed_at).await;
     let request = match prepared {
         Ok(Some(request)) => request,
         Ok(None) => {
@@ -274,7 +298,8 @@ async fn dispatch(lane: &Lane, ledger: &Ledger, row: DueRow, claimed_at: Instant
 async fn prepare(
     lane: &Lane,
     ledger: &Ledger,
-    row: &DueRow,
+    row: &mut DueRow,
+    claimed_at: Instant,
 ) -> (usize, Result<Option<Request>, Outcome>) {
     let not_sent = |cause, text| {
         Err(Outcome::NotSent {
@@ -306,25 +331,25 @@ async fn prepare(
         tracing::error!(%id, channel = %lane.channel.name, %error, "notification held: its stored content cannot be decoded");
         return (index, not_sent(NotSent::Undecodable, error.to_string()));
     }
-    let provider = &*providers[index].name;
-    let render = |generation| lane.request(index, &row.notification, generation);
-    let mut generation = row.generation;
-    let mut rendered = render(generation);
-    if let (Ok(request), Some(known)) = (&rendered, &row.request_hash)
-        && (request.hash()[..] != known[..] || row.provider != *provider)
-    {
-        generation += 1;
-        rendered = render(generation);
-    }
-    let request = match rendered {
-        Ok(request) => request,
+    let attachments = &mut row.notification.content.attachments;
+    let size = total_size(attachments);
+    let loaded = lane
+        .attachments
+        .load(ledger, attachments, claimed_at + LEASE_MARGIN);
+    let memory = match loaded.await {
+        Ok(memory) => memory,
+        Err(error) => return (index, Err(error.into())),
+    };
+    let (request, hash, new_key) = match run_blocking(size, || render(lane, index, row)) {
+        Ok(rendered) => rendered,
         Err(error) => return (index, not_sent(NotSent::Unrenderable, error.to_string())),
     };
-    let new_key = generation != row.generation;
+    let request = memory.transfer(&mut row.notification.content.attachments, request);
+    let provider = &*providers[index].name;
     if row.request_hash.is_some() && !new_key {
         return (index, Ok(Some(request)));
     }
-    let stamped = ledger.record_request_hash(id, attempt, provider, request.hash(), new_key);
+    let stamped = ledger.record_request_hash(id, attempt, provider, hash, new_key);
     let request = match stamped.await {
         Ok(is_ours) => Ok(is_ours.then_some(request)),
         Err(error) => {
@@ -334,6 +359,27 @@ async fn prepare(
         }
     };
     (index, request)
+}
+
+/// The request and its hash, and whether it needs a new send key because another request was recorded for this one.
+fn render(
+    lane: &Lane,
+    provider: usize,
+    row: &DueRow,
+) -> Result<(Request, [u8; 32], bool), RenderError> {
+    let request = lane.request(provider, &row.notification, row.generation)?;
+    let hash = request.hash();
+    let is_same_provider = *row.provider == *lane.channel.providers[provider].name;
+    if row
+        .request_hash
+        .as_ref()
+        .is_none_or(|known| is_same_provider && known[..] == hash)
+    {
+        return Ok((request, hash, false));
+    }
+    let request = lane.request(provider, &row.notification, row.generation + 1)?;
+    let hash = request.hash();
+    Ok((request, hash, true))
 }
 
 #[cfg(test)]

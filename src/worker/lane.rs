@@ -8,6 +8,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::LINGER;
+use super::attachments::AttachmentBudget;
 use super::breakers::Breakers;
 use super::limiter::{Limiter, Limiters};
 use super::settler::Settler;
@@ -96,6 +97,8 @@ pub struct Lane {
     pub metrics: Arc<Metrics>,
     /// Streams to check, on a channel with strict ordering.
     pub streams: Arc<Streams>,
+    /// Bounds the memory of requests with attachments.
+    pub attachments: AttachmentBudget,
     /// Notified when rows have just become due.
     pub due: Notify,
     /// How far the queue has been read.
@@ -141,6 +144,7 @@ impl Lane {
             breakers,
             metrics,
             streams: Arc::default(),
+            attachments: AttachmentBudget::default(),
             due: Notify::new(),
             watermark: Watermark::default(),
             over_budget: AtomicBool::new(false),

@@ -8,6 +8,7 @@
 
 mod age;
 mod api;
+mod attachments;
 mod backlog;
 mod broker;
 mod broker_tls;

@@ -7,6 +7,7 @@
 )]
 
 pub mod account;
+mod attachments;
 mod aws_role;
 mod aws_sms;
 mod bird;

@@ -6,7 +6,7 @@ use std::io::Read;
 use flate2::bufread::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 use serde::de::IgnoredAny;
 
-use super::{MAX_BODY_BYTES, Rejection, reject};
+use super::{Rejection, reject};
 
 /// .NET and PowerShell write it before UTF-8, but JSON does not allow it.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -16,18 +16,13 @@ const UNSUPPORTED_ENCODINGS: [&str; 9] = [
     "br", "zstd", "compress", "lz4", "snappy", "bzip2", "xz", "lzma", "lzo",
 ];
 
-/// The text of a message with the given content encoding.
-pub fn text<'b>(body: &'b [u8], encoding: Option<&str>) -> Result<Cow<'b, [u8]>, Rejection> {
-    text_within(MAX_BODY_BYTES, body, encoding)
-}
-
-/// Like [`text`], with a custom size limit, for a body that holds several messages.
-pub fn text_within<'b>(
+/// The text of a body with the given content encoding. `limit` applies before and after decompression.
+pub fn text<'b>(
     limit: usize,
     body: &'b [u8],
     encoding: Option<&str>,
 ) -> Result<Cow<'b, [u8]>, Rejection> {
-    Ok(match decompress_within(limit, body, encoding)? {
+    Ok(match decompress(limit, body, encoding)? {
         Cow::Borrowed(text) => Cow::Borrowed(strip_bom(text)),
         Cow::Owned(text) => match text.strip_prefix(BYTE_ORDER_MARK) {
             Some(rest) => Cow::Owned(rest.to_vec()),
@@ -42,17 +37,13 @@ fn strip_bom(text: &[u8]) -> &[u8] {
 
 /// Decompresses a body. A gzip or zlib header takes precedence over `encoding`. A body that is declared as compressed
 /// but is valid JSON was decompressed in transit.
-pub fn decompress<'b>(body: &'b [u8], encoding: Option<&str>) -> Result<Cow<'b, [u8]>, Rejection> {
-    decompress_within(MAX_BODY_BYTES, body, encoding)
-}
-
-fn decompress_within<'b>(
+pub fn decompress<'b>(
     limit: usize,
     body: &'b [u8],
     encoding: Option<&str>,
 ) -> Result<Cow<'b, [u8]>, Rejection> {
     if body.len() > limit {
-        return Err(too_large(body.len()));
+        return Err(too_large(body.len(), limit));
     }
     let named = encoding.unwrap_or_default().trim();
     let is_named = |name: &&str| named.eq_ignore_ascii_case(name);
@@ -84,11 +75,9 @@ fn decompress_within<'b>(
 }
 
 /// The rejection for an oversized body.
-pub(crate) fn too_large(bytes: usize) -> Rejection {
-    Rejection::new(
-        "too_large",
-        format!("{bytes} bytes; the limit is {MAX_BODY_BYTES}"),
-    )
+pub(crate) fn too_large(bytes: usize, limit: usize) -> Rejection {
+    let detail = format!("{bytes} bytes; the limit is {limit}");
+    Rejection::new("too_large", detail)
 }
 
 /// Reads at most one byte past the limit, because a few bytes may decompress to gigabytes.

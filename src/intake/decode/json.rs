@@ -78,6 +78,7 @@ fn expected(message: &str) -> Option<&'static str> {
     match expected {
         "a string" => Some("a string"),
         "a map" => Some("an object"),
+        "a sequence" => Some("an array"),
         "a boolean" => Some("true or false"),
         "u64" | "i64" => Some("an integer"),
         _ => None,

@@ -2,6 +2,7 @@
 //!
 //! The schema, version 1, is described for producers in `docs/reference/messages.md`.
 
+mod attachments;
 pub mod body;
 pub(crate) mod json;
 pub(crate) mod times;
@@ -15,13 +16,14 @@ use self::json::parse;
 use self::times::TimeFields;
 use super::envelope::Envelope;
 use crate::config::Channel;
+use crate::domain::attachment::max_body_bytes;
 use crate::domain::identity;
 use crate::domain::notification::{Content, Kind, Notification};
 use crate::domain::segments::segments;
 use crate::domain::{email_headers, mailbox, recipient, trace};
 
-/// The maximum body size, in bytes.
-pub const MAX_BODY_BYTES: usize = 256 * 1024;
+/// The maximum body size without attachments, in bytes.
+pub const MAX_BODY_BYTES: usize = max_body_bytes(0);
 
 /// The maximum length of a key or stream name, in bytes. They must fit in an index.
 pub const MAX_NAME_BYTES: usize = 1024;
@@ -82,6 +84,7 @@ struct Wire {
     reply_to: Option<String>,
     unsubscribe: Option<String>,
     headers: Option<BTreeMap<String, String>>,
+    attachments: Option<Vec<Box<RawValue>>>,
     send_at: Option<String>,
     expires_at: Option<String>,
     time_zone: Option<String>,
@@ -120,6 +123,7 @@ impl Wire {
     fn take_content(&mut self) -> Content {
         let take = |field: &mut Option<String>| field.take().filter(|text| !text.is_empty());
         Content {
+            attachments: Vec::new(),
             text: take(&mut self.text),
             subject: take(&mut self.subject),
             html: take(&mut self.html),
@@ -166,7 +170,8 @@ pub fn decode_message(
     body: &[u8],
     envelope: &Envelope,
 ) -> Result<DecodedMessage, Rejection> {
-    let text = body::text(body, envelope.content_encoding.as_deref())?;
+    let encoding = envelope.content_encoding.as_deref();
+    let text = body::text(channel.max_body_bytes(), body, encoding)?;
     let (mut wire, event_key, event_time) = if is_structured_event(envelope) {
         let event: StructuredEvent<'_> = parse(&text)?;
         let key = event_key(&event.source, &event.id);
@@ -181,7 +186,10 @@ pub fn decode_message(
     let reschedule = wire.reschedule.unwrap_or(false);
     let trace = wire.traceparent.take();
     let trace = trace.or_else(|| envelope.traceparent.clone());
+    let attached = wire.attachments.take().unwrap_or_default();
     let mut notification = accept(channel, wire, message_id.or(event_key))?;
+    notification.content.attachments =
+        attachments::read(channel, &notification.content, &attached, text.len())?;
     let declared = notification.occurred_at.or(event_time).or(envelope.time);
     notification.occurred_at = envelope.new_since.or(declared);
     // An invalid traceparent is ignored: it is no reason to reject a message.

@@ -14,9 +14,6 @@ use super::control::bulk_action::BulkAction;
 use super::{Ledger, LedgerError};
 use quota::QUOTA_BYTES;
 
-/// The largest body that is stored, in bytes. Of a larger one, only size and hash are.
-pub const MAX_STORED_BODY: usize = 256 * 1024;
-
 /// The [digest] of the row that counts messages over the quota.
 const OVERFLOW_DIGEST: [u8; 32] = [0; 32];
 
@@ -46,7 +43,7 @@ pub struct StoredMessage {
     pub cloud_event: Option<(String, String)>,
     /// Its timestamp. Ignored for deduplication, because a producer may stamp each retry.
     pub occurred_at: Option<DateTime<Utc>>,
-    /// Replaces a body that was too large to hold in memory.
+    /// Replaces a body over its channel's limit, which is not stored.
     pub large: Option<BodyDigest>,
 }
 
@@ -146,8 +143,7 @@ impl QuarantineColumns {
         let given = |text: &Option<String>| text.as_deref().map(storable);
         let message = &one.message;
         let is_within_quota = *digest != OVERFLOW_DIGEST;
-        let is_kept = is_within_quota && message.body.len() <= MAX_STORED_BODY;
-        let body = if is_kept { &*message.body } else { &[] };
+        let body = if is_within_quota { &*message.body } else { &[] };
         let (size, detail) = match is_within_quota {
             true => (large.size, storable(&one.detail)),
             // Never 0, or the empty body would count as complete.

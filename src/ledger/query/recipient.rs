@@ -130,5 +130,8 @@ fn text(stored: &[u8]) -> Option<TextHash> {
         hash.update((part.len() as u64).to_be_bytes());
         hash.update(part);
     }
+    for attachment in &content.attachments {
+        hash.update(attachment.sha256);
+    }
     Some(hash.finalize().into())
 }

@@ -14,8 +14,11 @@ use crate::ledger::{Ledger, LedgerError};
 /// code that must never change: released programs write it, and the search by delivery status matches it.
 pub(crate) const ERASED_DETAIL: &str = "erased";
 
-/// Quarantined messages in one statement: each may have 256 KiB.
+/// Quarantined messages in one statement.
 const PAGE: i64 = 200;
+
+/// A page also ends after this many bytes, because messages with attachments have megabytes.
+const PAGE_BYTES: i64 = 50 << 20;
 
 /// Who erases, and why.
 #[derive(Clone, Copy, Debug)]
@@ -116,6 +119,7 @@ impl Ledger {
                     returning id
                 )
                 select count(*) as "done!" from noted, record_bulk_lines($9, 'history', array(select id from noted))
+                having release_attachments(array(select id from erased)) >= 0
                 "#,
                 &ids,
                 &keys,
@@ -134,7 +138,7 @@ impl Ledger {
     }
 
     /// Scans one page of quarantined messages after id `after`. Returns those that match the pattern, and the next cursor
-    /// if the page was full.
+    /// unless the page was empty.
     pub async fn quarantined_matching(
         &self,
         pattern: &str,
@@ -144,17 +148,20 @@ impl Ledger {
             sqlx::query!(
                 r#"select id, concat_ws(' ', encode(body, 'escape'), message_id, event_source, event_id)
                         ~* $1 as "has!"
-                   from quarantine where id > $2 order by id limit $3"#,
+                   from (
+                        select *, sum(octet_length(body)) over (order by id) - octet_length(body) as before
+                        from (select * from quarantine where id > $2 order by id limit $3) page
+                   ) sized where before < $4 order by id"#,
                 pattern,
                 after,
                 PAGE,
+                PAGE_BYTES,
             )
             .fetch_all(connection)
             .await
         });
         let page = page.await?;
-        let is_full = i64::try_from(page.len()).is_ok_and(|rows| rows == PAGE);
-        let last = page.last().filter(|_| is_full).map(|row| row.id);
+        let last = page.last().map(|row| row.id);
         let found = page.iter().filter(|row| row.has).map(|row| row.id);
         Ok((found.collect(), last))
     }

@@ -72,6 +72,10 @@ fn content_hash(to: &str, content: &Content) -> [u8; 32] {
         hash.update((part.len() as u64).to_be_bytes());
         hash.update(part);
     }
+    if !content.attachments.is_empty() {
+        // Serializing strings and numbers cannot fail.
+        hash.update(serde_json::to_vec(&content.attachments).unwrap_or_default());
+    }
     hash.finalize().into()
 }
 

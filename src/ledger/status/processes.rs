@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use uuid::Uuid;
+use uuid::{Builder, Uuid};
 
 use crate::ledger::schema::schema_version;
 use crate::ledger::{Ledger, LedgerError, seconds};
@@ -26,10 +26,11 @@ impl ProcessId {
         Self([a, b, c, d, e, f])
     }
 
+    /// Version 8, by which the ledger knows that this program sends attachments: see migration 0047.
     fn token(self) -> Uuid {
         let mut bytes = *Uuid::new_v4().as_bytes();
         bytes[..self.0.len()].copy_from_slice(&self.0);
-        Uuid::from_bytes(bytes)
+        Builder::from_custom_bytes(bytes).into_uuid()
     }
 
     /// The token prefix as SQL sees it: `left(token::text, 13)`.
@@ -204,7 +205,7 @@ mod tests {
         assert!(one.to_string().starts_with(&process.text()));
         assert!(two.to_string().starts_with(&process.text()));
         assert_ne!(one, two);
-        assert_eq!(one.get_version_num(), 4);
+        assert_eq!(one.get_version_num(), 8);
         assert_ne!(process.text(), other.text());
     }
 }

@@ -45,7 +45,7 @@ impl Ledger {
             let taken = sqlx::query!(
                 "update entry e set
                     attempt = attempt + 1,
-                    owner = gen_random_uuid(),
+                    owner = $4,
                     doubt_since = coalesce(doubt_since, due_at),
                     doubt_cause = coalesce(doubt_cause, 'worker_lost'),
                     doubt_generation = coalesce(doubt_generation, generation),
@@ -58,6 +58,7 @@ impl Ledger {
                 &ids,
                 &sends,
                 seconds(OPERATOR_LEASE),
+                self.token(),
             )
             .fetch_all(connection)
             .await?;

@@ -20,8 +20,11 @@ use crate::ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
 use crate::ledger::query::notifications::Filter;
 use crate::output::format;
 
-/// Bodies that are read at once for filtering. Each may have 256 KiB.
+/// Bodies that are read at once for filtering.
 const PAGE_SIZE: usize = 100;
+
+/// The bytes of bodies in one statement, because messages with attachments have megabytes.
+const PAGE_BYTES: usize = 32 << 20;
 
 /// Messages that are dropped per statement.
 const DROP_BATCH: usize = 1000;
@@ -37,7 +40,7 @@ pub(crate) async fn find_by_content(
     let limit = limit.map_or(usize::MAX, |limit| limit as usize);
     let rows = ledger.quarantined(filter, None).await?;
     let (mut found, mut inspected) = (Vec::new(), 0);
-    for page in rows.chunks(PAGE_SIZE) {
+    for page in pages(&rows, PAGE_SIZE, stored_size) {
         let ids: Vec<i64> = page.iter().map(|row| row.id).collect();
         let mut messages: HashMap<_, _> = ledger.kept_messages(&ids).await?.into_iter().collect();
         let matching = page.iter().filter(|row| {
@@ -59,6 +62,31 @@ pub(crate) async fn find_by_content(
     }
     found.truncate(limit);
     Ok(found)
+}
+
+/// Splits messages into pages of up to `max`, and up to [`PAGE_BYTES`] unless one message is larger.
+fn pages<T>(
+    mut messages: &[T],
+    max: usize,
+    size: impl Fn(&T) -> usize,
+) -> impl Iterator<Item = &[T]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fitting = messages.iter().take(max).take_while(|message| {
+            bytes += size(message);
+            bytes <= PAGE_BYTES
+        });
+        let page;
+        (page, messages) = messages.split_at_checked(fitting.count().max(1))?;
+        Some(page)
+    })
+}
+
+fn stored_size(row: &QuarantinedRow) -> usize {
+    match row.kept {
+        true => usize::try_from(row.body_size).unwrap_or(0),
+        false => 0,
+    }
 }
 
 /// The messages that a release or drop applies to.

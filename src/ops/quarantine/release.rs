@@ -120,8 +120,10 @@ pub(crate) async fn apply(
     let mut in_flight = FuturesUnordered::new();
     let mut failed_queues = BTreeSet::new();
     let mut is_fatal = false;
+    let largest = held.iter().map(super::stored_size).max().unwrap_or(0);
+    let max_in_flight = (super::PAGE_BYTES / largest.max(1)).clamp(1, MAX_IN_FLIGHT);
     loop {
-        while !is_fatal && !stop.is_cancelled() && in_flight.len() < MAX_IN_FLIGHT {
+        while !is_fatal && !stop.is_cancelled() && in_flight.len() < max_in_flight {
             let Some(row) = waiting.next() else { break };
             let Some(channel) = channels.get(&*row.queue) else {
                 let queue = format::name(&row.queue);

@@ -6,7 +6,7 @@
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
-use super::messages;
+use super::{messages, pages};
 use crate::broker::inspect::{InspectionPurpose, QueueInspection, inspect_queue};
 use crate::config::{Broker, Channel};
 use crate::intake::TAKEN_OUT;
@@ -16,7 +16,7 @@ use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
-use crate::ledger::quarantine::{MAX_STORED_BODY, Quarantined};
+use crate::ledger::quarantine::Quarantined;
 use crate::ledger::query::notifications::Filter;
 use crate::ops::{OpsError, filter};
 
@@ -41,9 +41,7 @@ pub(crate) async fn plan<'a>(
 ) -> Result<QueueInspection<'a>, OpsError> {
     let matches = |message: &RawMessage, summary: &MessageSummary| {
         // A message that is too large for the quarantine could not be released.
-        message.body.len() <= MAX_STORED_BODY
-            && message.large.is_none()
-            && filter::matches(filter, summary)
+        message.large.is_none() && filter::matches(filter, summary)
     };
     Ok(inspect_queue(broker, channel, ledger, purpose, matches, progress).await?)
 }
@@ -59,7 +57,7 @@ pub(crate) async fn apply(
     let action = BulkAction::new(BulkKind::QuarantineTake, by, reason).on_channel(&channel.name);
     let mut done = TakeOutcome::default();
     let matching = std::mem::take(&mut picked.matching);
-    for page in matching.chunks(BATCH) {
+    for page in pages(&matching, BATCH, |(_, message)| message.body.len()) {
         if stop.is_cancelled() {
             done.stopped = true;
             break;
@@ -68,7 +66,7 @@ pub(crate) async fn apply(
             .iter()
             .map(|(_, message)| {
                 let why = Rejection::new(TAKEN_OUT, format!("{by}: {reason}"));
-                quarantined(&channel.queue, message, why)
+                quarantined(channel, message, why)
             })
             .collect();
         if let Err(error) = ledger.quarantine_taken(&kept, &action).await {

@@ -12,8 +12,8 @@ use nuncio::domain::outcome::{LookupResult, Outcome, label};
 use nuncio::domain::receipt::{Delivery, Receipt};
 use nuncio::provider::client::Client;
 use nuncio::provider::{
-    LookupQuery, Message, Provider, Request, Response, SERVICES, WebhookAction, WebhookError,
-    WebhookRequest, log,
+    LookupQuery, Message, Provider, RenderError, Request, Response, SERVICES, WebhookAction,
+    WebhookError, WebhookRequest, log,
 };
 use nuncio::telemetry::metrics::Metrics;
 use nuncio::worker::request::attempt;
@@ -135,8 +135,12 @@ impl Account {
 
     /// The request that sends the message.
     pub fn request(&self) -> Request {
-        let request = self.provider().request(&self.message());
-        request.expect("it has a form")
+        self.try_request().expect("it has a form")
+    }
+
+    /// The request, or why none can be built.
+    pub fn try_request(&self) -> Result<Request, RenderError> {
+        self.provider().request(&self.message())
     }
 
     /// Sends the message; twice gives the same bytes.

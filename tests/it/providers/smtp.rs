@@ -44,7 +44,7 @@ impl Relay {
     }
 
     /// The next mail that it took.
-    async fn mail(&mut self) -> Value {
+    pub(super) async fn mail(&mut self) -> Value {
         let line = self.mails.next_line().await.expect("readable");
         serde_json::from_str(&line.expect("a mail")).expect("JSON")
     }

@@ -14,6 +14,7 @@ use reqwest::header::HeaderName;
 use serde_json::Value;
 
 use super::prelude::*;
+use crate::domain::attachment::Attachment;
 use crate::domain::rate::Rate;
 use crate::provider::NamedAddress;
 use crate::provider::webhook::BasicAuth;
@@ -108,6 +109,31 @@ struct BrevoEmail<'a> {
     reply_to: Option<NamedAddress<'a>>,
     headers: BrevoHeaders<'a>,
     tags: [Uuid; 1],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    attachment: Vec<BrevoAttachment<'a>>,
+}
+
+/// Brevo takes the content type from the extension.
+#[derive(Serialize)]
+struct BrevoAttachment<'a> {
+    name: &'a str,
+    content: Base64<'a>,
+}
+
+fn attachment_refusal(file: &Attachment) -> Option<&'static str> {
+    const EXTENSIONS: &str = "aif aifc aiff avi bmp cgm css csv doc docm docx eps ez flac gif htm html ics jpeg jpg m4a \
+        m4v mkv mobi mov mp3 mp4 mpeg mpg msg ods odt ogg pdf pkpass png ppt pptx pub rtf shtml tar tif tiff txt wav \
+        wma wmv xls xlsm xlsx xml zip";
+    let extension = file.extension();
+    if file.content_id.is_some() {
+        Some("Brevo does not support inline images")
+    } else if !file.filename.is_ascii() {
+        Some("Brevo garbles file names that are not ASCII")
+    } else if !EXTENSIONS.split(' ').any(|allowed| allowed == extension) {
+        Some("Brevo does not accept this file extension")
+    } else {
+        None
+    }
 }
 
 #[derive(Serialize)]
@@ -170,9 +196,20 @@ impl Adapter for Brevo {
                 lines: message.headers(),
             },
             tags: [message.send_key],
+            attachment: message.attachments(|file, bytes| BrevoAttachment {
+                name: &file.filename,
+                content: Base64(bytes),
+            })?,
         };
         let request = Request::json(self.base.at("v3/smtp/email"), &email);
         Ok(request.with_credentials(&self.key))
+    }
+
+    fn attachment_limits(&self) -> Option<AttachmentLimits> {
+        Some(AttachmentLimits {
+            refusal: attachment_refusal,
+            ..AttachmentLimits::megabytes(20)
+        })
     }
 
     fn outcome(&self, response: &Response) -> Outcome {

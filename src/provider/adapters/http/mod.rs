@@ -24,6 +24,9 @@ mod tests;
 mod variables;
 
 use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use std::time::Duration;
 
 use reqwest::Method;
@@ -31,6 +34,7 @@ use reqwest::Method;
 use crate::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
 use crate::domain::notification::Kind;
 use crate::domain::outcome::Outcome;
+use crate::provider::attachments::AttachmentLimits;
 use crate::provider::listing::LogListing;
 use crate::provider::service::Service;
 use crate::provider::settings::{AdapterSetup, CommonSettings};
@@ -73,7 +77,22 @@ impl Adapter for HttpProvider {
     }
 
     fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {
-        self.call.render(&variables::of_message(message))
+        let files = message.attachments(|file, bytes| (file, STANDARD.encode(bytes)))?;
+        let request = self.call.render(&variables::of_message(message, &files))?;
+        // A template may use only the first attachment, or only the names.
+        let has_file = |base64: &str| String::from_utf8_lossy(&request.body).contains(base64);
+        match files.iter().position(|(_, base64)| !has_file(base64)) {
+            None => Ok(request),
+            Some(index) => Err(RenderError::Message(format!(
+                "its `json` or `body` omits the content of attachments[{index}]"
+            ))),
+        }
+    }
+
+    fn attachment_limits(&self) -> Option<AttachmentLimits> {
+        self.call
+            .reads(&["attachments"])
+            .then_some(AttachmentLimits::NONE)
     }
 
     fn outcome(&self, response: &Response) -> Outcome {

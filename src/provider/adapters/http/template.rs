@@ -15,7 +15,13 @@ use crate::section::values::nearest;
 
 /// Variables that every template has.
 pub(super) static MESSAGE: LazyLock<Vec<&str>> = LazyLock::new(|| {
-    let rest = ["headers", "metadata", "expires_at", "expires_at_unix"];
+    let rest = [
+        "attachments",
+        "headers",
+        "metadata",
+        "expires_at",
+        "expires_at_unix",
+    ];
     [
         &["send_key", "to", "to_digits"][..],
         &Content::FIELDS,
@@ -294,6 +300,7 @@ fn sample() -> Value {
         .chain(PAGES)
         .map(|name| match *name {
             "headers" | "metadata" => (*name, Value::from_object(AnyName)),
+            "attachments" => (*name, Value::from(vec![Value::from_object(AnyName)])),
             "page_size" | "page" | "offset" | "after_unix" | "before_unix" => {
                 (*name, Value::from(1))
             }

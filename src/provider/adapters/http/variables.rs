@@ -6,12 +6,28 @@ use std::ops::Range;
 use chrono::{DateTime, DurationRound as _, SecondsFormat, TimeDelta, Utc};
 use minijinja::Value;
 
+use crate::domain::attachment::Attachment;
 use crate::domain::notification::Kind;
 use crate::provider::{LookupQuery, Message};
 
+/// An attachment, and its bytes in base64.
+pub(super) type EncodedFile<'a> = (&'a Attachment, String);
+
 /// The variables of a message. Missing fields are undefined, so that a template cannot silently send an empty subject.
-pub(super) fn of_message(message: &Message<'_>) -> Value {
-    Value::from_pairs(pairs(message))
+pub(super) fn of_message(message: &Message<'_>, files: &[EncodedFile<'_>]) -> Value {
+    let attachments = files.iter().map(|(attachment, content)| {
+        let fields = [
+            ("filename", Some(&*attachment.filename)),
+            ("content_type", Some(&*attachment.content_type)),
+            ("content_id", attachment.content_id.as_deref()),
+            ("content", Some(&**content)),
+        ];
+        let fields = fields.into_iter();
+        Value::from_pairs(fields.filter_map(|(name, value)| Some((name, value?))))
+    });
+    let attachments =
+        (!files.is_empty()).then(|| ("attachments", Value::from(attachments.collect::<Vec<_>>())));
+    Value::from_pairs(pairs(message).chain(attachments))
 }
 
 /// The variables of a lookup: the message's, and the time range.

@@ -12,6 +12,7 @@ use secrecy::SecretString;
 use self::event::MailgunEvent;
 use super::prelude::*;
 use crate::provider::log::spellings;
+use crate::provider::multipart::FilePart;
 use crate::provider::webhook::{self, is_recent};
 
 /// Mailgun's documented delay until an empty page is reliable.
@@ -136,7 +137,29 @@ impl Adapter for Mailgun {
             ("o:suppress-headers", Some("X-Mailgun-Variables")),
         ];
         let url = self.base.at(&format!("v3/{}/messages", self.domain));
-        Ok(Request::form(url, fields.into_iter().chain(headers)).with_credentials(&self.sending))
+        let files = message.attachments(|attachment, bytes| {
+            // Mailgun uses the name of an inline file as its content id.
+            let (field, filename) = match &attachment.content_id {
+                Some(id) => ("inline", id),
+                None => ("attachment", &attachment.filename),
+            };
+            FilePart {
+                field,
+                filename,
+                attachment,
+                bytes,
+            }
+        })?;
+        let fields = fields.into_iter().chain(headers);
+        let request = match files.is_empty() {
+            true => Request::form(url, fields),
+            false => Request::multipart(url, fields, &files),
+        };
+        Ok(request.with_credentials(&self.sending))
+    }
+
+    fn attachment_limits(&self) -> Option<AttachmentLimits> {
+        Some(AttachmentLimits::megabytes(25))
     }
 
     fn outcome(&self, response: &Response) -> Outcome {

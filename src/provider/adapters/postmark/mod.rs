@@ -90,6 +90,18 @@ struct PostmarkEmail<'a> {
     metadata: BTreeMap<&'a str, String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     headers: Vec<HeaderLine<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    attachments: Vec<PostmarkAttachment<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct PostmarkAttachment<'a> {
+    name: &'a str,
+    content: Base64<'a>,
+    content_type: &'a str,
+    #[serde(rename = "ContentID", skip_serializing_if = "Option::is_none")]
+    content_id: Option<String>,
 }
 
 /// A success or error response. `ErrorCode` values are unrelated to HTTP statuses.
@@ -139,8 +151,18 @@ impl Adapter for Postmark {
             message_stream: self.stream.as_deref(),
             metadata: BTreeMap::from([(REFERENCE, message.send_key.to_string())]),
             headers: message.header_list(),
+            attachments: message.attachments(|file, bytes| PostmarkAttachment {
+                name: &file.filename,
+                content: Base64(bytes),
+                content_type: &file.content_type,
+                content_id: file.content_id.as_ref().map(|id| format!("cid:{id}")),
+            })?,
         };
         Ok(self.signed(Request::json(self.base.at("email"), &email)))
+    }
+
+    fn attachment_limits(&self) -> Option<AttachmentLimits> {
+        Some(AttachmentLimits::megabytes(10))
     }
 
     fn outcome(&self, response: &Response) -> Outcome {

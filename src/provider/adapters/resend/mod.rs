@@ -11,6 +11,7 @@ use chrono::{DateTime, Utc};
 use serde_json::Value;
 
 use super::prelude::*;
+use crate::domain::attachment::Attachment;
 use crate::domain::rate::Rate;
 use crate::provider::standard_webhooks::{SVIX, SigningSecret};
 
@@ -74,6 +75,28 @@ struct ResendEmail<'a> {
     tags: [ReferenceTag; 1],
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<&'a str, &'a str>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    attachments: Vec<ResendAttachment<'a>>,
+}
+
+#[derive(Serialize)]
+struct ResendAttachment<'a> {
+    filename: &'a str,
+    content: Base64<'a>,
+    content_type: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content_id: Option<&'a str>,
+}
+
+/// Resend accepts an email whose file name and type disagree, and then drops it without a bounce.
+fn attachment_refusal(file: &Attachment) -> Option<&'static str> {
+    let extension = file.extension();
+    let types = mime_guess::from_ext(&extension);
+    // Only the subtype counts, because `text/xml` is also `application/xml`.
+    let subtype = |name: &str| name.rsplit('/').next().map(str::to_ascii_lowercase);
+    let is_given = |known: &str| subtype(known) == subtype(file.media_type());
+    let matches = !extension.is_empty() && (types.is_empty() || types.iter_raw().any(is_given));
+    (!matches).then_some("Resend needs a file extension that matches the content type")
 }
 
 #[derive(Deserialize)]
@@ -104,6 +127,12 @@ impl Adapter for Resend {
             reply_to: content.reply_to.as_deref(),
             tags: [ReferenceTag::new(message.send_key)],
             headers: message.headers(),
+            attachments: message.attachments(|file, bytes| ResendAttachment {
+                filename: &file.filename,
+                content: Base64(bytes),
+                content_type: &file.content_type,
+                content_id: file.content_id.as_deref(),
+            })?,
         };
         let (name, value) = message.idempotency_key();
         Ok(Request::json(self.base.at("emails"), &email)
@@ -112,6 +141,13 @@ impl Adapter for Resend {
     }
 
     /// Both idempotency conflicts are 409, so the error name decides.
+    fn attachment_limits(&self) -> Option<AttachmentLimits> {
+        Some(AttachmentLimits {
+            refusal: attachment_refusal,
+            ..AttachmentLimits::megabytes(40)
+        })
+    }
+
     fn outcome(&self, response: &Response) -> Outcome {
         if response.is_success() {
             let id = response

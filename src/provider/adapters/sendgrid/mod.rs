@@ -113,6 +113,20 @@ struct SendGridEmail<'a> {
     content: Vec<SendGridContent<'a>>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<&'a str, &'a str>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    attachments: Vec<SendGridAttachment<'a>>,
+}
+
+#[derive(Serialize)]
+struct SendGridAttachment<'a> {
+    filename: &'a str,
+    content: Base64<'a>,
+    /// Without parameters, which SendGrid does not accept.
+    #[serde(rename = "type")]
+    kind: &'a str,
+    disposition: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content_id: Option<&'a str>,
 }
 
 #[derive(Serialize)]
@@ -194,8 +208,25 @@ impl Adapter for SendGrid {
             subject: content.subject.as_deref().unwrap_or_default(),
             content: parts.collect(),
             headers: message.headers(),
+            attachments: message.attachments(|file, bytes| SendGridAttachment {
+                filename: &file.filename,
+                content: Base64(bytes),
+                kind: file.media_type(),
+                disposition: file.content_id.as_ref().map_or("attachment", |_| "inline"),
+                content_id: file.content_id.as_deref(),
+            })?,
         };
         Ok(Request::json(self.base.at("v3/mail/send"), &email).with_credentials(&self.key))
+    }
+
+    fn attachment_limits(&self) -> Option<AttachmentLimits> {
+        Some(AttachmentLimits {
+            refusal: |file| {
+                (!file.filename.is_ascii())
+                    .then_some("SendGrid garbles file names that are not ASCII")
+            },
+            ..AttachmentLimits::megabytes(30)
+        })
     }
 
     fn outcome(&self, response: &Response) -> Outcome {

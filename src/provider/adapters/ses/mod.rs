@@ -84,6 +84,21 @@ struct SesSimpleContent<'a> {
     body: SesBody<'a>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     headers: Vec<HeaderLine<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    attachments: Vec<SesAttachment<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct SesAttachment<'a> {
+    file_name: &'a str,
+    raw_content: Base64<'a>,
+    content_type: &'a str,
+    /// The default is 7-bit, which corrupts binary files.
+    content_transfer_encoding: &'static str,
+    content_disposition: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content_id: Option<&'a str>,
 }
 
 #[derive(Serialize)]
@@ -141,6 +156,17 @@ impl Adapter for Ses {
                         html: content.html.as_ref().map(Into::into),
                     },
                     headers: message.header_list(),
+                    attachments: message.attachments(|file, bytes| SesAttachment {
+                        file_name: &file.filename,
+                        raw_content: Base64(bytes),
+                        content_type: &file.content_type,
+                        content_transfer_encoding: "BASE64",
+                        content_disposition: file
+                            .content_id
+                            .as_ref()
+                            .map_or("ATTACHMENT", |_| "INLINE"),
+                        content_id: file.content_id.as_deref(),
+                    })?,
                 },
             },
             email_tags: [SesTag {
@@ -151,6 +177,16 @@ impl Adapter for Ses {
         };
         let url = self.aws.base.at("v2/email/outbound-emails");
         Ok(self.aws.signed(Request::json(url, &mail)))
+    }
+
+    fn attachment_limits(&self) -> Option<AttachmentLimits> {
+        Some(AttachmentLimits {
+            refusal: |file| {
+                (file.content_type.len() > 78)
+                    .then_some("SES limits a content type to 78 characters")
+            },
+            ..AttachmentLimits::megabytes(40)
+        })
     }
 
     fn outcome(&self, response: &Response) -> Outcome {

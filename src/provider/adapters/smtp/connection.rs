@@ -17,6 +17,9 @@ use crate::provider::response::MAX_TEXT_CHARS;
 /// Bounds the memory that one reply can take. Real replies are under 1 KiB.
 const MAX_REPLY_BYTES: u64 = 64 * 1024;
 
+/// An email is written in pieces of this size, so that attachments are not in memory twice.
+const WRITE_BYTES: usize = 64 * 1024;
+
 /// How long the relay gets to close its side after QUIT.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -104,6 +107,10 @@ impl Connection {
                 escaped.push(b'.');
             }
             escaped.extend_from_slice(line);
+            if escaped.len() >= WRITE_BYTES {
+                self.stream.write_all(&escaped).await?;
+                escaped.clear();
+            }
         }
         self.stream.write_all(&escaped).await?;
         Ok(self.stream.flush().await?)

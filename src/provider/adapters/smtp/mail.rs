@@ -2,14 +2,15 @@
 
 use email_encoding::headers::rfc2047;
 use email_encoding::headers::writer::EmailWriter;
+use lettre::message::Mailbox;
 use lettre::message::header::{
     Date, Header, HeaderName as Name, HeaderValue as Line, MessageId, Subject,
 };
-use lettre::message::{Mailbox, MultiPart, SinglePart};
 use reqwest::header::{HeaderName, HeaderValue};
 use thiserror::Error;
 use url::Url;
 
+use super::mime::{self, Part};
 use crate::provider::{Message, RenderError, Request};
 
 /// Pseudo-headers that carry the envelope's sender and recipient.
@@ -50,17 +51,9 @@ pub(super) fn request(relay: &Url, message: &Message<'_>) -> Result<Request, Ema
     if let Some(reply_to) = &content.reply_to {
         email = email.reply_to(reply_to.parse()?);
     }
-    let text = content.text.as_deref().map(normalize_line_ends);
-    let html = content.html.as_deref().map(normalize_line_ends);
-    let (text, html) = (text.map(SinglePart::plain), html.map(SinglePart::html));
-    let mut email = match (text, html) {
-        (Some(text), Some(html)) => {
-            // Deterministic. Content cannot contain it, because the send key is not known in advance.
-            let parts = MultiPart::alternative().boundary(format!("={}=", message.send_key));
-            email.multipart(parts.singlepart(text).singlepart(html))?
-        }
-        (Some(part), None) | (None, Some(part)) => email.singlepart(part)?,
-        (None, None) => email.singlepart(SinglePart::plain(String::new()))?,
+    let mut email = match mime::body(message)? {
+        Part::Single(part) => email.singlepart(part)?,
+        Part::Multi(parts) => email.multipart(parts)?,
     };
     let headers = email.headers_mut();
     headers.remove::<Date>();
@@ -79,12 +72,6 @@ pub(super) fn request(relay: &Url, message: &Message<'_>) -> Result<Request, Ema
     Ok(request
         .header(FROM, envelope(&sender)?)
         .header(TO, envelope(&recipient)?))
-}
-
-/// Converts bare CRs to CRLF. Some servers treat a bare CR as a line end, which allows SMTP smuggling.
-fn normalize_line_ends(text: &str) -> String {
-    let parts = text.split("\r\n").map(|part| part.replace('\r', "\r\n"));
-    parts.collect::<Vec<_>>().join("\r\n")
 }
 
 /// Encodes a subject that has a word too long to fold. `None` for any other.

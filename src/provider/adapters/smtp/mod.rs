@@ -5,6 +5,7 @@
 mod connection;
 mod envelope;
 mod mail;
+mod mime;
 mod pool;
 mod refusal;
 mod relay;
@@ -21,6 +22,7 @@ use super::status::enhanced_code;
 use crate::domain::capability::Capability;
 use crate::domain::notification::Kind;
 use crate::domain::outcome::{NotSent, Outcome};
+use crate::provider::attachments::AttachmentLimits;
 use crate::provider::base_url::{PLAIN_HTTP_ERROR, is_transport_allowed};
 use crate::provider::service::Service;
 use crate::provider::settings::{AdapterSetup, CommonSettings};
@@ -100,6 +102,10 @@ impl Adapter for Smtp {
 
     fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {
         mail::request(&self.url, message).map_err(|error| RenderError::Message(error.to_string()))
+    }
+
+    fn attachment_limits(&self) -> Option<AttachmentLimits> {
+        Some(AttachmentLimits::NONE)
     }
 
     /// The status is the SMTP reply code.

@@ -1,0 +1,114 @@
+//! Reads request bodies within a memory budget that all requests share.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::problem::Problem;
+use crate::http::limits::{BodyError, BodyReader};
+use crate::intake::decode::MAX_BODY_BYTES;
+
+/// Room for 500 messages of 16 kB. A channel with attachments may raise it.
+const MAX_REQUEST_BYTES: usize = 8 << 20;
+
+/// The total size of the bodies of all requests in flight. More than the largest message with attachments.
+const BUDGET_KIB: usize = 64 << 10;
+
+/// With attachments, this much more is kept for small requests, so that uploads cannot starve other channels.
+const RESERVED_KIB: usize = 8 << 10;
+
+pub(super) struct BodyBudget {
+    /// One permit per KiB.
+    permits: Arc<Semaphore>,
+    reserved_kib: usize,
+    /// The limit of one request.
+    pub(super) max_body_bytes: usize,
+}
+
+impl BodyBudget {
+    /// A budget for channels with these message size limits.
+    pub(super) fn new(limits: impl Iterator<Item = usize>) -> Self {
+        let largest = limits.max().unwrap_or(0);
+        let reserved_kib = if largest > MAX_BODY_BYTES {
+            RESERVED_KIB
+        } else {
+            0
+        };
+        Self {
+            permits: Arc::new(Semaphore::new(BUDGET_KIB + reserved_kib)),
+            reserved_kib,
+            max_body_bytes: largest.max(MAX_REQUEST_BYTES),
+        }
+    }
+
+    /// Reads a body. Fails instead of waiting if the budget is exhausted.
+    pub(super) async fn read(&self, body: Body) -> Result<(Bytes, OwnedSemaphorePermit), Problem> {
+        let mut permit = self.acquire(1)?;
+        let mut reader = BodyReader::new(body, self.max_body_bytes);
+        while let Some(length) = reader.read_chunk().await.map_err(|e| self.problem(e))? {
+            self.grow(&mut permit, length)?;
+        }
+        Ok((reader.into_bytes(), permit))
+    }
+
+    /// Extends a request's permit to cover this many bytes.
+    pub(super) fn grow(
+        &self,
+        permit: &mut OwnedSemaphorePermit,
+        bytes: usize,
+    ) -> Result<(), Problem> {
+        let missing = (1 + bytes / 1024).saturating_sub(permit.num_permits());
+        if missing == 0 {
+            return Ok(());
+        }
+        if bytes > MAX_BODY_BYTES && self.permits.available_permits() < missing + self.reserved_kib
+        {
+            return Err(Problem::busy());
+        }
+        permit.merge(self.acquire(missing)?);
+        Ok(())
+    }
+
+    fn acquire(&self, kib: usize) -> Result<OwnedSemaphorePermit, Problem> {
+        let kib = u32::try_from(kib).unwrap_or(u32::MAX);
+        let permit = self.permits.clone().try_acquire_many_owned(kib);
+        permit.map_err(|_| Problem::busy())
+    }
+
+    fn problem(&self, error: BodyError) -> Problem {
+        match error {
+            BodyError::Interrupted => {
+                let detail = "the body is incomplete";
+                Problem::new(StatusCode::BAD_REQUEST, "not_json", detail)
+            }
+            BodyError::TooLarge => {
+                let detail = format!("the body exceeds {} bytes", self.max_body_bytes);
+                Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::attachment::{MAX_TOTAL_BYTES, max_body_bytes};
+
+    #[test]
+    fn uploads_that_exhaust_the_budget_leave_room_for_small_requests() {
+        let largest = max_body_bytes(MAX_TOTAL_BYTES);
+        let budget = BodyBudget::new([largest].into_iter());
+        let admit = |bytes| {
+            let mut permit = budget.acquire(1).ok()?;
+            budget.grow(&mut permit, bytes).ok().map(|()| permit)
+        };
+        assert!(admit(largest).is_some());
+        let uploads: Vec<_> = std::iter::from_fn(|| admit(MAX_BODY_BYTES + 1)).collect();
+        assert_eq!(uploads.len(), BUDGET_KIB / 257);
+        let small: Vec<_> = std::iter::from_fn(|| admit(1000)).collect();
+        assert!(small.len() >= RESERVED_KIB);
+    }
+}

@@ -1,0 +1,305 @@
+//! Email attachments, and the rules for the producer's names and types, which become MIME headers.
+
+use std::fmt;
+
+use bytes::Bytes;
+use mime_guess::Mime;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use sha2::{Digest, Sha256};
+
+use super::mailbox::breaks_header;
+
+/// The highest `max_attachments`, in bytes. No supported service accepts a larger email.
+pub const MAX_TOTAL_BYTES: usize = 40_000_000;
+
+/// Attachments per email. Their list is stored in the notification's row.
+pub const MAX_COUNT: usize = 50;
+
+/// The limit of common file systems, and of SES.
+const MAX_FILENAME_BYTES: usize = 255;
+
+/// Room for the longest registered types, with a few parameters.
+const MAX_CONTENT_TYPE_BYTES: usize = 255;
+
+/// The limit of SES.
+const MAX_CONTENT_ID_BYTES: usize = 78;
+
+/// The type of a file that has no known extension.
+pub const OCTET_STREAM: &str = "application/octet-stream";
+
+/// One attached file. Serializes without its bytes.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Attachment {
+    /// The name that the recipient sees.
+    pub filename: String,
+    /// The MIME type, possibly with parameters.
+    pub content_type: String,
+    /// Makes it an inline image, which the HTML refers to as `cid:` and this id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content_id: Option<String>,
+    /// The file's size in bytes.
+    pub size: usize,
+    /// The file's hash.
+    #[serde(serialize_with = "to_hex", deserialize_with = "from_hex")]
+    pub sha256: [u8; 32],
+    /// The file. A notification from the ledger has it only while its request is built.
+    #[serde(skip)]
+    pub bytes: Option<Bytes>,
+}
+
+/// Why an attachment is rejected. Never quotes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InvalidAttachment {
+    /// The name of the invalid field.
+    pub field: &'static str,
+    /// What is wrong with it.
+    pub problem: &'static str,
+}
+
+impl Attachment {
+    /// Validates and hashes a file. Without a content type, the extension decides.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    pub fn new(
+        filename: String,
+        content_type: Option<String>,
+        content_id: Option<String>,
+        bytes: Bytes,
+    ) -> Result<Self, InvalidAttachment> {
+        let content_type = content_type.unwrap_or_else(|| guess_content_type(&filename).to_owned());
+        let problems = [
+            ("filename", filename_problem(&filename)),
+            ("content_type", content_type_problem(&content_type)),
+            (
+                "content_id",
+                content_id.as_deref().and_then(content_id_problem),
+            ),
+            ("content", bytes.is_empty().then_some("is empty")),
+        ];
+        for (field, problem) in problems {
+            if let Some(problem) = problem {
+                return Err(InvalidAttachment { field, problem });
+            }
+        }
+        Ok(Self {
+            filename,
+            content_type,
+            content_id,
+            size: bytes.len(),
+            sha256: Sha256::digest(&bytes).into(),
+            bytes: Some(bytes),
+        })
+    }
+
+    /// The content type without its parameters.
+    #[must_use]
+    pub fn media_type(&self) -> &str {
+        self.content_type
+            .split(';')
+            .next()
+            .unwrap_or_default()
+            .trim()
+    }
+
+    /// What follows the last dot of the name, in lower case. Empty without a dot.
+    #[must_use]
+    pub fn extension(&self) -> String {
+        let (_, extension) = self.filename.rsplit_once('.').unwrap_or_default();
+        extension.to_ascii_lowercase()
+    }
+}
+
+/// The hash stands for the bytes, which may not be loaded.
+impl PartialEq for Attachment {
+    fn eq(&self, other: &Self) -> bool {
+        self.sha256 == other.sha256
+            && self.filename == other.filename
+            && self.content_type == other.content_type
+            && self.content_id == other.content_id
+    }
+}
+
+impl Eq for Attachment {}
+
+/// Omits the name and the bytes.
+impl fmt::Debug for Attachment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Attachment")
+            .field("content_type", &self.content_type)
+            .field("size", &self.size)
+            .finish_non_exhaustive()
+    }
+}
+
+fn to_hex<S: Serializer>(hash: &[u8; 32], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&hex::encode(hash))
+}
+
+fn from_hex<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[u8; 32], D::Error> {
+    hex::FromHex::from_hex(String::deserialize(deserializer)?).map_err(de::Error::custom)
+}
+
+/// The sum of the files' sizes, in bytes.
+#[must_use]
+pub fn total_size(attachments: &[Attachment]) -> usize {
+    attachments.iter().map(|attachment| attachment.size).sum()
+}
+
+/// The maximum size of a published message with this many bytes of attachments. Base64 adds a third, and line breaks
+/// and JSON escapes up to a ninth of that. The rest of a message has 256 KiB.
+#[must_use]
+pub const fn max_body_bytes(attachments: usize) -> usize {
+    256 * 1024 + attachments + attachments / 2
+}
+
+fn guess_content_type(filename: &str) -> &'static str {
+    let guess = mime_guess::from_path(filename).first_raw();
+    let guess = guess.filter(|guess| content_type_problem(guess).is_none());
+    guess.unwrap_or(OCTET_STREAM)
+}
+
+fn filename_problem(name: &str) -> Option<&'static str> {
+    // With U+202E before "fdp.exe", a program looks like a PDF.
+    let is_direction_override = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    if name.trim().is_empty() || name.len() > MAX_FILENAME_BYTES {
+        Some("must have 1 to 255 bytes")
+    } else if breaks_header(name) || name.contains(is_direction_override) {
+        Some("has a control character, a line break or an encoded word (=?...?=)")
+    } else if name.contains(['/', '\\', '"']) {
+        Some("must be a name without a path or double quotes")
+    } else {
+        None
+    }
+}
+
+fn content_type_problem(text: &str) -> Option<&'static str> {
+    let is_plain = text.len() <= MAX_CONTENT_TYPE_BYTES && text.is_ascii() && !breaks_header(text);
+    let mime = text.parse::<Mime>().ok();
+    let mime = mime.filter(|mime| is_plain && !mime.subtype().as_str().is_empty());
+    match mime.as_ref().map(|mime| mime.type_().as_str()) {
+        None => Some("must be a MIME type, such as application/pdf"),
+        // RFC 2045 (6.4) forbids base64 for these.
+        Some("multipart" | "message") => {
+            Some("cannot be multipart/* or message/*: use application/octet-stream")
+        }
+        Some(_) => None,
+    }
+}
+
+fn content_id_problem(id: &str) -> Option<&'static str> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | '@');
+    let is_valid = (1..=MAX_CONTENT_ID_BYTES).contains(&id.len()) && id.chars().all(is_allowed);
+    (!is_valid).then_some("must have 1 to 78 letters, digits or . _ - @, without cid: or <>")
+}
+
+/// Parses a size such as `7MB`, `1.5 MB` or `512KiB`. A megabyte has 1,000,000 bytes.
+///
+/// # Errors
+/// What was expected.
+pub fn parse_size(text: &str) -> Result<usize, String> {
+    const UNITS: [(&str, u32); 4] = [
+        ("kb", 1000),
+        ("mb", 1_000_000),
+        ("kib", 1 << 10),
+        ("mib", 1 << 20),
+    ];
+    let lower = text.trim().to_ascii_lowercase();
+    let bytes = UNITS.into_iter().find_map(|(unit, factor)| {
+        let number: f64 = lower.strip_suffix(unit)?.trim_end().parse().ok()?;
+        Some((number * f64::from(factor)).round())
+    });
+    let bytes = bytes.filter(|bytes| (1.0..=1e9).contains(bytes));
+    let bytes = bytes.map(|bytes| bytes as usize);
+    bytes.ok_or_else(|| format!("expected a size such as \"7MB\" or \"500KB\", found {text:?}"))
+}
+
+/// Parses a value for `max_attachments`.
+///
+/// # Errors
+/// What was expected.
+pub fn parse_max_total(text: &str) -> Result<usize, String> {
+    match parse_size(text)? {
+        bytes @ ..=MAX_TOTAL_BYTES => Ok(bytes),
+        _ => Err(format!("expected at most 40MB, found {text:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn named(filename: &str, content_type: Option<&str>) -> Result<Attachment, InvalidAttachment> {
+        let content_type = content_type.map(str::to_owned);
+        Attachment::new(
+            filename.into(),
+            content_type,
+            None,
+            Bytes::from_static(b"x"),
+        )
+    }
+
+    #[test]
+    fn the_extension_decides_a_missing_content_type() {
+        for (name, expected) in [
+            ("Invoice.PDF", "application/pdf"),
+            ("README", OCTET_STREAM),
+            ("forwarded.eml", OCTET_STREAM),
+        ] {
+            assert_eq!(named(name, None).expect("valid").content_type, expected);
+        }
+    }
+
+    #[test]
+    fn no_accepted_name_or_type_can_leave_its_header() {
+        let pieces = [
+            "a",
+            "é",
+            "/",
+            "\\",
+            "\"",
+            "\r",
+            "\n",
+            "\0",
+            "\t",
+            "\u{85}",
+            "\u{2028}",
+            "\u{202e}",
+            " ",
+            "; x=",
+            "text/plain",
+            "=?utf-8?q?=0A?=",
+        ];
+        let mut random = fastrand::Rng::with_seed(47);
+        let mut accepted = [0, 0];
+        for _ in 0..20_000 {
+            let text: String = (0..random.u8(1..4))
+                .map(|_| pieces[random.usize(..pieces.len())])
+                .collect();
+            let is_safe = !text
+                .contains(['\r', '\n', '\0', '\t', '\u{85}', '\u{2028}', '\u{202e}'])
+                && !text.contains("=?");
+            if named(&text, None).is_ok() {
+                accepted[0] += 1;
+                assert!(is_safe && !text.contains(['"', '\\', '/']), "{text:?}");
+            }
+            if named("a", Some(&text)).is_ok() {
+                accepted[1] += 1;
+                assert!(is_safe && text.is_ascii(), "{text:?}");
+            }
+        }
+        assert!(accepted.iter().all(|count| *count > 100), "{accepted:?}");
+    }
+
+    #[test]
+    fn sizes_need_a_unit() {
+        assert_eq!(parse_size("7MB"), Ok(7_000_000));
+        assert_eq!(parse_size("1.5 mb"), Ok(1_500_000));
+        assert_eq!(parse_size("512KiB"), Ok(524_288));
+        for wrong in ["7", "MB", "0MB", "-1MB", "NaNMB", "infMB", "7GB"] {
+            assert!(parse_size(wrong).is_err(), "{wrong}");
+        }
+        assert!(parse_max_total("40MB").is_ok() && parse_max_total("41MB").is_err());
+    }
+}

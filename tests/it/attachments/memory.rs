@@ -1,0 +1,102 @@
+//! A backlog of large emails. `NUNCIO_TEST_EMAILS` sets its size, for the measurement in the guide.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use nuncio::broker::publisher::Publisher;
+use nuncio::domain::phase::Phase::{Sending, Sent};
+use tokio_util::sync::CancellationToken;
+
+use super::{config, file, invoice, serve};
+use crate::harness::{Row, World, wait_until};
+
+const FILE_BYTES: usize = 5_000_000;
+
+/// The files that fit into a channel's budget of 64 MiB.
+const IN_FLIGHT: usize = 13;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_of_large_emails_passes_in_bounded_memory_while_codes_are_sent() {
+    let emails = std::env::var("NUNCIO_TEST_EMAILS").map_or(IN_FLIGHT + 2, |n| n.parse().unwrap());
+    let world = World::new().await;
+    let (arrived, may_respond) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
+    let state = (arrived.clone(), may_respond.clone());
+    let respond = move |body: Bytes| async move {
+        assert!(body.len() > FILE_BYTES / 3 * 4);
+        state.0.fetch_add(1, Ordering::Relaxed);
+        state.1.cancelled().await;
+        format!(r#"{{"id": "{}"}}"#, uuid::Uuid::new_v4())
+    };
+    let url = serve(axum::Router::new().fallback(respond)).await;
+    let config = config(&world, "7MB", &[("resend", &url)]);
+    let codes = world.publisher(&config).await;
+    // The harness's publisher would keep a copy of each.
+    let (_connection, amqp) = world.broker.channel().await;
+    let publisher = Publisher::new(amqp, &config.exchange()).await.unwrap();
+    let rest = STANDARD.encode(file(1, FILE_BYTES - 6));
+    for n in 0..emails {
+        let message = invoice(&format!("m{n}"), b"???").to_string();
+        let message = message.replace("Pz8/", &format!("{n:08}{rest}"));
+        publisher
+            .publish("mail", message.as_bytes(), None)
+            .await
+            .unwrap();
+    }
+
+    let worker = world.start(&config).await;
+    let mut latencies = Vec::new();
+    let mut send_code = async || {
+        let (key, began) = (format!("code-{}", latencies.len()), Instant::now());
+        codes.send("codes", &key).await;
+        world
+            .row_when("sent", "codes", &key, |row| row.phase == Sent)
+            .await;
+        latencies.push(began.elapsed());
+    };
+    let count = async |is_counted: fn(&Row) -> bool| {
+        let rows = world.rows().await.into_iter();
+        rows.filter(|row| row.channel == "mail" && is_counted(row))
+            .count()
+    };
+    let arrived = || arrived.load(Ordering::Relaxed);
+    for n in 1..=emails {
+        if n == IN_FLIGHT + 1 {
+            wait_until("more are due", async || {
+                (count(|_| true).await > n).then_some(())
+            })
+            .await;
+            send_code().await;
+            assert_eq!(count(|row| row.attempt > 0).await, IN_FLIGHT);
+            may_respond.cancel();
+        }
+        wait_until("the next email arrives", async || {
+            (arrived() >= n).then_some(())
+        })
+        .await;
+        send_code().await;
+    }
+    wait_until("none is in flight", async || {
+        (count(|row| row.phase == Sending).await == 0).then_some(())
+    })
+    .await;
+    assert_eq!(
+        count(|row| row.phase == Sent && row.attempt == 1).await,
+        emails
+    );
+
+    let peak_mb = worker.peak_kib() * 1024 / 1_000_000;
+    latencies.sort();
+    let (median, max) = (
+        latencies[latencies.len() / 2],
+        latencies[latencies.len() - 1],
+    );
+    println!(
+        "{emails} emails: peak RSS {peak_mb} MB; codes: median {median:.0?}, slowest {max:.0?}"
+    );
+    assert!(peak_mb < 512, "{peak_mb} MB");
+    worker.stop().await;
+}

@@ -1,0 +1,90 @@
+//! A file is deleted with the last notification that uses it.
+
+use nuncio::domain::phase::Phase::Sent;
+
+use super::{Service, config, execute, invoice, stored_files};
+use crate::harness::{Config, World, wait_until};
+
+async fn forget(world: &World, config: &Config, recipient: &str) {
+    let line = [
+        "forget", recipient, "--by", "ann", "--reason", "asked", "--yes",
+    ];
+    let ended = world.nuncio(config, &line).await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forget_and_prune_delete_the_files_that_no_other_notification_uses() {
+    let (world, service) = (World::new().await, Service::serve().await);
+    let config = config(&world, "1MB", &[("resend", &service.url)]);
+    let mut worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    for (key, file) in [
+        ("ann", "own"),
+        ("bob", "terms"),
+        ("eve", "terms"),
+        ("joe", "recent"),
+    ] {
+        publisher.json("mail", &invoice(key, file.as_bytes())).await;
+    }
+    world.rest(4).await;
+    forget(&world, &config, "ann@example.org").await;
+    forget(&world, &config, "bob@example.org").await;
+    assert_eq!(stored_files(&world).await, [&b"terms"[..], b"recent"]);
+
+    // Repeats of an erased notification are still compared, and do not bring a file back.
+    publisher.json("mail", &invoice("ann", b"own")).await;
+    publisher.json("mail", &invoice("ann", b"another")).await;
+    wait_until("both repeats are read", async || {
+        let duplicates = worker
+            .metrics()
+            .await
+            .sum("nuncio_duplicates_dropped_total", "mail");
+        (duplicates > 0.0 && world.quarantine().await.len() == 1).then_some(())
+    })
+    .await;
+    worker.stop().await;
+    assert_eq!(stored_files(&world).await, [&b"terms"[..], b"recent"]);
+
+    execute(
+        &world,
+        "update attachment set stored_at = now() - interval '1 year';
+         update entry set accepted_at = now() - interval '1 year', settled_at = now() - interval '1 year'
+         where key = 'eve';
+         -- As a worker leaves it between storing a file and claiming its row.
+         select store_attachments(
+            array[gen_random_uuid()], array[sha256('claiming')], array[8], array[sha256('claiming')], '{claiming}')",
+    )
+    .await;
+    let pruned = world.prune(&config, &["--json"]).await;
+    let report: serde_json::Value = serde_json::from_str(&pruned.stdout).unwrap();
+    assert_eq!(report["attachments"], 1, "{report}");
+    assert_eq!(stored_files(&world).await, [&b"recent"[..], b"claiming"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_arrives_while_its_last_use_is_released_is_stored_again() {
+    let (world, service) = (World::new().await, Service::serve().await);
+    let config = config(&world, "1MB", &[("resend", &service.url)]);
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    publisher.json("mail", &invoice("ann", b"terms")).await;
+    world.rest(1).await;
+
+    let mut eraser = world.database.session().await;
+    execute(&world, "update entry set content = '{}'").await;
+    let release = "begin; select release_attachments(array(select id from entry))";
+    sqlx::raw_sql(release).execute(&mut eraser).await.unwrap();
+    publisher.json("mail", &invoice("bob", b"terms")).await;
+    world
+        .database
+        .waiter("the worker waits to store the file")
+        .await;
+    sqlx::raw_sql("commit").execute(&mut eraser).await.unwrap();
+
+    world
+        .row_when("sent", "mail", "bob", |row| row.phase == Sent)
+        .await;
+    assert_eq!(service.files(), [b"terms"; 2]);
+    worker.stop().await;
+}
