@@ -95,7 +95,7 @@ pub(super) async fn finish(
                 channel: channel.name.clone(),
                 provider: provider.name.clone(),
                 unread,
-                opted_out: suppression,
+                suppression,
                 change,
                 slot,
                 stream: lane.stream_guard(notification),

@@ -37,7 +37,7 @@ pub struct Settled {
     /// The change of phase.
     pub change: Move,
     /// A recipient to suppress before the outcome is written, since a written outcome is never revisited.
-    pub opted_out: Option<RefusedRecipient>,
+    pub suppression: Option<RefusedRecipient>,
     /// A response that no rule matched. Stored before the outcome, so that a row in doubt because of it always has it.
     pub unread: Option<Box<NewUnclassified>>,
     /// Released on commit, so that every claim without a written outcome holds a slot and a stalled database stops new
@@ -163,7 +163,7 @@ impl OutcomeWriter {
         let mut providers = Vec::with_capacity(batch.len());
         let mut moves = Vec::with_capacity(batch.len());
         for settled in batch {
-            refused.extend(settled.opted_out);
+            refused.extend(settled.suppression);
             unread.extend(settled.unread.map(|unclassified| *unclassified));
             providers.push(settled.provider);
             moves.push(settled.change);

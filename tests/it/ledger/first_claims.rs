@@ -210,7 +210,7 @@ async fn write(ledger: &Ledger, change: Move) {
         unread: None,
         change,
         slot: slots.acquire_owned().await.expect("free"),
-        opted_out: None,
+        suppression: None,
         stream: None,
     };
     settler.settle(settled).await;
