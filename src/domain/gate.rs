@@ -260,6 +260,7 @@ mod tests {
             let outcome = Blocked {
                 cause: guard.cause,
                 detail: String::new(),
+                retry_after: None,
             }
             .into();
             let [certain, doubtful] = [false, true].map(|in_doubt| {
