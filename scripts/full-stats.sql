@@ -20,7 +20,7 @@ select channel, provider, country, error, status, (d.share * r.share * p.share):
 from destination d, (values ('first', 0.9), ('second', 0.1)) p(provider, share), (
     select * from result union all select 'accepted', error, sum(share) from result group by error) r;
 
--- A row exists if at least one notification falls into it. A histogram has up to 24 buckets.
+-- Each bucket has as many rows as its notifications would fill. A histogram has up to 24 buckets.
 insert into stats_rollup
 select seconds, detail, at, channel, provider, country, error, status, count,
     count * (status not in ('accepted', 'failed') and channel like 'sms%')::int,
@@ -28,7 +28,7 @@ select seconds, detail, at, channel, provider, country, error, status, count,
 from (
     select seconds, detail, at, channel, provider, country, error, status, greatest(round(expected), 1) as count
     from (
-        select seconds, days, s.*, share * :sent * seconds / (30 * 86400) as expected
+        select seconds, days, s.*, share * :sent * seconds / (30 * 86400) as expected, random() as drawn
         from (values (60, 2), (3600, 30), (86400, 30)) resolution(seconds, days), (
             select 3 - grouping(error, country) as detail, channel, provider, coalesce(country, '') as country,
                 coalesce(error, '') as error, status, sum(share) as share
@@ -37,10 +37,9 @@ from (
     ) kind
     cross join lateral (
         select to_timestamp((floor(date_part('epoch', now()) / seconds) - back) * seconds) as at
-        from generate_series(0, days * 86400 / seconds - 1) back
-        -- `back` keeps Postgres from drawing only once.
-        where random() + 0 * back < expected) bucket
-) drawn, (select string_agg(set_byte('\x00'::bytea, 0, bucket) || int4send(1), '') as all from generate_series(28, 51) bucket) h
+        from generate_series(0, days * 86400 / seconds - 1) back) bucket
+    where drawn < expected
+) present, (select string_agg(set_byte('\x00'::bytea, 0, bucket) || int4send(1), '') as all from generate_series(28, 51) bucket) h
 order by seconds, detail, at;
 
 insert into stats_state (trigger_oid) select oid from pg_trigger where tgname = 'stats_change';

@@ -210,7 +210,9 @@ impl Ledger {
                     sum(count)::bigint as "count!", sum(segments)::bigint as "segments!",
                     string_agg(time_to_send, '') as "time_to_send!"
                 from unnest($1::int[], $2::timestamptz[], $3::timestamptz[]) as s(seconds, since, until)
-                join stats_rollup r on r.seconds = s.seconds and detail = $4 and at >= s.since and at < s.until
+                cross join lateral (
+                    select * from stats_rollup
+                    where seconds = s.seconds and detail = $4 and at >= s.since and at < s.until offset 0) r
                 where ($10::text is null or channel = $10) and ($11::text is null or provider = $11)
                     and ($12::text is null or country = $12) and ($13::text is null or error = $13)
                 group by 1, 2, 3, 4, 5, 6

@@ -84,19 +84,27 @@ impl Ledger {
                     from u where not is_stored
                     -- Rows that are read together are stored together.
                     order by seconds, detail, at
+                ), stored as materialized (
+                    -- Subqueries, because a join that was planned on an empty table would compare all pairs.
+                    select count, segments, time_to_send, is_zero, (
+                        select ctid from stats_rollup
+                        where (seconds, detail, at, channel, provider, country, error, status)
+                            = (u.seconds, u.detail, u.at, u.channel, u.provider, u.country, u.error, u.status)
+                        limit 1) as location
+                    from u where is_stored
                 ), updated as (
                     update stats_rollup r set
-                        count = u.count, segments = u.segments, time_to_send = decode(u.time_to_send, 'hex')
-                    from u where u.is_stored and not u.is_zero
-                        and (r.seconds, r.detail, r.at, r.channel, r.provider, r.country, r.error, r.status)
-                            = (u.seconds, u.detail, u.at, u.channel, u.provider, u.country, u.error, u.status)
+                        count = s.count, segments = s.segments, time_to_send = decode(s.time_to_send, 'hex')
+                    from stored s where r.ctid = s.location and not s.is_zero
                 ), emptied as (
-                    delete from stats_rollup r using u where u.is_zero
-                        and (r.seconds, r.detail, r.at, r.channel, r.provider, r.country, r.error, r.status)
-                            = (u.seconds, u.detail, u.at, u.channel, u.provider, u.country, u.error, u.status)
+                    delete from stats_rollup where ctid = any(array(select location from stored where is_zero))
                 ), consumed as (
-                    delete from stats_change using unnest($5::uuid[], $6::bigint[]) as c(id, number)
-                    where notification_id = c.id and position = c.number and exists (select from fence)
+                    delete from stats_change where ctid = any(array(
+                        select found.ctid from unnest($5::uuid[], $6::bigint[]) as c(id, number)
+                        cross join lateral (
+                            select ctid from stats_change where notification_id = c.id and position = c.number
+                            offset 0) found
+                        where exists (select from fence)))
                 ), marked as (
                     insert into stats_change (position, notification_id, accepted_at, provider, phone_prefix)
                     select 0, * from unnest($7::uuid[], $8::timestamptz[], $9::text[], $10::text[])

@@ -19,6 +19,7 @@ mod orphans;
 mod people;
 pub(crate) mod prune;
 mod resolve;
+mod stats;
 mod stop;
 mod suppress;
 mod which;
