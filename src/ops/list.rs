@@ -106,15 +106,19 @@ pub(crate) async fn read(
 
 /// Whether a finding concerns the filter's channel and provider, directly or because the channel uses the provider.
 fn concerns(finding: &HealthFinding, names: &ConfiguredNames, filter: &Filter) -> bool {
-    let matches = |own: &Option<String>, wanted: &Option<String>| {
-        own.is_none() || wanted.is_none() || own == wanted
-    };
-    let channel = finding.channel.as_ref().or(filter.channel.as_ref());
-    let provider = finding.provider.as_ref().or(filter.provider.as_ref());
-    matches(&finding.channel, &filter.channel)
-        && matches(&finding.provider, &filter.provider)
-        && (channel.zip(provider))
+    let uses = |channel: &Option<String>, provider: &Option<String>| {
+        (channel.as_ref().zip(provider.as_ref()))
             .is_none_or(|(channel, provider)| names.providers_of(channel).contains(provider))
+    };
+    let has_channel = match (&finding.channel, &filter.channel) {
+        (Some(own), Some(wanted)) => own == wanted,
+        (_, wanted) => uses(wanted, &finding.provider),
+    };
+    let has_provider = match (&finding.provider, &filter.provider) {
+        (Some(own), Some(wanted)) => own == wanted,
+        (_, wanted) => uses(&finding.channel, wanted),
+    };
+    has_channel && has_provider
 }
 
 /// Rows waiting on channels that are not configured. Parked rows and expired leases are stuck on any channel.

@@ -42,12 +42,12 @@ impl Ledger {
                     select case when 2 * count(lifetime) > count(*)
                         then percentile_disc(0.5) within group (order by lifetime) end as seconds
                     from (
-                        select extract(epoch from expires_at - greatest(accepted_at, send_at))::bigint as lifetime
-                        from (select channel, accepted_at, send_at, expires_at from entry
+                        select extract(epoch from expires_at - accepted_at)::bigint as lifetime
+                        from (select channel, accepted_at, expires_at from entry
                             where accepted_at between coalesce(c.stopped_at, now()) - interval '1 hour'
                                 and coalesce(c.stopped_at + interval '5 seconds', now())
                             order by accepted_at desc limit 500) latest
-                        where channel = c.name order by accepted_at desc limit 20) own
+                        where channel = c.name order by accepted_at desc fetch first 20 rows with ties) own
                  ) l"#,
                 &names as &[&str],
                 &stopped as &[Option<DateTime<Utc>>],

@@ -129,6 +129,15 @@ impl StatusSnapshot {
                 format!("The {} is paused.", pause.part.as_str()),
                 format!("nuncio resume --{} {}", pause.part.as_str(), pause.name),
             ),
+            (
+                Progress::Stopped {
+                    remaining: Some(_), ..
+                },
+                None,
+            ) => (
+                "Its providers are rate limiting requests.".into(),
+                format!("nuncio list --channel {channel}"),
+            ),
             (_, Some(None)) => ("No provider is available.".into(), "nuncio check".into()),
             (_, None) => (
                 "No worker consumes the queue.".into(),

@@ -86,9 +86,12 @@ impl StatusSnapshot {
         let cohorts = self.health.cohorts.iter();
         let measured = Progress::measure(cohorts.filter(|one| one.channel == channel), now);
         let is_unread = (self.queues.get(channel)).is_some_and(|queue| queue.own.consumers == 0);
+        // Workers also stop consuming while they wait for a provider's Retry-After.
+        let providers = names.providers_of(channel).iter();
+        let waits = providers.filter_map(|name| Some(self.outages.provider(name)?.pause_left));
         measured.or(is_unread.then_some(Progress::Stopped {
             elapsed: TimeDelta::zero(),
-            remaining: None,
+            remaining: waits.min().and_then(|wait| TimeDelta::from_std(wait).ok()),
             is_pause: false,
         }))
     }
