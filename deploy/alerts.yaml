@@ -7,7 +7,8 @@
 #
 #   sed -i 's|runbook\.md#|https://git.example.com/nuncio/runbook.md#|' alerts.yaml
 #
-# Every process reports the same ledger gauges, so the rules take one value per job. An operator's pause raises no alert.
+# Every process reports the same ledger gauges, so the rules take one value per job. An operator's pause raises no alert,
+# except a ticket if waiting messages will expire.
 
 groups:
   - name: nuncio
@@ -63,17 +64,19 @@ groups:
           runbook_url: runbook.md#task-a-provider-is-unavailable
 
       # Occasional refusals are normal. 20 in 15 minutes that make up half of all requests have a common cause, such as
-      # a rejected sender, a producer bug or a changed template.
+      # a rejected sender, a producer bug or a changed template. The health finding also sees a single country.
       - alert: NuncioMostRefused
         expr: |
           sum without (instance, pod, result) (increase(nuncio_outcomes_total{result=~"refused|no_form"}[15m])) > 20
           and
           sum without (instance, pod, result) (increase(nuncio_outcomes_total{result=~"refused|no_form"}[15m]))
             > 0.5 * sum without (instance, pod, result) (increase(nuncio_outcomes_total[15m]))
+          or
+          max without (instance, pod, code, level, provider, country) (nuncio_health_finding{code="refusals"}) > 0
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "Most messages on channel {{ $labels.channel }} are refused, or no request can be built for them"
+          summary: "Most messages on channel {{ $labels.channel }}, or to one country, are refused, or no request can be built for them"
           runbook_url: runbook.md#task-most-messages-are-refused
 
       # The same thresholds, at intake.
@@ -126,6 +129,76 @@ groups:
         annotations:
           summary: "{{ $value | printf \"%.0f\" }} possible duplicates were sent on channel {{ $labels.channel }} in 30 minutes"
           runbook_url: runbook.md#task-duplicates-are-rising
+
+      # ---- delivery health -----------------------------------------------------------------------
+
+      # nuncio applies these thresholds itself, so the alerts agree with `nuncio list --stuck` and the console: see
+      # docs/operations/health.md. Critical findings page.
+
+      - alert: NuncioUndelivered
+        expr: max without (instance, pod) (nuncio_health_finding{code="undelivered"}) > 0
+        for: 2m
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "Provider {{ $labels.provider }} is not delivering many messages of channel {{ $labels.channel }}{{ with $labels.country }} to {{ . }}{{- end }}"
+          runbook_url: runbook.md#task-messages-are-not-being-delivered
+
+      # A warning if an operator has paused the channel.
+      - alert: NuncioBacklogExpiring
+        expr: max without (instance, pod) (nuncio_health_finding{code="backlog_expiring"}) > 0
+        for: 2m
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "Messages on channel {{ $labels.channel }} will expire before they can be sent"
+          runbook_url: runbook.md#task-a-backlog-will-expire
+
+      - alert: NuncioReputationAtRisk
+        expr: max without (instance, pod) (nuncio_health_finding{code=~"bounces|complaints"}) > 0
+        for: 5m
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "The rate of {{ $labels.code }} endangers the account at provider {{ $labels.provider }}"
+          runbook_url: runbook.md#task-bounces-or-complaints-are-high
+
+      - alert: NuncioReceiptsStopped
+        expr: max without (instance, pod) (nuncio_health_finding{code="receipts_stopped"}) > 0
+        for: 5m
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "Receipts from provider {{ $labels.provider }} have stopped"
+          runbook_url: runbook.md#task-receipts-were-lost
+
+      - alert: NuncioBrokenGuarantee
+        expr: max without (instance, pod) (nuncio_health_finding{code="broken_guarantee"}) > 0
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "Provider {{ $labels.provider }} sent messages that the ledger has as certainly not sent"
+          runbook_url: runbook.md#task-the-log-or-the-bill-differs-from-the-ledger
+
+      - alert: NuncioLogDiscrepancies
+        expr: max without (instance, pod) (nuncio_health_finding{code="log_discrepancies"}) > 0
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "The log of provider {{ $labels.provider }} differs from the ledger"
+          runbook_url: runbook.md#task-the-log-or-the-bill-differs-from-the-ledger
+
+      # The first run can take a while, and the next run repeats a failed one.
+      - alert: NuncioReconciliationFailing
+        expr: max without (instance, pod) (nuncio_health_finding{code=~"reconcile_stale|reconcile_incomplete"}) > 0
+        for: 30m
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "Continuous reconciliation of provider {{ $labels.provider }} is failing: {{ $labels.code }}"
+          runbook_url: runbook.md#task-continuous-reconciliation-is-failing
+
+      # After downtime, the collector needs a few minutes to catch up.
+      - alert: NuncioStatsStale
+        expr: max without (instance, pod) (nuncio_health_finding{code="stats_stale"}) > 0
+        for: 15m
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "Statistics are not being collected, so delivery health is unknown"
+          runbook_url: runbook.md#task-statistics-are-stale
 
       # ---- for the next working day --------------------------------------------------------------
 

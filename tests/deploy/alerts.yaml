@@ -266,3 +266,54 @@ tests:
           - { labels: '{alertname="NuncioParked",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioReceiptsContradict",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioReceiptsRefused",severity="ticket"}', value: 1 }
+
+  - name: France is not delivering, and then recovers
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="undelivered",level="critical"}', values: "0x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="undelivered",level="critical",channel="sms",country="FR",provider="gateway"}', values: "1x9 stale" }
+      - { series: 'nuncio_health_finding{job="n",instance="b",code="undelivered",level="critical",channel="sms",country="FR",provider="gateway"}', values: "1x9 stale" }
+    alert_rule_test:
+      - alertname: NuncioUndelivered
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: page, job: n, code: undelivered, level: critical, channel: sms, provider: gateway, country: FR }
+            exp_annotations:
+              summary: Provider gateway is not delivering many messages of channel sms to FR
+              runbook_url: runbook.md#task-messages-are-not-being-delivered
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 1m }
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 11m }
+
+  - name: critical health findings page, and warnings raise tickets
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="undelivered",level="warning",channel="sms",provider="gateway"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="refusals",level="critical",channel="sms",country="FR",provider="gateway"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="backlog_expiring",level="critical",channel="sms"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="backlog_expiring",level="warning",channel="news"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="bounces",level="critical",provider="gateway"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="complaints",level="warning",provider="gateway"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="receipts_stopped",level="warning",provider="gateway"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="broken_guarantee",level="critical",provider="gateway"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="log_discrepancies",level="warning",provider="gateway"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="reconcile_stale",level="warning",provider="gateway"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="reconcile_incomplete",level="warning",provider="mail"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="stats_stale",level="warning"}', values: "1x40" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="NuncioBacklogExpiring",severity="page"}', value: 1 }
+          - { labels: '{alertname="NuncioBacklogExpiring",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioBrokenGuarantee",severity="page"}', value: 1 }
+          - { labels: '{alertname="NuncioLogDiscrepancies",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioMostRefused",severity="page"}', value: 1 }
+          - { labels: '{alertname="NuncioReceiptsStopped",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioReconciliationFailing",severity="ticket"}', value: 2 }
+          - { labels: '{alertname="NuncioReputationAtRisk",severity="page"}', value: 1 }
+          - { labels: '{alertname="NuncioReputationAtRisk",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioStatsStale",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioUndelivered",severity="ticket"}', value: 1 }

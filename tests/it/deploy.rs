@@ -1,5 +1,6 @@
 //! What ships for those who run nuncio in production: alert rules, a dashboard, a Kubernetes manifest, and an image.
 
+pub mod health;
 mod image;
 mod named;
 mod prometheus;

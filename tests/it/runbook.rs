@@ -4,6 +4,7 @@
 //! blocks then run in order. A block without a language is the expected output of the commands above it, and a quotation
 //! in a comment is an expected fragment; times and durations may differ. [`says`] has the remaining expectations.
 
+mod delivery;
 mod nights;
 mod page;
 mod says;
@@ -60,6 +61,7 @@ task_tests! {
     messages_in_quarantine,
     messages_in_a_dead_letter_queue,
     a_channel_or_provider_is_not_configured_any_more,
+    a_backlog_will_expire,
     a_strict_stream_is_blocked,
     messages_are_superseded,
     many_notifications_are_in_doubt,
@@ -72,6 +74,11 @@ task_tests! {
     stop_a_campaign,
     stop_a_message_that_is_in_doubt,
     a_recipient_got_duplicates,
+    messages_are_not_being_delivered,
+    bounces_or_complaints_are_high,
+    the_log_or_the_bill_differs_from_the_ledger,
+    continuous_reconciliation_is_failing,
+    statistics_are_stale,
     messages_were_accepted_and_did_not_arrive,
     a_receipt_contradicts_a_decision,
     suppress_a_recipient,
@@ -79,6 +86,7 @@ task_tests! {
     erase_personal_data,
     the_suppression_lists_secret_is_lost,
     receipts_are_missing,
+    receipts_were_lost,
     drain_and_deploy,
     upgrade,
     rotate_a_key,
@@ -162,6 +170,7 @@ async fn run_task(test_name: &str) {
         unsaid.is_empty(),
         "tests/it/runbook/says.rs does not say what is printed by {unsaid:#?}"
     );
+    delivery::assert_solved(task, &system).await;
     system.end().await;
 }
 

@@ -6,8 +6,9 @@ use nuncio::domain::breaker::TripCause;
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::ledger::control::pauses::PauseTarget;
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::health::{Sent, collect, record_reconciliation};
 use super::named::{labels_used, metrics};
 use super::prometheus::Prometheus;
 use super::{ALERTS, DASHBOARD, rules};
@@ -45,6 +46,13 @@ async fn spoil(world: &World) {
     ledger.parked("parked", Doubt::Timeout).await;
     ledger.doubtful("doubtful").await;
     ledger.accept(notification("old-sms", "left-behind")).await;
+    let undelivered = Sent {
+        provider: "sms",
+        ..Sent::new(20, Some("undelivered"))
+    };
+    undelivered.insert(&ledger).await;
+    collect(&ledger).await;
+    record_reconciliation(&ledger, "sms", 0, json!({})).await;
     let (hour, why) = (Duration::from_secs(3600), "HTTP 401");
     let closed = ledger
         .ledger

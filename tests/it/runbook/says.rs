@@ -1,7 +1,7 @@
 //! Expected output of the commands for which the runbook shows none.
 
 /// By task: a fragment of the command (`$` anchors it at the end) and a fragment of its output, empty if it prints nothing.
-const SAYS: [(&str, &[(&str, &str)]); 31] = [
+const SAYS: [(&str, &[(&str, &str)]); 36] = [
     ("Triage", &[("list", "1 notification.")]),
     (
         "a provider is unavailable",
@@ -181,6 +181,26 @@ const SAYS: [(&str, &[(&str, &str)]); 31] = [
             ("nuncio suppress", "Added 1 recipient"),
         ],
     ),
+    (
+        "messages are not being delivered",
+        &[
+            ("stats", "30007"),
+            ("--resend", "200 notifications changed"),
+        ],
+    ),
+    (
+        "bounces or complaints are high",
+        &[("stats", "bounced"), ("--delivery", "12 notifications.")],
+    ),
+    (
+        "the log or the bill differs from the ledger",
+        &[("reconcile", "OtherApp")],
+    ),
+    (
+        "continuous reconciliation is failing",
+        &[("reconcile", "gateway")],
+    ),
+    ("receipts were lost", &[("reconcile", "gateway")]),
     ("receipts are missing", &[("curl", "401 Unauthorized")]),
     ("drain and deploy", &[("check", "ok       the broker")]),
     ("upgrade", &[("migrate", "The schema is up to date")]),

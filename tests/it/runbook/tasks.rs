@@ -9,8 +9,8 @@ use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
 use nuncio::ledger::transition::Move;
 use serde_json::json;
 
-use super::nights;
 use super::system::System;
+use super::{delivery, nights};
 use crate::dead_letters::dead;
 use crate::harness::{Channel, Gives, body};
 use crate::ops::harness::notification;
@@ -63,6 +63,13 @@ pub async fn prepare(task: &str, system: &mut System) {
             ledger.set(id, "due_at = now()").await;
             system.keys = vec!["order/42"];
         }
+        delivery::FRANCE => delivery::france_is_not_delivering(system).await,
+        delivery::BILL => delivery::another_application_shares_the_account(system).await,
+        delivery::RECEIPTS => delivery::receipts_were_lost_for_an_hour(system).await,
+        "bounces or complaints are high" => delivery::a_list_bounces(system).await,
+        "a backlog will expire" => delivery::codes_wait_on_a_paused_channel(system).await,
+        "continuous reconciliation is failing" => delivery::no_resolver_reconciles(system).await,
+        "statistics are stale" => delivery::no_process_collects(system).await,
         "a provider is unavailable" => nights::credentials_expired(system).await,
         "messages were accepted and did not arrive" => {
             for key in ["order/1", "order/2"] {

@@ -1,0 +1,251 @@
+//! Health findings from a real ledger and broker, in `nuncio list --stuck` and in the metrics.
+
+use chrono::{TimeDelta, Utc};
+use nuncio::domain::policy::Policy::AtLeastOnce;
+use nuncio::ledger::control::pauses::PauseTarget;
+use serde_json::{Value, json};
+
+use crate::harness::{Channel, Config, Gives, World, wait_until};
+use crate::ledger;
+use crate::ops::harness::{Harness, on_a_fresh_ledger};
+
+/// Final notifications on channel `sms`, written directly to the ledger.
+pub struct Sent {
+    pub count: i32,
+    pub delivery: Option<&'static str>,
+    pub phase: &'static str,
+    pub provider: &'static str,
+    /// All but the last four digits of their numbers.
+    pub to: &'static str,
+    pub minutes_ago: i32,
+    pub lifetime_minutes: Option<i32>,
+}
+
+impl Sent {
+    pub fn new(count: i32, delivery: Option<&'static str>) -> Self {
+        Self {
+            count,
+            delivery,
+            phase: "sent",
+            provider: "gateway",
+            to: "+3361234",
+            minutes_ago: 1,
+            lifetime_minutes: None,
+        }
+    }
+
+    pub fn ago(self, minutes_ago: i32) -> Self {
+        Self {
+            minutes_ago,
+            ..self
+        }
+    }
+
+    pub async fn insert(&self, ledger: &Harness) {
+        let statement = "
+            insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, owner, accepted_at,
+                expires_at, first_request_at, last_request_at, settled_at, settled_by, delivery, delivery_at)
+            select id, 'sms', id::text, $5 || lpad(n::text, 4, '0'), '{\"text\":\"hello\"}', $3::phase, 1, 1, $4, id, at,
+                at + make_interval(mins => $7), at, at, at, case when $3 = 'sent' then 'answer' end,
+                $2::delivery, case when $2 is not null then at end
+            from (select n, gen_random_uuid() as id, now() - make_interval(mins => $6) as at
+                from generate_series(1, $1) n) rows";
+        let insert = sqlx::query(statement)
+            .bind(self.count)
+            .bind(self.delivery)
+            .bind(self.phase)
+            .bind(self.provider)
+            .bind(self.to)
+            .bind(self.minutes_ago)
+            .bind(self.lifetime_minutes);
+        insert
+            .execute(&ledger.pool)
+            .await
+            .expect("rows are inserted");
+    }
+}
+
+/// Counts everything again, including backdated rows.
+pub async fn collect(ledger: &Harness) {
+    let reset = sqlx::query("delete from stats_state").execute(&ledger.pool);
+    reset.await.expect("the state is deleted");
+    ledger
+        .ledger
+        .catch_up_stats()
+        .await
+        .expect("statistics are collected");
+}
+
+/// Stores the result of a continuous reconciliation.
+pub async fn record_reconciliation(
+    ledger: &Harness,
+    provider: &str,
+    minutes_ago: i64,
+    counts: Value,
+) {
+    let at = Utc::now() - TimeDelta::minutes(minutes_ago);
+    let report = json!({
+        "provider": provider, "since": at - TimeDelta::hours(1), "until": at, "finished_at": at,
+        "every_seconds": 600, "counts": counts,
+    });
+    let insert = sqlx::query(
+        "insert into reconciliation (id, provider, is_continuous, finished_at, report)
+         values (gen_random_uuid(), $1, true, $2, $3::json)",
+    );
+    let insert = insert.bind(provider).bind(at).bind(report.to_string());
+    insert
+        .execute(&ledger.pool)
+        .await
+        .expect("the result is stored");
+}
+
+/// The findings in the output of `list --stuck --json`, as "level code country count".
+pub fn findings(list: &str) -> Vec<String> {
+    let list: Value = serde_json::from_str(list).expect("JSON");
+    let all = list["health"].as_array().expect("findings").iter();
+    all.map(|one| {
+        let [level, code, country] =
+            ["level", "code", "country"].map(|field| one[field].as_str().unwrap_or("-"));
+        format!("{level} {code} {country} {}", one["count"])
+    })
+    .collect()
+}
+
+async fn stuck(h: &Harness, filter: &[&str]) -> Vec<String> {
+    findings(&h.list(&[&["--stuck", "--json"], filter].concat()).await)
+}
+
+fn harness(world: &World) -> Harness {
+    Harness {
+        ledger: ledger::open(world, 1),
+        pool: world.database.pool.clone(),
+        url: world.database.url.to_string(),
+    }
+}
+
+fn expiring_channel(world: &World) -> Config {
+    let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing).line("expires_after = \"20m\"");
+    world.config().channel(channel)
+}
+
+async fn publish(world: &World, config: &Config, count: usize) {
+    let messages = (0..count).map(|n| ("sms".to_owned(), format!("code/{n}")));
+    world.publisher(config).await.send_all(messages).await;
+}
+
+#[test]
+fn recent_and_hourly_statistics_both_reach_the_rules() {
+    on_a_fresh_ledger(async |h| {
+        let germany = |sent| Sent {
+            to: "+491711234",
+            ..sent
+        };
+        let refused = Sent {
+            phase: "failed",
+            ..Sent::new(30, None)
+        };
+        for sent in [
+            Sent::new(50, Some("delivered")).ago(600),
+            Sent::new(15, Some("bounced")).ago(600),
+            Sent::new(40, Some("undelivered")).ago(200),
+            germany(Sent::new(100, Some("delivered")).ago(40)),
+            germany(refused),
+        ] {
+            sent.insert(&h).await;
+        }
+        collect(&h).await;
+        let expected = [
+            "critical refusals DE 30",
+            "warning undelivered FR 40",
+            "warning bounces - 15",
+        ];
+        assert_eq!(stuck(&h, &[]).await, expected);
+        assert_eq!(stuck(&h, &["--provider", "gateway"]).await, expected);
+        assert_eq!(stuck(&h, &["--channel", "mail"]).await, [""; 0]);
+        assert!(!h.list(&["--stuck"]).await.contains("Nothing is stuck"));
+
+        Sent::new(300, Some("delivered")).ago(0).insert(&h).await;
+        germany(Sent::new(20, Some("delivered")).ago(0))
+            .insert(&h)
+            .await;
+        collect(&h).await;
+        assert_eq!(h.list(&["--stuck"]).await, "Nothing is stuck.\n");
+    });
+}
+
+#[test]
+fn a_later_clean_reconciliation_does_not_hide_a_broken_guarantee() {
+    on_a_fresh_ledger(async |h| {
+        record_reconciliation(&h, "gateway", 20, json!({"contradicted": 2, "missing": 3})).await;
+        record_reconciliation(&h, "removed", 20, json!({"contradicted": 9})).await;
+        let broken = "critical broken_guarantee - 2";
+        assert_eq!(
+            stuck(&h, &[]).await,
+            [broken, "warning log_discrepancies - 3"]
+        );
+        record_reconciliation(&h, "gateway", 10, json!({"matched": 5})).await;
+        assert_eq!(stuck(&h, &[]).await, [broken]);
+    });
+}
+
+#[tokio::test]
+async fn a_queue_that_is_sent_too_slowly_for_its_lifetime_is_critical() {
+    let world = World::new().await;
+    let (config, ledger) = (expiring_channel(&world), harness(&world));
+    publish(&world, &config, 200).await;
+    // Five a minute, each with ten minutes left. Minute 0 keeps the test valid when the minute changes.
+    for minutes_ago in 0..4 {
+        let sent = Sent {
+            provider: "sms",
+            lifetime_minutes: Some(10),
+            ..Sent::new(5, None).ago(minutes_ago)
+        };
+        sent.insert(&ledger).await;
+    }
+    // One statement, so that each group has a minute of its own.
+    let spread = "update entry e set (accepted_at, last_request_at, settled_at, expires_at) = (
+            select at, at, at, at + interval '10 min' from (
+                select now() - round(extract(epoch from now() - e.accepted_at) / 60) * interval '1 min' as at) t)";
+    sqlx::query(spread)
+        .execute(&ledger.pool)
+        .await
+        .expect("rows are updated");
+    collect(&ledger).await;
+    let list = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
+    assert_eq!(findings(&list.stdout), ["critical backlog_expiring - 150"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_queue_that_will_expire_is_in_the_list_and_the_metrics_until_it_is_sent() {
+    let world = World::new().await;
+    let (config, ledger) = (expiring_channel(&world), harness(&world).ledger);
+    let paused = ledger.pause(PauseTarget::Channel, "sms", None, "ann", "maintenance");
+    paused.await.expect("the channel is paused");
+    publish(&world, &config, 50).await;
+    let mut worker = world.start(&config).await;
+
+    let list = world.nuncio(&config, &["list", "--json"]).await;
+    let list: Value = serde_json::from_str(&list.stdout).expect("JSON");
+    assert_eq!(list["waiting"][0]["expire_within_an_hour"], 50);
+    let stuck = async || {
+        findings(
+            &world
+                .nuncio(&config, &["list", "--stuck", "--json"])
+                .await
+                .stdout,
+        )
+    };
+    assert_eq!(stuck().await, ["warning backlog_expiring - 50"]);
+    let labels = r#"code="backlog_expiring",level="warning",channel="sms""#;
+    wait_until("the finding is in the metrics", async || {
+        (worker.metrics().await.sum("nuncio_health_finding", labels) > 0.0).then_some(())
+    })
+    .await;
+
+    world
+        .nuncio(&config, &["resume", "--channel", "sms", "--by", "ann"])
+        .await;
+    world.rest(50).await;
+    assert_eq!(stuck().await, [""; 0]);
+    worker.stop().await;
+}
