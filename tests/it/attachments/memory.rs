@@ -1,4 +1,4 @@
-//! A backlog of large emails. `NUNCIO_TEST_EMAILS` sets its size, for the measurement in the guide.
+//! Memory bounds. `NUNCIO_TEST_EMAILS` sets the size of the backlog, for the measurement in the guide.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +11,7 @@ use nuncio::broker::publisher::Publisher;
 use nuncio::domain::phase::Phase::{Sending, Sent};
 use tokio_util::sync::CancellationToken;
 
-use super::{config, file, invoice, serve};
+use super::{config, execute, file, invoice, serve};
 use crate::harness::{Row, World, wait_until};
 
 const FILE_BYTES: usize = 5_000_000;
@@ -21,9 +21,12 @@ const IN_FLIGHT: usize = 13;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backlog_of_large_emails_passes_in_bounded_memory_while_codes_are_sent() {
-    let emails = std::env::var("NUNCIO_TEST_EMAILS").map_or(IN_FLIGHT + 2, |n| n.parse().unwrap());
+    let emails = std::env::var("NUNCIO_TEST_EMAILS").map_or(2, |n| n.parse().unwrap());
     let world = World::new().await;
     let (arrived, may_respond) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
+    if emails <= IN_FLIGHT + 1 {
+        may_respond.cancel();
+    }
     let state = (arrived.clone(), may_respond.clone());
     let respond = move |body: Bytes| async move {
         assert!(body.len() > FILE_BYTES / 3 * 4);
@@ -64,7 +67,7 @@ async fn a_backlog_of_large_emails_passes_in_bounded_memory_while_codes_are_sent
     };
     let arrived = || arrived.load(Ordering::Relaxed);
     for n in 1..=emails {
-        if n == IN_FLIGHT + 1 {
+        if n == IN_FLIGHT + 1 && !may_respond.is_cancelled() {
             wait_until("more are due", async || {
                 (count(|_| true).await > n).then_some(())
             })
@@ -98,5 +101,61 @@ async fn a_backlog_of_large_emails_passes_in_bounded_memory_while_codes_are_sent
         "{emails} emails: peak RSS {peak_mb} MB; codes: median {median:.0?}, slowest {max:.0?}"
     );
     assert!(peak_mb < 512, "{peak_mb} MB");
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prefetch_and_claims_are_limited_by_the_size_of_the_files() {
+    let world = World::new().await;
+    let may_respond = CancellationToken::new();
+    let gate = may_respond.clone();
+    let respond = move || async move {
+        gate.cancelled().await;
+        format!(r#"{{"id": "{}"}}"#, uuid::Uuid::new_v4())
+    };
+    let url = serve(axum::Router::new().fallback(respond)).await;
+    let config = config(&world, "7MB", &[("resend", &url)]);
+    let publisher = world.publisher(&config).await;
+    let worker = world.start(&config).await;
+    // Each file appears to need the whole budget.
+    execute(
+        &world,
+        "create function inflate() returns trigger language plpgsql as 'begin new.size = 64 << 20; return new; end';
+         create trigger inflate before insert on attachment for each row execute function inflate()",
+    )
+    .await;
+    let mut blocker = world.database.session().await;
+    sqlx::raw_sql("begin; lock attachment_file")
+        .execute(&mut blocker)
+        .await
+        .unwrap();
+    for n in 0..10 {
+        publisher
+            .json("mail", &invoice(&format!("m{n}"), b"%PDF"))
+            .await;
+    }
+    world
+        .database
+        .waiter("the worker waits to store a file")
+        .await;
+    wait_until("six are prefetched", async || {
+        (world.broker.ready(&config.queue("mail")).await.0 == 4).then_some(())
+    })
+    .await;
+    sqlx::raw_sql("commit").execute(&mut blocker).await.unwrap();
+
+    let claimed = |rows: &[Row]| rows.iter().filter(|row| row.attempt > 0).count();
+    wait_until("all are stored, and one is claimed", async || {
+        let rows = world.rows().await;
+        (rows.len() == 10 && claimed(&rows) > 0).then_some(())
+    })
+    .await;
+    publisher.send("codes", "a").await;
+    world
+        .row_when("sent", "codes", "a", |row| row.phase == Sent)
+        .await;
+    assert_eq!(claimed(&world.rows().await), 2, "the code and one email");
+    may_respond.cancel();
+    assert!(world.rest(11).await.iter().all(|row| row.phase == Sent));
     worker.stop().await;
 }
