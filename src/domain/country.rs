@@ -14,7 +14,7 @@ use super::recipient::region;
 const MAX_PREFIX_LEN: usize = 8;
 
 /// Regions that share a calling code with a larger one, and their ranges. Saint Barthélemy and Saint Martin share their
-/// mobile ranges with Guadeloupe, and count as that.
+/// mobile ranges with Guadeloupe, and count as that. Western Sahara counts as Morocco.
 const SHARED_CODES: &[(&str, u16, &str)] = &[
     ("AG", 1, "268"),
     ("AI", 1, "264"),
@@ -35,7 +35,6 @@ const SHARED_CODES: &[(&str, u16, &str)] = &[
     ("CX", 61, "89164"),
     ("DM", 1, "767"),
     ("DO", 1, "809 829 849"),
-    ("EH", 212, "5288 5289"),
     ("GD", 1, "473"),
     ("GG", 44, "1481 7781 7839 79111 79117"),
     ("GU", 1, "671"),
@@ -95,7 +94,7 @@ pub fn parse(text: &str) -> Result<String, String> {
     let code = region.to_string();
     match REGIONS.values().any(|known| *known == code) {
         true => Ok(code),
-        false => Err("its numbers cannot be told from Guadeloupe's: use GP".to_owned()),
+        false => Err("its numbers count as those of a larger region: use GP for BL and MF, and MA for EH".to_owned()),
     }
 }
 
