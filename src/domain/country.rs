@@ -94,7 +94,10 @@ pub fn parse(text: &str) -> Result<String, String> {
     let code = region.to_string();
     match REGIONS.values().any(|known| *known == code) {
         true => Ok(code),
-        false => Err("its numbers count as those of a larger region: use GP for BL and MF, and MA for EH".to_owned()),
+        false => Err(
+            "its numbers count as those of a larger region: use GP for BL and MF, and MA for EH"
+                .to_owned(),
+        ),
     }
 }
 
