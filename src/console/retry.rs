@@ -43,6 +43,8 @@ pub(super) fn bulk_form(form: &SubmittedForm) -> minijinja::Value {
 mod tests {
     use std::path::Path;
 
+    use crate::ledger::control::decisions::Action;
+
     /// Finds the flags in the string literals of the code behind a bulk decision.
     #[test]
     fn every_option_that_a_bulk_error_names_has_a_field() {
@@ -61,7 +63,12 @@ mod tests {
                     let mut flag = flag.split(|c: char| c != '-' && !c.is_ascii_lowercase());
                     let name = flag.next().unwrap_or_default().replace('-', "_");
                     let has_field = form.contains(&format!("name=\"{name}\""));
-                    assert!(has_field || name.is_empty(), "{word} in {path:?}");
+                    // Each decision has a form of its own on the list.
+                    let is_decision = Action::from_name(&name).is_some();
+                    assert!(
+                        has_field || is_decision || name.is_empty(),
+                        "{word} in {path:?}"
+                    );
                     checked += 1;
                 }
             }

@@ -10,7 +10,9 @@ const TEXTS: &str = "
     with sent as (
         insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider,
             request_hash, owner, first_request_at, last_request_at, settled_by, settled_at, delivery, delivery_at)
-        select gen_random_uuid(), 'sms', 'k-' || n, case when n <= 90 then '+33612345678' else '+491711234567' end,
+        -- An id ends with its generation.
+        select (left(md5(n::text), 28) || '0001')::uuid, 'sms', 'k-' || n,
+            case when n <= 90 then '+33612345678' else '+491711234567' end,
             '{\"text\":\"Hello\"}', at, 'sent', 1, 1, 'sms', sha256('x'), gen_random_uuid(), at, at, 'answer', at,
             case when n <= 90 then 'undelivered' else 'delivered' end::delivery, at
         from generate_series(1, 150) n, (select now() - interval '5 minutes' as at) time
