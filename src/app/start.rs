@@ -24,6 +24,7 @@ use crate::outbox::{OutboxRelay, OutboxTable};
 use crate::receipts::ReceiptService;
 use crate::reconnect::Reconnect;
 use crate::resolver::Resolver;
+use crate::resolver::reconcile::Reconciler;
 use crate::worker::breakers::Breakers;
 use crate::worker::limiter::Limiters;
 use crate::worker::templates;
@@ -166,6 +167,19 @@ impl RunningProcess {
                 self.metrics.clone(),
                 config,
             );
+            for provider in &config.providers {
+                if let Some(schedule) = provider.reconcile {
+                    let reconciler = Reconciler::new(
+                        self.ledger.clone(),
+                        self.client.clone(),
+                        limiters.clone(),
+                        self.metrics.clone(),
+                        &config.channels,
+                    );
+                    let (provider, stop) = (provider.clone(), self.stop.clone());
+                    self.spawn_background(reconciler.run_continuously(provider, schedule, stop));
+                }
+            }
             let every = config.resolver.every;
             self.spawn_background(resolve_every(resolver, every, self.stop.clone()));
         }

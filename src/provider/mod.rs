@@ -262,6 +262,8 @@ pub struct Provider {
     pub rate: Option<Rate>,
     /// The rate limit of lookups.
     pub lookup_rate: Option<Rate>,
+    /// When `nuncio run` reconciles its log, if at all.
+    pub reconcile: Option<listing::ReconcileSchedule>,
     /// Whether it accepts email addresses with non-ASCII local parts.
     pub smtputf8: bool,
     /// The regions that it sends SMS to. `None`: all.

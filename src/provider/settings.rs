@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use url::Url;
 
+use super::listing::ReconcileSchedule;
 use super::template::{RequestTemplate, as_json};
 use super::{Adapter, Provider, SERVICES};
 use crate::domain::attachment::parse_size;
@@ -42,6 +43,9 @@ impl AdapterSetup {
 
 /// Long enough for a slow gateway.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The default of `reconcile_window`. Nearly all delivery states are final after a day.
+const RECONCILE_WINDOW: Duration = Duration::from_secs(86_400);
 
 /// Stored in every email template, because templates from before this key mean `false`.
 pub(super) const AUTO_SUBMITTED: &str = "auto_submitted";
@@ -143,6 +147,8 @@ pub(super) fn read(
     if let Some(capability) = capability {
         check_times(&section, &common, capability);
     }
+    let adapter = own.as_ref().and_then(|own| own.adapter.as_deref());
+    let reconcile = read_reconcile(&mut section, adapter);
     if service.is_some() {
         section.finish(); // The valid keys depend on the kind.
     }
@@ -158,6 +164,7 @@ pub(super) fn read(
             adapter,
             request_timeout: common.request_timeout,
             rate,
+            reconcile,
             smtputf8,
             regions,
             from,
@@ -166,6 +173,28 @@ pub(super) fn read(
             template: Arc::default(),
         }),
     }
+}
+
+fn read_reconcile(
+    section: &mut Section<'_, '_>,
+    adapter: Option<&dyn Adapter>,
+) -> Option<ReconcileSchedule> {
+    let every = section.optional("reconcile_every", duration);
+    let window = section.optional("reconcile_window", duration);
+    if every.is_none() && window.is_some() {
+        section.error(
+            "reconcile_window",
+            "has no effect without `reconcile_every`".to_owned(),
+        );
+    }
+    if every.is_some() && adapter.is_some_and(|adapter| adapter.listing().is_none()) {
+        let remedy = "this provider's log cannot be listed: configure its listing, or compare exports with `nuncio reconcile --full --file`";
+        section.error("reconcile_every", remedy.to_owned());
+    }
+    Some(ReconcileSchedule {
+        every: every?,
+        window: window.unwrap_or(RECONCILE_WINDOW),
+    })
 }
 
 /// Rejects durations under which the resolver could never settle a doubt.
@@ -217,4 +246,19 @@ fn lookup_rate_defaults_to_the_documented_limit() {
         let rate = parse(&toml).expect("valid")[0].lookup_rate;
         assert_eq!(rate.expect("a default").to_string(), expected);
     }
+}
+
+#[test]
+fn continuous_reconciliation_needs_a_listing() {
+    let provider = |kind: &str, lines: &str| parse(&format!("[providers.p]\n{kind}\n{lines}"));
+    let brevo = "kind = \"brevo\"\napi_key = \"env:KEY\"";
+    let both = "reconcile_every = \"10m\"\nreconcile_window = \"3d\"";
+    let [plain, scheduled] =
+        ["", both].map(|lines| provider(brevo, lines).expect("valid").remove(0));
+    let seconds = |it: ReconcileSchedule| (it.every.as_secs(), it.window.as_secs());
+    assert_eq!(scheduled.reconcile.map(seconds), Some((600, 3 * 86_400)));
+    assert_eq!(plain.reconcile, None);
+    assert!(provider(brevo, "reconcile_window = \"1h\"").is_err());
+    let smtp = "kind = \"smtp\"\nurl = \"smtps://mail.example.com\"";
+    assert!(provider(smtp, "").is_ok() && provider(smtp, both).is_err());
 }

@@ -31,6 +31,8 @@ const EXCLUDED_KEYS: &[&str] = &[
     "max_email_size",
     "rate",
     "receipts",
+    "reconcile_every",
+    "reconcile_window",
     "region",
     "regions",
     "request_timeout",

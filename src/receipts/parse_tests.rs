@@ -63,6 +63,7 @@ async fn set_up() -> (ReceiptParser, Url, Arc<AtomicUsize>) {
         auto_submitted: false,
         rate: None,
         lookup_rate: None,
+        reconcile: None,
         template: Arc::default(),
     };
     let hooks: Url = "https://hooks.example.com/receipts/p".parse().unwrap();

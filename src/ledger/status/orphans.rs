@@ -102,7 +102,10 @@ impl ConfiguredNames {
             capabilities: (config.providers.iter())
                 .map(|of| (of.name.to_string(), of.adapter.capability()))
                 .collect(),
-            reconciled: Vec::new(),
+            reconciled: (config.providers.iter())
+                .filter(|of| of.reconcile.is_some())
+                .map(|of| of.name.to_string())
+                .collect(),
         }
     }
 

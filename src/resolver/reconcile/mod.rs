@@ -179,6 +179,7 @@ impl Reconciler {
             since: request.period.start,
             until: request.period.end,
             finished_at: now,
+            every_seconds: provider.reconcile.map(|schedule| schedule.every.as_secs()),
             dry_run: purpose == Purpose::DryRun,
             ..Reconciliation::default()
         };
