@@ -1,6 +1,7 @@
 //! Delivery statistics: their own page, and the section that the start page and the channel pages share.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Query, State};
@@ -30,7 +31,6 @@ const PATH: &str = "/stats";
 const ALWAYS_CHARTED: usize = 2;
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 pub(super) struct StatsParams {
     by: Option<String>,
     period: Option<String>,
@@ -39,6 +39,9 @@ pub(super) struct StatsParams {
     provider: Option<String>,
     country: Option<String>,
     error: Option<String>,
+    /// Rejected, since a misspelled filter would count too much.
+    #[serde(flatten)]
+    unknown: BTreeMap<String, String>,
 }
 
 /// The totals of a period, and their course over time.
@@ -146,6 +149,15 @@ impl StatsParams {
 
     /// The conditions, parsed like those of the list.
     fn scope(&self) -> Result<GroupKey, ConsoleError> {
+        if let Some(name) = self.unknown.keys().next() {
+            let known = Dimension::ALL.map(Dimension::as_str).into_iter();
+            let known = known.chain(["by", "period", "after"]);
+            return Err(ConsoleError::bad_request(unknown_name(
+                "parameter",
+                name,
+                known,
+            )));
+        }
         let parse = |name: &str, value: &Option<String>| {
             let field = FIELDS.iter().find(|field| field.flag == name);
             let Some((field, value)) = field.zip(value.as_ref().filter(|one| !one.is_empty()))
