@@ -152,6 +152,14 @@ groups:
           summary: "Messages on channel {{ $labels.channel }} will expire before they can be sent"
           runbook_url: runbook.md#task-a-backlog-will-expire
 
+      - alert: NuncioBudget
+        expr: max without (instance, pod) (nuncio_health_finding{code="budget"}) > 0
+        for: 1m
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "Channel {{ $labels.channel }} has used at least 80 % of its budget"
+          runbook_url: runbook.md#task-a-budget-is-running-out
+
       - alert: NuncioReputationAtRisk
         expr: max without (instance, pod) (nuncio_health_finding{code=~"bounces|complaints"}) > 0
         for: 5m

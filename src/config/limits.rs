@@ -66,7 +66,7 @@ fn quota(value: ValueInner<'_>, max: u32) -> Result<Quota, String> {
     ))
 }
 
-fn parse_quota(text: &str) -> Option<Quota> {
+pub(super) fn parse_quota(text: &str) -> Option<Quota> {
     let (limit, period) = text.split_once('/')?;
     let period = match period {
         "s" | "m" | "h" | "d" => duration::parse(&format!("1{period}")),

@@ -6,10 +6,12 @@ use rlibphonenumber::Region;
 use secrecy::SecretString;
 use toml_span::Value;
 
+use super::limits::parse_quota;
 use super::process::queue_of;
 use super::types::{Database, LogConfig, Retention};
 use crate::domain::capability::Capability;
 use crate::domain::event::Destination;
+use crate::domain::quota::Quota;
 use crate::domain::recipient;
 use crate::section::{self, ConfigErrors, Env, ParseContext, RequiredSecrets, Section};
 
@@ -37,7 +39,7 @@ pub struct Outline {
     pub reconciled: Vec<String>,
 }
 
-/// The names and the region of a channel.
+/// The settings of a channel that commands need.
 pub struct NamedChannel {
     /// Its name.
     pub name: String,
@@ -47,6 +49,8 @@ pub struct NamedChannel {
     pub providers: Vec<String>,
     /// The region of phone numbers without a country code.
     pub region: Option<Region>,
+    /// Its `budget`.
+    pub budget: Option<Quota>,
 }
 
 pub(super) fn parse(name: &str, text: &str, env: Env<'_>) -> Result<Outline, ConfigErrors> {
@@ -123,5 +127,6 @@ fn named((name, value): (&str, &Value<'_>)) -> NamedChannel {
         region: key("default_region")
             .and_then(Value::as_str)
             .and_then(recipient::region),
+        budget: key("budget").and_then(Value::as_str).and_then(parse_quota),
     }
 }

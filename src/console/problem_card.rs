@@ -101,7 +101,7 @@ impl From<HealthFinding> for StatusProblem {
             FindingCode::Bounces => list(("delivery", "bounced")),
             FindingCode::Complaints => list(("delivery", "complained")),
             FindingCode::ReceiptsStopped => list(("phase", "sent")),
-            FindingCode::BacklogExpiring => {
+            FindingCode::Budget | FindingCode::BacklogExpiring => {
                 let href = page("/channels", &finding.channel);
                 ("View channel", href.unwrap_or_default())
             }

@@ -66,6 +66,9 @@ pub(super) fn find(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<Stat
     }));
     all.extend(status.findings(names).into_iter().map(StatusProblem::from));
     all.extend(status.queues.error.as_deref().map(broker_unreachable));
+    // Its own finding explains why such a channel is not sending.
+    let mut running = running;
+    running.retain(|one| status.health.exhausted_budget(&one.channel).is_none());
     all.extend(no_worker(&running, status));
     all.extend(running.into_iter().filter_map(overdue));
     all.extend((channels.iter()).filter_map(|one| in_doubt(one, &status.backlogs)));

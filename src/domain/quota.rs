@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::health::Level;
 use super::notification::{Kind, Notification};
 use super::segments::segments;
 
@@ -12,6 +13,17 @@ pub struct Quota {
     pub limit: u32,
     /// Whole seconds.
     pub period: Duration,
+}
+
+impl Quota {
+    /// How urgent it is that this much of a budget is used: a warning from 80 %.
+    #[must_use]
+    pub fn level(self, used: u64, is_exhausted: bool) -> Option<Level> {
+        match is_exhausted {
+            true => Some(Level::Critical),
+            false => (used * 5 >= u64::from(self.limit) * 4).then_some(Level::Warning),
+        }
+    }
 }
 
 /// What a notification takes from a budget: its segments for an SMS, and 1 for an email.

@@ -295,6 +295,7 @@ tests:
       - { series: 'nuncio_health_finding{job="n",instance="a",code="backlog_expiring",level="critical",channel="sms"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="backlog_expiring",level="warning",channel="news"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="bounces",level="critical",provider="gateway"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="budget",level="warning",channel="news"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="complaints",level="warning",provider="gateway"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="receipts_stopped",level="warning",provider="gateway"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="broken_guarantee",level="critical",provider="gateway"}', values: "1x40" }
@@ -309,6 +310,7 @@ tests:
           - { labels: '{alertname="NuncioBacklogExpiring",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioBacklogExpiring",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioBrokenGuarantee",severity="page"}', value: 1 }
+          - { labels: '{alertname="NuncioBudget",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioLogDiscrepancies",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioMostRefused",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioReceiptsStopped",severity="ticket"}', value: 1 }

@@ -61,6 +61,7 @@ task_tests! {
     messages_in_quarantine,
     messages_in_a_dead_letter_queue,
     a_channel_or_provider_is_not_configured_any_more,
+    a_budget_is_running_out,
     a_backlog_will_expire,
     a_strict_stream_is_blocked,
     messages_are_superseded,

@@ -18,6 +18,8 @@ pub enum FindingCode {
     Undelivered,
     /// A provider refuses most messages.
     Refusals,
+    /// A channel has used most or all of its budget.
+    Budget,
     /// Waiting messages will expire before they can be sent.
     BacklogExpiring,
     /// The hard bounce rate endangers the account.
@@ -38,10 +40,11 @@ pub enum FindingCode {
 
 impl FindingCode {
     /// Every code, in the order in which findings of one level are listed.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::BrokenGuarantee,
         Self::Undelivered,
         Self::Refusals,
+        Self::Budget,
         Self::BacklogExpiring,
         Self::Bounces,
         Self::Complaints,
@@ -59,6 +62,7 @@ impl FindingCode {
             Self::BrokenGuarantee => "broken_guarantee",
             Self::Undelivered => "undelivered",
             Self::Refusals => "refusals",
+            Self::Budget => "budget",
             Self::BacklogExpiring => "backlog_expiring",
             Self::Bounces => "bounces",
             Self::Complaints => "complaints",

@@ -262,6 +262,7 @@ impl RateRule {
                 one.sent,
             ),
             FindingCode::BrokenGuarantee
+            | FindingCode::Budget
             | FindingCode::BacklogExpiring
             | FindingCode::LogDiscrepancies
             | FindingCode::ReconcileStale

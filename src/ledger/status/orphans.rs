@@ -12,6 +12,7 @@ use uuid::Uuid;
 use crate::config::{Config, Outline};
 use crate::domain::capability::Capability;
 use crate::domain::phase::Phase;
+use crate::domain::quota::Quota;
 use crate::ledger::query::notifications::{Filter, moment_params};
 use crate::ledger::query::row::Row;
 use crate::ledger::{Ledger, LedgerError};
@@ -36,6 +37,8 @@ pub struct ConfiguredNames {
     pub queues: HashMap<String, String>,
     /// The default region for phone numbers, for the channels that have one.
     pub regions: HashMap<String, Region>,
+    /// The channels that have a budget.
+    pub budgets: Vec<(String, Quota)>,
     /// Each provider's capabilities.
     pub capabilities: HashMap<String, Capability>,
     /// The providers whose log is reconciled continuously.
@@ -57,6 +60,9 @@ impl From<&Outline> for ConfiguredNames {
                 .collect(),
             regions: channels()
                 .filter_map(|of| Some((of.name.clone(), of.region?)))
+                .collect(),
+            budgets: channels()
+                .filter_map(|of| Some((of.name.clone(), of.budget?)))
                 .collect(),
             capabilities: outline.capabilities.clone(),
             reconciled: outline.reconciled.clone(),
@@ -98,6 +104,9 @@ impl ConfiguredNames {
                 .collect(),
             regions: (config.channels.iter())
                 .filter_map(|of| Some((of.name.to_string(), of.default_region?)))
+                .collect(),
+            budgets: (config.channels.iter())
+                .filter_map(|of| Some((of.name.to_string(), of.limits.budget?)))
                 .collect(),
             capabilities: (config.providers.iter())
                 .map(|of| (of.name.to_string(), of.adapter.capability()))

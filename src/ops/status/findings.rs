@@ -9,7 +9,9 @@ use crate::domain::health::backlog::Progress;
 use crate::domain::health::rates::{self, RateFinding, Sample};
 use crate::domain::health::runs::{self, STATS_STALE_AFTER};
 use crate::domain::health::{FindingCode, Level};
+use crate::domain::quota::Quota;
 use crate::domain::reconciliation::Reconciliation;
+use crate::ledger::claim::quota::BudgetUsage;
 use crate::ledger::status::orphans::ConfiguredNames;
 use crate::output::format::{self, number};
 
@@ -56,6 +58,7 @@ const fn runbook(code: FindingCode) -> &'static str {
     match code {
         FindingCode::Undelivered => "runbook.md#task-messages-are-not-being-delivered",
         FindingCode::Refusals => "runbook.md#task-most-messages-are-refused",
+        FindingCode::Budget => "runbook.md#task-a-budget-is-running-out",
         FindingCode::BacklogExpiring => "runbook.md#task-a-backlog-will-expire",
         FindingCode::Bounces | FindingCode::Complaints => {
             "runbook.md#task-bounces-or-complaints-are-high"
@@ -84,6 +87,10 @@ impl StatusSnapshot {
         let mut all: Vec<_> = rates.iter().map(|one| rate(one, now)).collect();
         let channels = names.channels.iter();
         all.extend(channels.filter_map(|channel| self.backlog(names, channel, now)));
+        let budgets = self.health.budgets.iter();
+        all.extend(
+            budgets.filter_map(|(channel, quota, usage)| budget(channel, *quota, *usage, now)),
+        );
         for provider in &names.providers {
             let found = self.health.history_of(names, provider).evaluate(now);
             all.extend(
@@ -121,6 +128,9 @@ impl StatusSnapshot {
         }
         let stop = self.outages.stop_of(names, channel);
         let (cause, command) = match (progress, stop.map(|stop| stop.pause)) {
+            (_, None) if self.health.exhausted_budget(channel).is_some() => {
+                ("Its budget is exhausted.".into(), usage_command(channel))
+            }
             (Progress::Sending(rate), _) => (
                 format!("The channel sends {} a minute.", number(rate)),
                 format!("nuncio stats --since 15m --channel {channel} --by provider"),
@@ -302,6 +312,44 @@ fn reconciliation(
         since,
         ..HealthFinding::new(code, level, text)
     }
+}
+
+fn budget(
+    channel: &str,
+    quota: Quota,
+    usage: BudgetUsage,
+    now: DateTime<Utc>,
+) -> Option<HealthFinding> {
+    let (count, total) = (usage.used.unsigned_abs(), u64::from(quota.limit));
+    let level = quota.level(count, usage.is_exhausted)?;
+    let headline = match level {
+        Level::Critical => format!("The budget of {channel} is exhausted"),
+        Level::Warning => format!(
+            "{} of the budget of {channel} is used",
+            percent(count, total)
+        ),
+    };
+    let details = format!(
+        "{} of {} are used, and it resets in {}. Messages that do not fit wait until then, or until workers restart with a higher `budget`.",
+        number(count),
+        number(total),
+        format::span(usage.resets_at - now)
+    );
+    Some(HealthFinding {
+        channel: Some(channel.to_owned()),
+        count,
+        total,
+        since: Some(usage.resets_at - quota.period),
+        ..HealthFinding::new(
+            FindingCode::Budget,
+            level,
+            [headline, details, usage_command(channel)],
+        )
+    })
+}
+
+fn usage_command(channel: &str) -> String {
+    format!("nuncio stats --since 24h --channel {channel} --by country")
 }
 
 fn stale_stats(counted_until: DateTime<Utc>, now: DateTime<Utc>) -> HealthFinding {

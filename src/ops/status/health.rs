@@ -7,7 +7,9 @@ use super::outages::Outages;
 use crate::domain::health::backlog::{EXPIRY_HORIZON, Progress, WaitingMessages};
 use crate::domain::health::rates::Cohort;
 use crate::domain::health::runs::ReconciliationHistory;
+use crate::domain::quota::Quota;
 use crate::domain::reconciliation::Reconciliation;
+use crate::ledger::claim::quota::BudgetUsage;
 use crate::ledger::status::expiry::ChannelExpiry;
 use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::{Ledger, LedgerError};
@@ -23,6 +25,7 @@ pub(crate) struct HealthData {
     /// The last result of each provider.
     pub reconciliations: Vec<Reconciliation>,
     contradictions: Vec<Reconciliation>,
+    pub budgets: Vec<(String, Quota, BudgetUsage)>,
 }
 
 impl HealthData {
@@ -33,13 +36,25 @@ impl HealthData {
         let recent = ledger.cohorts(&names.channels, &names.providers).await?;
         let mut reconciliations = ledger.last_reconciliations().await?;
         reconciliations.retain(|run| names.providers.contains(&run.provider));
+        let mut budgets = Vec::new();
+        for (channel, budget) in &names.budgets {
+            let usage = ledger.budget_usage(channel, *budget).await?;
+            budgets.push((channel.clone(), *budget, usage));
+        }
         Ok(Self {
+            budgets,
             now: Some(recent.now),
             cohorts: recent.cohorts,
             counted_until: recent.counted_until,
             reconciliations,
             contradictions: ledger.recent_contradictions().await?,
         })
+    }
+
+    /// When a channel's budget resets, if it is exhausted.
+    pub(crate) fn exhausted_budget(&self, channel: &str) -> Option<DateTime<Utc>> {
+        let (.., usage) = self.budgets.iter().find(|(name, ..)| name == channel)?;
+        usage.is_exhausted.then_some(usage.resets_at)
     }
 
     pub(super) fn history_of(
@@ -81,6 +96,13 @@ impl StatusSnapshot {
                 elapsed: now - stop.since,
                 remaining: stop.until.map(|until| until - now),
                 is_pause: stop.pause.is_some(),
+            });
+        }
+        if let Some(resets_at) = self.health.exhausted_budget(channel) {
+            return Some(Progress::Stopped {
+                elapsed: TimeDelta::zero(),
+                remaining: Some(resets_at - now),
+                is_pause: false,
             });
         }
         let cohorts = self.health.cohorts.iter();

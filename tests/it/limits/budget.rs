@@ -44,6 +44,14 @@ async fn messages_over_the_budget_wait_until_it_is_raised_or_the_period_ends() {
         (5, Some((10, 2)))
     );
 
+    let stuck = world.nuncio(&small, &["list", "--stuck", "--json"]).await;
+    let stuck: serde_json::Value = serde_json::from_str(&stuck.stdout).expect("JSON");
+    let finding = &stuck["health"][0];
+    assert_eq!(
+        json!([finding["code"], finding["level"], finding["count"]]),
+        json!(["budget", "critical", 10])
+    );
+
     let raised = config(&world, "budget = \"20/d\"");
     let worker = world.start(&raised).await;
     wait_for_exhaustion(&world, 10).await;

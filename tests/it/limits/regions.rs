@@ -41,8 +41,12 @@ async fn other_regions_and_premium_rate_numbers_are_suppressed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_channel_routes_by_country_and_never_fails_over_to_a_provider_of_another() {
-    let world = World::new().await;
-    let german = Sandbox::serve(Settings::default()).await;
+    let settings = || Settings {
+        keep_bodies: true,
+        ..Settings::default()
+    };
+    let world = World::with_sandbox(settings()).await;
+    let german = Sandbox::serve(settings()).await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Replay)
         .then("de", german.address)
         .field("from", "{{ from }}")
@@ -94,7 +98,7 @@ async fn a_channel_routes_by_country_and_never_fails_over_to_a_provider_of_anoth
     ];
     assert_eq!(world.nuncio(&config, &pause).await.code, Some(0));
     worker.stop().await;
-    let worker = world.start(&config).await;
+    let mut worker = world.start(&config).await;
     send("waits", GERMAN).await;
     world
         .row_when("retried", "sms", "waits", |row| row.attempt > 1)
@@ -103,7 +107,6 @@ async fn a_channel_routes_by_country_and_never_fails_over_to_a_provider_of_anoth
     world
         .row_when("sent", "sms", "flows", |row| row.phase == Sent)
         .await;
-    let mut worker = worker;
     assert!(
         worker
             .metrics()

@@ -188,6 +188,7 @@ const SAYS: [(&str, &[(&str, &str)]); 36] = [
             ("--resend", "200 notifications changed"),
         ],
     ),
+    ("a budget is running out", &[("stats", "COUNTRY")]),
     (
         "bounces or complaints are high",
         &[("stats", "bounced"), ("--delivery", "12 notifications.")],
