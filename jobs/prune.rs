@@ -28,6 +28,7 @@ pub struct PruneArgs {
     #[arg(long)]
     json: bool,
     /// Also delete quarantined messages that last arrived longer ago than this, such as 90d.
+    /// The default is `retention.quarantine`.
     #[arg(long, value_name = "AGE", value_parser = time::parse_duration)]
     quarantine_older_than: Option<Duration>,
     /// Count what would be deleted, and delete nothing.

@@ -5,6 +5,7 @@ mod counters;
 mod drain;
 mod health;
 mod periodic;
+mod retention;
 mod start;
 mod stats;
 mod supervisor;

@@ -130,6 +130,7 @@ impl RunningProcess {
         ));
         warn_of_orphans(&self.ledger, &names).await;
         if is_worker {
+            self.spawn_retention(config);
             let (ledger, background_stop) = (self.ledger.clone(), self.background_stop.clone());
             self.spawn_background(templates::keep_in_use(
                 ledger,

@@ -134,6 +134,8 @@ fn settings_since_releases(config: &Config) -> Vec<&'static str> {
         ("`per_recipient`", |c| c.limits.per_recipient.is_some()),
         ("`budget`", |c| c.limits.budget.is_some()),
         ("`send_window`", |c| c.limits.send_window.is_some()),
+        ("`keep_content`", |c| c.keep_content.is_some()),
+        ("`max_attachments`", |c| c.max_attachments.is_some()),
     ];
     let in_use = settings.iter();
     let in_use = in_use.filter(|(_, is_set)| config.channels.iter().any(|channel| is_set(channel)));

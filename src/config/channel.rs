@@ -20,8 +20,8 @@ use crate::domain::{mailbox, recipient};
 use crate::provider::Provider;
 use crate::provider::settings::{ProviderEntries, ProviderEntry};
 use crate::section::values::{
-    boolean, choice, duration, format_duration, integer, line, name as check_name, nearest, string,
-    type_name,
+    boolean, choice, duration, duration_or_zero, format_duration, integer, line,
+    name as check_name, nearest, string, type_name,
 };
 use crate::section::{Section, inner};
 
@@ -152,6 +152,7 @@ fn read(
         section.optional("max_attachments", |value| parse_max_total(&string(value)?));
     let only_to = only_to(&mut section, kind, default_region);
     let same_text_within = section.optional("same_text_within", duration);
+    let keep_content = section.optional("keep_content", duration_or_zero);
     let ignores_suppression = section.optional("ignores_suppression", boolean);
     if kind == Some(Kind::Sms) {
         recipient::load_plans();
@@ -194,6 +195,7 @@ fn read(
         from,
         only_to,
         same_text_within,
+        keep_content,
         ignores_suppression: ignores_suppression.unwrap_or_default(),
     })
 }

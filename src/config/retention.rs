@@ -23,7 +23,10 @@ pub const MAX_PRODUCER_CLOCK_SKEW: Duration = days(1);
 
 pub(super) fn retention(file: &mut Section<'_, '_>) -> Retention {
     let Some(mut section) = file.section("retention") else {
-        return Retention { keep: KEEP };
+        return Retention {
+            keep: KEEP,
+            quarantine: None,
+        };
     };
     let keep = section.optional("keep", long_duration).unwrap_or(KEEP);
     let mut longest = Duration::ZERO;
@@ -49,6 +52,7 @@ pub(super) fn retention(file: &mut Section<'_, '_>) -> Retention {
             ),
         );
     }
+    let quarantine = section.optional("quarantine", long_duration);
     section.finish();
-    Retention { keep }
+    Retention { keep, quarantine }
 }

@@ -130,6 +130,8 @@ pub struct ResolverConfig {
 pub struct Retention {
     /// How long a notification in a final phase keeps its row. Workers reject an older message that has no row.
     pub keep: Duration,
+    /// How long a quarantined message is kept after it last arrived. `None`: until an operator drops it.
+    pub quarantine: Option<Duration>,
 }
 
 /// `[log]`.
@@ -197,6 +199,8 @@ pub struct Channel {
     pub only_to: Option<OnlyTo>,
     /// The window in which identical content to the same recipient is not sent under another key.
     pub same_text_within: Option<Duration>,
+    /// How long a final notification keeps its content. `None`: as long as its row.
+    pub keep_content: Option<Duration>,
     /// Whether it also sends to suppressed recipients.
     pub ignores_suppression: bool,
 }

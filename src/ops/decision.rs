@@ -152,6 +152,10 @@ pub(crate) fn decide(
     if !applies(row, decision) {
         return Err(wrong_phase(row, decision));
     }
+    if *decision == Decision::Resend && row.content_erased {
+        let cause = "`keep_content` has erased its content, so it cannot be sent again. Publish it under a new key.";
+        return Err(Declined::new(cause, &[]));
+    }
     if *decision == Decision::Resend && row.expired() {
         return Err(expired(row));
     }

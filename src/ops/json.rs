@@ -45,6 +45,7 @@ pub(crate) struct RowJson<'a> {
     reason: Option<&'a str>,
     error_code: Option<&'a str>,
     reason_text: Option<String>,
+    content_erased: bool,
     now: DateTime<Utc>,
 }
 
@@ -84,6 +85,7 @@ impl<'a> From<&'a Row> for RowJson<'a> {
             reason: row.reason.as_deref(),
             error_code: row.error_code.as_deref(),
             reason_text: (row.reason_text.as_ref()).map(|text| format::text(text, &row.recipient)),
+            content_erased: row.content_erased,
             now: row.now,
         }
     }

@@ -64,9 +64,10 @@ pub async fn run(
         dry_run: request.dry_run,
         ..PruneReport::default()
     };
+    let quarantine_age = request.quarantine_older_than.or(retention.quarantine);
     if request.dry_run {
         report.notifications = ledger.count_prunable(retention.keep).await?;
-        if let Some(age) = request.quarantine_older_than {
+        if let Some(age) = quarantine_age {
             report.quarantined = ledger.count_quarantined(age).await?;
         }
         report.receipts = ledger.count_unmatched_receipts(UNKNOWN_RECEIPTS).await?;
@@ -83,7 +84,7 @@ pub async fn run(
         ledger.prune_streams(retention.keep, SCAN).await
     })
     .await?;
-    if let Some(age) = request.quarantine_older_than {
+    if let Some(age) = quarantine_age {
         report.quarantined = drain(request.batch, async || {
             ledger.prune_quarantined(age, request.batch).await
         })
@@ -92,6 +93,7 @@ pub async fn run(
     while ledger.prune_error_details(retention.keep, SCAN).await? {}
     ledger.prune_stats().await?;
     ledger.prune_reconciliations(retention.keep).await?;
+    ledger.prune_recipient_quotas().await?;
     ledger.prune_unused_providers().await?;
     while ledger.prune_refusals().await? {}
     ledger.prune_pauses(retention.keep).await?;

@@ -190,8 +190,7 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
             "the provider never accepted it, suppressed".into()
         }
         Verdict::Suppressed => {
-            "proved not sent, and the recipient is on the suppression list, is not in `only_to`, or was sent the \
-             same text".into()
+            "proved not sent, and the suppression list or a setting of the channel blocks it".into()
         }
         Verdict::Requeue { new_key: false } => "proved not sent, sent again".into(),
         Verdict::Requeue { new_key: true } => "proved not sent, sent again under a new key".into(),
@@ -200,7 +199,7 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
             case.policy
         ),
         Verdict::Wait { pause, .. } if case.paused => format!(
-            "nothing is sent while the channel is paused, next check in {}",
+            "nothing is sent while the channel is paused or its send window is closed, next check in {}",
             rounded_duration(*pause)
         ),
         Verdict::Wait { pause, .. } => format!("next check in {}", rounded_duration(*pause)),
@@ -234,8 +233,7 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
                 .into()
         }
         Verdict::Unconfirmed if case.suppressed && !case.expired => {
-            "not sent again, since the recipient is on the suppression list, is not in `only_to`, or was sent the \
-             same text; the first request may have sent it"
+            "not sent again, since the suppression list or a setting of the channel blocks it; the first request may have sent it"
                 .into()
         }
         Verdict::Unconfirmed => {

@@ -96,6 +96,14 @@ pub(crate) fn duration(value: ValueInner<'_>) -> Result<Duration, String> {
     duration_by(duration::parse, value)
 }
 
+/// A duration with a unit that may be zero.
+pub(crate) fn duration_or_zero(value: ValueInner<'_>) -> Result<Duration, String> {
+    match value.as_str().map(duration::parse) {
+        Some(Ok(Duration::ZERO)) => Ok(Duration::ZERO),
+        Some(_) | None => duration(value),
+    }
+}
+
 /// A duration that is typically days or longer.
 pub(crate) fn long_duration(value: ValueInner<'_>) -> Result<Duration, String> {
     duration_by(duration::parse_long, value)

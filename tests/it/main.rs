@@ -30,6 +30,7 @@ mod harness_tests;
 mod http;
 mod in_flight;
 mod intake;
+mod keep_content;
 mod kill;
 mod late;
 mod ledger;

@@ -48,6 +48,7 @@ fn row(n: u32) -> Row {
         reason: None,
         error_code: None,
         reason_text: None,
+        content_erased: false,
         now: utc("2026-12-24T05:00:00Z"),
     }
 }

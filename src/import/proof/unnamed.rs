@@ -47,6 +47,17 @@ pub(super) fn add_verdicts(
         let lines = group.records.iter().map(|index| lines[*index]);
         settle(file, &members, lines.collect(), found);
     }
+    // Without its content, only an id or key identifies a notification.
+    for row in rows
+        .iter()
+        .filter(|row| row.content_erased && !named.contains_key(&row.id))
+    {
+        if let Some(verdict) = found.of_rows.get_mut(&row.id)
+            && let ExportVerdict::Sent { line, .. } | ExportVerdict::Failed { line } = *verdict
+        {
+            *verdict = ExportVerdict::Unclear { line };
+        }
+    }
     let unmatched = matches.foreign.iter().chain(&matches.unexplained);
     found
         .unmatched

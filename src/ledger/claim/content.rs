@@ -7,7 +7,8 @@ use sha2::{Digest, Sha256};
 
 use crate::domain::email_headers;
 use crate::domain::notification::Content;
-use crate::ledger::retention::tombstone::Tombstone;
+use crate::domain::segments::segments;
+use crate::ledger::retention::tombstone::{ErasedContent, Tombstone};
 
 /// The metadata key under which email headers are stored, as JSON. The first release rejects content with unknown
 /// fields and would send an empty email; this way it only omits the headers. Store any new field the same way.
@@ -65,9 +66,15 @@ pub(crate) fn read_for_sending(bytes: &[u8]) -> (Content, Option<Undecodable>) {
     }
 }
 
-/// Decodes what [`stored`] wrote. Erased content is empty.
+/// Decodes what [`stored`] wrote. Erased content has at most its metadata.
 pub(crate) fn read_content(bytes: &[u8]) -> Result<Content, Undecodable> {
     let Ok(mut content) = serde_json::from_slice::<Content>(bytes) else {
+        if let Some(ErasedContent { metadata, .. }) = ErasedContent::read(bytes) {
+            return Ok(Content {
+                metadata,
+                ..Content::default()
+            });
+        }
         return Tombstone::read(bytes)
             .map(|_| Content::default())
             .ok_or(Undecodable("content"));
@@ -82,6 +89,13 @@ pub(crate) fn read_content(bytes: &[u8]) -> Result<Content, Undecodable> {
     let zone = content.metadata.remove(TIME_ZONE);
     content.time_zone = zone.and_then(|zone| zone.parse().ok());
     Ok(content)
+}
+
+/// The segments of a stored SMS, also after `keep_content` has erased its text.
+pub(crate) fn read_segments(bytes: &[u8]) -> Option<u32> {
+    let erased = || Some(ErasedContent::read(bytes)?.segments);
+    let text = read_content(bytes).ok()?.text;
+    text.as_deref().map(segments).or_else(erased)
 }
 
 /// Decodes the metadata, which is the end of [`stored`] content: `"metadata":{…}}`.

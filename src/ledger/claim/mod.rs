@@ -155,9 +155,7 @@ impl Ledger {
                         phase: row.phase,
                         attempt: row.attempt,
                         owner: row.owner,
-                        erased: (row.recipient == NO_RECIPIENT)
-                            .then(|| Tombstone::read(&row.content))
-                            .flatten(),
+                        erased: Tombstone::read(&row.content),
                         recipient: row.recipient,
                         // A repeat of an undecodable row is a conflict, so quarantine keeps the intact copy.
                         content: read_content(&row.content).unwrap_or_default(),
@@ -178,7 +176,7 @@ struct ExistingRow {
     owner: Option<Uuid>,
     recipient: String,
     content: Content,
-    /// The tombstone that replaces recipient and content after erasure.
+    /// The hashes that replace erased content.
     erased: Option<Tombstone>,
     expires: Option<Instant>,
 }

@@ -72,6 +72,21 @@ impl Ledger {
         .await
     }
 
+    /// Deletes expired counters. Sends do that too, but a channel may have stopped using them.
+    pub async fn prune_recipient_quotas(&self) -> Result<(), LedgerError> {
+        self.run(async |connection| {
+            sqlx::query!(
+                "delete from recipient_quota where (channel, recipient) in (
+                    select channel, recipient from recipient_quota where until <= now()
+                    limit 100000 for update skip locked)"
+            )
+            .execute(connection)
+            .await
+        })
+        .await?;
+        Ok(())
+    }
+
     /// Takes `units` from a channel's budget. `None` if they do not fit into the current period.
     ///
     /// # Errors

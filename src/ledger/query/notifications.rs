@@ -150,6 +150,7 @@ impl Ledger {
                     case when phase in ('parked', 'unconfirmed') then doubt_cause else error.reason end as reason,
                     error.code, coalesce(error.is_recorded or error.reason in ('failed', 'suppressed'), false)
                         as "text_is_reason!",
+                    is_content_erased(content) as "content_erased!",
                     turn.whose as "turn_of?", turn.stands as "turn_stands?: Phase",
                     now() as "now!", s.seq as "newest?",
                     coalesce(s.seq > n.seq or (s.seq = n.seq and s.taken_by <> id), false)
@@ -244,6 +245,7 @@ impl Ledger {
                     id: row.id,
                     channel: row.channel,
                     key: row.key,
+                    content_erased: row.content_erased,
                     reason: row.reason,
                     error_code: row.code,
                     reason_text: (row.last_text.as_deref())

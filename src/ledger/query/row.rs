@@ -79,6 +79,8 @@ pub struct Row {
     pub error_code: Option<String>,
     /// The provider's message about that, without the recipient.
     pub reason_text: Option<String>,
+    /// The channel's `keep_content` has erased its content.
+    pub content_erased: bool,
     /// The database's clock at the time of the query. Every age is counted from here.
     pub now: DateTime<Utc>,
 }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::runs::RunClaim;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
-use crate::ledger::claim::content::read_content;
+use crate::ledger::claim::content::{read_content, read_segments};
 use crate::ledger::{Ledger, LedgerError, count};
 
 /// The most notifications, and the most records, in a page. It bounds the memory of a run.
@@ -46,6 +46,10 @@ pub struct ComparedRow {
     pub recipient: String,
     /// The text of an SMS. The subjects of emails are loaded only on demand.
     pub text: Option<String>,
+    /// The segments of an SMS.
+    pub segments: u32,
+    /// `keep_content` has erased it, so only its id or reference identifies it.
+    pub content_erased: bool,
     /// Its phase.
     pub phase: Phase,
     /// The fencing token for a transition.
@@ -193,6 +197,7 @@ impl Ledger {
                 r#"
                 select n.id as "id!", n.channel as "channel!", n.key as "key!", n.recipient as "recipient!",
                     case when n.recipient <> '' and n.recipient not like '%@%' then n.content end as "content?",
+                    is_content_erased(n.content) as "content_erased!",
                     n.phase as "phase!: Phase", n.attempt as "attempt!", n.sends as "sends!",
                     n.generation as "generation!", n.possible_duplicates as "possible_duplicates!",
                     coalesce((select generation from sent_again where notification_id = n.id), 1) as "first_generation!",
@@ -220,6 +225,8 @@ impl Ledger {
                 channel: row.channel,
                 key: row.key,
                 recipient: row.recipient,
+                segments: row.content.as_deref().and_then(read_segments).unwrap_or_default(),
+                content_erased: row.content_erased,
                 text: row.content.and_then(|bytes| read_content(&bytes).ok()?.text),
                 phase: row.phase,
                 attempt: count(row.attempt),

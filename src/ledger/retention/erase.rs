@@ -64,7 +64,9 @@ impl Ledger {
             let content = read_content(&row.content).unwrap_or_default();
             ids.push(row.id);
             keys.push(redact_key(&row.key, &row.recipient));
-            marks.push(Tombstone::of(&key, &row.recipient, &content).stored());
+            let hashes = Tombstone::read(&row.content);
+            let hashes = hashes.unwrap_or_else(|| Tombstone::of(&key, &row.recipient, &content));
+            marks.push(hashes.stored());
         }
         let done = self.run(async |connection| {
             if !places.is_empty() {

@@ -1,5 +1,6 @@
-//! Pruning by age, and erasure on request.
+//! Pruning by age, expiry of content, and erasure on request.
 
+mod content_expiry;
 pub mod erase;
 pub mod prune;
 pub(crate) mod tombstone;

@@ -4,10 +4,13 @@
 //! The row's recipient is empty, as when it is cancelled before its message arrives. Every worker version treats a
 //! message for such a row as a duplicate, and the ledger never lets it be sent.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::domain::notification::{Content, Kind};
+use crate::domain::segments::segments;
 use crate::ledger::suppression::key::ListKey;
 
 /// The keyed hashes, in hexadecimal.
@@ -33,9 +36,10 @@ impl Tombstone {
         }
     }
 
-    /// Parses a row's content; `None` if it is not a tombstone.
+    /// Parses a row's content; `None` if it was erased neither on request nor by `keep_content`.
     pub fn read(content: &[u8]) -> Option<Self> {
-        serde_json::from_slice(content).ok()
+        let expired = || Some(ErasedContent::read(content)?.content_erased);
+        serde_json::from_slice(content).ok().or_else(expired)
     }
 
     /// Serializes it as a row's content.
@@ -53,6 +57,40 @@ impl Tombstone {
     /// Enough of a hash to tell two contents apart.
     pub fn fingerprint(&self) -> String {
         self.content.chars().take(16).collect()
+    }
+}
+
+/// What `keep_content` leaves of a row's content. The recipient stays. SQL recognizes it by the first field, and finds
+/// the metadata at the end, as in other content.
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ErasedContent {
+    content_erased: Tombstone,
+    /// Of an SMS, for statistics.
+    pub segments: u32,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metadata: BTreeMap<String, String>,
+}
+
+impl ErasedContent {
+    pub fn of(key: &ListKey, to: &str, content: Content) -> Self {
+        let text = content.text.as_deref();
+        Self {
+            content_erased: Tombstone::of(key, to, &content),
+            segments: text
+                .filter(|_| Kind::of(to) == Kind::Sms)
+                .map_or(0, segments),
+            metadata: content.metadata,
+        }
+    }
+
+    pub fn read(content: &[u8]) -> Option<Self> {
+        serde_json::from_slice(content).ok()
+    }
+
+    pub fn stored(&self) -> Vec<u8> {
+        // Serializing strings and numbers cannot fail.
+        serde_json::to_vec(self).unwrap_or_default()
     }
 }
 

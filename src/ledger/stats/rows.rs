@@ -8,9 +8,8 @@ use uuid::Uuid;
 use crate::domain::country;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
-use crate::domain::segments::segments;
 use crate::domain::stats::rollup::Snapshot;
-use crate::ledger::claim::content::read_content;
+use crate::ledger::claim::content::read_segments;
 use crate::ledger::{Ledger, LedgerError};
 
 /// When first claims were accepted, by notification.
@@ -59,13 +58,10 @@ impl RowState {
         }
     }
 
-    /// Zero once it is erased, so its segments stay where they were counted.
+    /// Zero once its recipient is erased, so its segments stay where they were counted.
     fn segments(&self) -> u32 {
-        let content = self.content.as_deref().map(read_content);
-        match content.and_then(|content| content.ok()?.text) {
-            Some(text) => segments(&text),
-            None => self.phone_prefix.is_some().into(),
-        }
+        let stored = self.content.as_deref().and_then(read_segments);
+        stored.unwrap_or_else(|| self.phone_prefix.is_some().into())
     }
 }
 

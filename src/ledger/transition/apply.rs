@@ -108,7 +108,7 @@ impl Ledger {
                     where n.id = u.id and n.attempt = u.attempt and n.phase = u.was
                         and (u.unless_expired is not true or coalesce(n.expires_at > now(), true))
                         -- A failed row may have been erased since the operator saw it.
-                        and (u.was <> 'failed' or n.recipient <> '')
+                        and (u.was <> 'failed' or n.recipient <> '' and not is_content_erased(n.content))
                         -- A receipt has arrived since the decision: leave the row unchanged,
                         -- so that the next pass sees the receipt.
                         and (n.delivery is null or u.becomes in ('sent', 'sending'))

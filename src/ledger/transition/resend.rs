@@ -61,7 +61,7 @@ impl Ledger {
                     where e.id = any($1) and n.id = e.id and e.attempt = u.attempt and n.phase = 'sent'
                         and e.delivery in ('undelivered', 'bounced')
                         and coalesce(e.expires_at > now(), true)
-                        and e.recipient <> ''
+                        and e.recipient <> '' and not is_content_erased(e.content)
                     returning e.id, e.attempt, e.generation, n.provider_id as was
                  ), unnamed as (
                     delete from provider_message m using again

@@ -242,7 +242,7 @@ pub(crate) fn actions(row: &Row, has_channel: bool) -> Vec<OperatorAction> {
         "close",
         "To close it without sending it again, whether or not it was sent:",
     );
-    let can_resend = has_channel && !row.expired() && !row.behind;
+    let can_resend = !row.content_erased && has_channel && !row.expired() && !row.behind;
     match row.phase {
         Phase::Parked if can_resend => {
             let resend = "To send it again, even if that makes a duplicate:";

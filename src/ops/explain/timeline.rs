@@ -18,6 +18,9 @@ pub(crate) fn details(row: &Row) -> Vec<(&'static str, RichText)> {
         let stream = format::key(stream);
         fields.push(("stream", format!("{stream}, number {seq}").into()));
     }
+    if row.content_erased {
+        fields.push(("content", "erased by keep_content".to_owned().into()));
+    }
     fields.push(("provider", format::name(&row.provider).into()));
     if let Some(id) = &row.provider_id {
         fields.push(("provider id", format::name(id).into()));

@@ -253,7 +253,10 @@ impl<'p> Assignment<'p> {
             let may_settle = is_whole && row.provider == scope.provider;
             slot.is_current && row.phase != Phase::Sent && !may_settle
         };
-        if let Some(basis) = basis.filter(|_| !slots.iter().any(stays_in_doubt)) {
+        // It stays a candidate, so that its record is not taken for a neighbour's.
+        let is_erased = |slot: &Slot| self.rows[slot.row].row.content_erased;
+        let is_blocked = slots.iter().any(|it| stays_in_doubt(it) || is_erased(it));
+        if let Some(basis) = basis.filter(|_| !is_blocked) {
             for (record, slot) in records.into_iter().zip(slots.iter().cycle()) {
                 self.rows[slot.row].links.push(Link {
                     record,

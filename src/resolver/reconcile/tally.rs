@@ -14,7 +14,6 @@ use crate::domain::reconciliation::{
     Finding, FindingKind, Limitation, LimitationReason, Reconciliation, ReconciliationCounts,
     ReconciliationStatus, ReconciliationTotal,
 };
-use crate::domain::segments::segments;
 use crate::ledger::reconcile::pages::StagedRecord;
 
 /// The most findings of each kind that are listed. All are counted.
@@ -98,9 +97,8 @@ impl<'s> Tally<'s> {
         let key = (Some(row.channel.clone()), country::of(&row.recipient));
         let total = self.totals.entry(key).or_default();
         if is_sent {
-            let text = row.text.as_deref().filter(|_| !row.recipient.contains('@'));
             total.ledger_messages += 1;
-            total.ledger_segments += u64::from(text.map_or(0, segments));
+            total.ledger_segments += u64::from(row.segments);
         }
         for link in &judged.links {
             add_message(total, link.record);

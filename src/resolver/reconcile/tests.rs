@@ -39,6 +39,8 @@ fn row(key: &str, phase: Phase) -> ComparedRow {
         key: key.into(),
         recipient: TO.into(),
         text: Some("Your code".into()),
+        segments: 1,
+        content_erased: false,
         phase,
         attempt: 1,
         sends: 1,
@@ -254,6 +256,16 @@ fn an_erased_row_matches_only_by_id_or_reference() {
     erased.provider_id = None;
     let found = summary(&scope(), &[erased], &[record("a")]);
     assert_eq!(found, "only_in_log 1, Ambiguous 1");
+}
+
+#[test]
+fn a_row_without_content_is_not_settled_by_recipient_and_time() {
+    let mut erased = row("a", Phase::Unconfirmed);
+    erased.text = None;
+    let found = |row: &ComparedRow| summary(&scope(), std::slice::from_ref(row), &[record("a")]);
+    assert!(found(&erased).contains("settled 1"));
+    erased.content_erased = true;
+    assert!(!found(&erased).contains("settled"));
 }
 
 #[test]

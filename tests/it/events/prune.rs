@@ -23,6 +23,7 @@ fn a_notification_of_which_an_event_waits_is_not_pruned() {
         .unwrap();
         let retention = Retention {
             keep: Duration::from_secs(90 * 86_400),
+            quarantine: None,
         };
         let args = PruneRequest {
             quarantine_older_than: None,

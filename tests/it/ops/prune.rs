@@ -40,7 +40,14 @@ async fn age(h: &Harness, id: Uuid, days: u32) {
 pub async fn run(h: &Harness, line: &[&str]) -> PruneReport {
     let keep = std::time::Duration::from_secs(90 * 86_400);
     let args = args::<PruneArgs>(line).request();
-    let done = nuncio::ops::prune::run(&h.ledger, Retention { keep }, &args);
+    let done = nuncio::ops::prune::run(
+        &h.ledger,
+        Retention {
+            keep,
+            quarantine: None,
+        },
+        &args,
+    );
     done.await.expect("the ledger can be pruned")
 }
 

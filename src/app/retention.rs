@@ -1,0 +1,69 @@
+//! Erasure that cannot wait for `nuncio prune`: `keep_content` and `retention.quarantine`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::RunningProcess;
+use crate::config::Config;
+use crate::ledger::{Ledger, LedgerError};
+
+/// How soon `keep_content = "0s"` takes effect.
+const CONTENT_INTERVAL: Duration = Duration::from_secs(1);
+const QUARANTINE_INTERVAL: Duration = Duration::from_secs(60);
+const QUARANTINE_BATCH: u32 = 1000;
+const ERROR_INTERVAL: Duration = Duration::from_secs(10);
+
+impl RunningProcess {
+    /// Starts a task for each of these settings that is in use.
+    pub(super) fn spawn_retention(&self, config: &Config) {
+        for channel in &config.channels {
+            if let Some(keep) = channel.keep_content {
+                let name = Arc::clone(&channel.name);
+                self.repeat("erase expired content", CONTENT_INTERVAL, move |ledger| {
+                    let name = name.clone();
+                    async move { ledger.erase_expired_content(&name, keep).await }
+                });
+            }
+        }
+        if let Some(age) = config.retention.quarantine {
+            let prune = move |ledger: Ledger| async move {
+                let deleted = ledger.prune_quarantined(age, QUARANTINE_BATCH).await?;
+                if deleted > 0 {
+                    tracing::warn!(
+                        deleted,
+                        "deleted quarantined messages after retention.quarantine"
+                    );
+                }
+                Ok(deleted == u64::from(QUARANTINE_BATCH))
+            };
+            self.repeat("prune the quarantine", QUARANTINE_INTERVAL, prune);
+        }
+    }
+
+    /// Repeats `step` until shutdown: at once if it returns `true`, and otherwise after `interval`.
+    fn repeat<F>(
+        &self,
+        what: &'static str,
+        interval: Duration,
+        step: impl Fn(Ledger) -> F + Send + 'static,
+    ) where
+        F: Future<Output = Result<bool, LedgerError>> + Send,
+    {
+        let (ledger, stop) = (self.ledger.clone(), self.background_stop.clone());
+        self.spawn_background(stop.run_until_cancelled_owned(async move {
+            loop {
+                let step = step(ledger.clone());
+                match step.await {
+                    Ok(true) => {}
+                    Ok(false) => sleep(interval).await,
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot {what}");
+                        sleep(ERROR_INTERVAL).await;
+                    }
+                }
+            }
+        }));
+    }
+}

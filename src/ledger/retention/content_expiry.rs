@@ -1,0 +1,169 @@
+//! Erases the content of final notifications after their channel's `keep_content`.
+//!
+//! The send path does nothing for this, and `settled_at` has no index. Two cursors follow `accepted_at` instead, and add
+//! each notification to a table in which it waits until it has been final for long enough.
+
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::tombstone::ErasedContent;
+use crate::ledger::claim::content::read_content;
+use crate::ledger::{Ledger, LedgerError, seconds};
+
+/// Rows of all channels that one scan passes.
+const SCAN: i64 = 5000;
+
+/// Contents in memory at once. Each may have 256 KiB.
+const PAGE: i64 = 100;
+
+/// Nearly every row is committed this soon after its `accepted_at`.
+const SCAN_LAG: Duration = Duration::from_secs(1);
+
+/// No commit was seen to take nearly this long.
+const SWEEP_LAG: Duration = Duration::from_secs(300);
+
+impl Ledger {
+    /// Erases a page of a channel's notifications that have been final for `keep`. Returns whether there may be more.
+    /// Any number of processes may call it at once.
+    pub async fn erase_expired_content(
+        &self,
+        channel: &str,
+        keep: Duration,
+    ) -> Result<bool, LedgerError> {
+        let has_more = self.erase_page(channel, keep).await?;
+        let mut is_behind = self.scan_for_content(channel, keep, false).await?;
+        // The sweep also covers a ledger's older rows, which must not all queue up before recent ones.
+        if !has_more {
+            is_behind |= self.scan_for_content(channel, keep, true).await?;
+        }
+        Ok(has_more || is_behind)
+    }
+
+    /// Advances a cursor. Returns whether it found something, or has further to go.
+    async fn scan_for_content(
+        &self,
+        channel: &str,
+        keep: Duration,
+        is_sweep: bool,
+    ) -> Result<bool, LedgerError> {
+        let lag = keep + if is_sweep { SWEEP_LAG } else { SCAN_LAG };
+        self.run(async |connection| {
+            sqlx::query_scalar!(
+                r#"
+                with start as (
+                    select coalesce(
+                        (select position from content_cursor where channel = $1 and is_sweep = $2),
+                        case when $2 then '-infinity' else now() - make_interval(secs => $4) end) as position
+                    where pg_try_advisory_xact_lock(4850195, hashtext($1))
+                ), page as (
+                    -- The cursor stops at a row, so that it stays put while a backup is restored into an empty ledger.
+                    select max(accepted_at) as last, count(*) as rows from (
+                        select accepted_at from entry
+                        where accepted_at > (select position from start)
+                            and accepted_at < now() - make_interval(secs => $3)
+                        order by accepted_at limit $5) next
+                ), added as (
+                    insert into content_expiry (notification_id, channel, check_from)
+                    select id, channel, accepted_at from entry
+                    where accepted_at > (select position from start) and accepted_at <= (select last from page)
+                        and channel = $1 and recipient <> '' and not is_content_erased(content)
+                    on conflict do nothing
+                    returning 1
+                ), advanced as (
+                    insert into content_cursor as c (channel, is_sweep, position)
+                    select $1, $2, last from page where last is not null
+                    on conflict (channel, is_sweep) do update set position = greatest(c.position, excluded.position)
+                )
+                select rows = $5 or exists (select from added) as "has_more!" from page"#,
+                channel,
+                is_sweep,
+                seconds(lag),
+                seconds(keep + SWEEP_LAG),
+                SCAN,
+            )
+            .fetch_one(connection)
+            .await
+        })
+        .await
+    }
+
+    async fn erase_page(&self, channel: &str, keep: Duration) -> Result<bool, LedgerError> {
+        let rows = self.run(async |connection| {
+            sqlx::query!(
+                r#"
+                with page as (
+                    select notification_id from content_expiry
+                    where channel = $1 and check_from <= now() - make_interval(secs => $2)
+                    order by check_from limit $3 for update skip locked
+                ), checked as (
+                    select notification_id as id, n.attempt, n.recipient, n.content, n.accepted_at, n.settled_at,
+                        coalesce(n.recipient = '' or is_content_erased(n.content), true) as is_done,
+                        n.settled_at <= now() - make_interval(secs => $2) as is_due
+                    from page left join lateral (select * from notification where id = notification_id offset 0) n on true
+                ), done as (
+                    delete from content_expiry x using checked c where x.notification_id = c.id and c.is_done
+                ), postponed as (
+                    update content_expiry x set check_from = case
+                        -- A lease, in case this process dies.
+                        when c.is_due then now() - make_interval(secs => $2) + interval '30 seconds'
+                        -- An open one is checked less often the longer it waits.
+                        else coalesce(c.settled_at, greatest(now(), now() - make_interval(secs => $2)
+                            + least(greatest((now() - c.accepted_at) / 10, interval '1 second'), interval '1 hour'))) end
+                    from checked c where x.notification_id = c.id and not c.is_done
+                )
+                select id as "id!", attempt as "attempt?", recipient as "recipient?",
+                    case when is_due and not is_done then content end as "content?"
+                from checked"#,
+                channel,
+                seconds(keep),
+                PAGE,
+            )
+            .fetch_all(connection)
+            .await
+        });
+        let rows = rows.await?;
+        let is_full = i64::try_from(rows.len()) == Ok(PAGE);
+        let due = rows.into_iter();
+        let due = due.filter_map(|row| Some((row.id, row.attempt?, row.recipient?, row.content?)));
+        let due: Vec<_> = due.collect();
+        if due.is_empty() {
+            return Ok(is_full);
+        }
+        let key = self.list_key().await?;
+        let (ids, attempts): (Vec<Uuid>, Vec<i32>) = due.iter().map(|row| (row.0, row.1)).unzip();
+        let erased = due.iter().map(|(_, _, to, stored)| {
+            // Undecodable content is erased too. A repeat of its message is then a key conflict.
+            ErasedContent::of(&key, to, read_content(stored).unwrap_or_default()).stored()
+        });
+        let erased: Vec<Vec<u8>> = erased.collect();
+        self.run(async |connection| {
+            sqlx::query!("select guard_erased_content()::text")
+                .fetch_one(&mut *connection)
+                .await?;
+            sqlx::query!(
+                "with erased as (
+                    update entry e set content = u.content
+                    from unnest($1::uuid[], $2::int[], $3::bytea[]) as u(id, attempt, content)
+                    -- An operator may have resent it since it was read.
+                    where e.id = any($1) and e.id = u.id and e.attempt = u.attempt and e.recipient <> ''
+                        and e.due_at is null and e.phase not in ('queued', 'parked')
+                    returning e.id
+                 ), responses as (
+                    -- A response may echo the text.
+                    delete from unread_answer a using erased where a.notification_id = erased.id
+                 ), done as (
+                    delete from content_expiry x using erased where x.notification_id = erased.id
+                 )
+                 select release_attachments(array(select id from erased))",
+                &ids,
+                &attempts,
+                &erased,
+            )
+            .fetch_one(connection)
+            .await
+        })
+        .await?;
+        Ok(is_full)
+    }
+}

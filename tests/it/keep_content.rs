@@ -1,0 +1,210 @@
+//! `keep_content` and the quarantine's retention.
+
+use chrono::{TimeDelta, Utc};
+use nuncio::domain::phase::Phase::{Failed, Queued, Sent};
+use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::sandbox::Settings;
+use serde_json::{Value, json};
+
+use crate::harness::{Channel, Config, Gives, World, body, wait_until};
+
+fn config(world: &World, keep: &str) -> Config {
+    let channel = |name| Channel::new(name, AtMostOnce, Gives::Replay);
+    let login = channel("login").line(&format!("keep_content = \"{keep}\""));
+    world.config().channel(login).channel(channel("other"))
+}
+
+fn code(channel: &str, key: &str) -> Value {
+    let mut message = body(channel, key);
+    message["text"] = json!(format!("Your secret code is 493817. {}", "x".repeat(200)));
+    message["metadata"] = json!({ "user": "42" });
+    message
+}
+
+/// The keys of the rows that still contain the code.
+async fn readable(world: &World) -> Vec<String> {
+    let keys = sqlx::query_scalar(
+        "select key::text from entry where position('secret code' in encode(content, 'escape')) > 0 order by key",
+    );
+    keys.fetch_all(&world.database.pool)
+        .await
+        .expect("readable")
+}
+
+async fn wait_for_readable(world: &World, keys: &[&str]) {
+    wait_until("content is erased", async || {
+        (readable(world).await == keys).then_some(())
+    })
+    .await;
+}
+
+async fn execute(world: &World, statement: &'static str) -> Result<(), sqlx::Error> {
+    sqlx::raw_sql(statement)
+        .execute(&world.database.pool)
+        .await
+        .map(drop)
+}
+
+async fn json_of(world: &World, config: &Config, line: &str) -> Value {
+    let arguments: Vec<&str> = line.split(' ').collect();
+    let ended = world.nuncio(config, &arguments).await;
+    serde_json::from_str(&ended.stdout).unwrap_or_else(|_| panic!("{ended:?}"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn final_content_is_erased_and_duplicates_conflicts_and_metadata_are_still_known() {
+    let world = World::with_sandbox(Settings {
+        keep_bodies: true,
+        ..Settings::default()
+    })
+    .await;
+    let config = config(&world, "0s");
+    let mut worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    let mut later = code("login", "later");
+    later["send_at"] = json!(Utc::now() + TimeDelta::hours(1));
+    publisher.json("login", &later).await;
+    publisher.json("login", &code("login", "sent")).await;
+    publisher.json("other", &code("other", "kept")).await;
+    world
+        .row_when("queued", "login", "later", |row| row.phase == Queued)
+        .await;
+    for (channel, key) in [("login", "sent"), ("other", "kept")] {
+        world
+            .row_when("sent", channel, key, |row| row.phase == Sent)
+            .await;
+    }
+    wait_for_readable(&world, &["kept", "later"]).await;
+
+    let mut changed = code("login", "sent");
+    changed["text"] = json!("Another code");
+    publisher.json("login", &code("login", "sent")).await;
+    publisher.json("login", &changed).await;
+    let conflict = wait_until("a conflict", async || world.quarantine().await.pop()).await;
+    assert_eq!(conflict.reason, "key_conflict");
+    assert!(String::from_utf8_lossy(&conflict.body).contains("Another code"));
+    assert_eq!(
+        worker
+            .metrics()
+            .await
+            .sum("nuncio_claims_total", "duplicate"),
+        1.0
+    );
+
+    let found = json_of(
+        &world,
+        &config,
+        "list --channel login --metadata user=42 --phase sent --json",
+    )
+    .await;
+    assert_eq!(found["rows"][0]["content_erased"], true, "{found}");
+
+    // One that waited is sent whole, and erased afterwards.
+    execute(
+        &world,
+        "update entry set due_at = now() where key = 'later'",
+    )
+    .await
+    .unwrap();
+    wait_for_readable(&world, &["kept"]).await;
+    let request = &world
+        .sandbox
+        .bodies(World::reference("login", "later"))
+        .await[0];
+    assert_eq!(request["text"], later["text"]);
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_time_counts_from_the_end_and_applies_to_older_rows() {
+    let world = World::new().await;
+    let config = config(&world, "1h");
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    for key in ["ended-long-ago", "ended-just-now"] {
+        let mut expired = code("login", key);
+        expired["expires_at"] = json!(Utc::now() - TimeDelta::hours(1));
+        publisher.json("login", &expired).await;
+    }
+    world.rest(2).await;
+    execute(
+        &world,
+        "update entry set accepted_at = now() - interval '30 days',
+            settled_at = case when key = 'ended-long-ago' then now() - interval '2 hours' else settled_at end",
+    )
+    .await
+    .unwrap();
+    wait_for_readable(&world, &["ended-just-now"]).await;
+    worker.stop().await;
+    assert_eq!(readable(&world).await, ["ended-just-now"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erased_notification_is_resent_neither_by_an_operator_nor_by_an_older_version() {
+    let world = World::new().await;
+    let config = config(&world, "0s");
+    let worker = world.start(&config).await;
+    let mut refused = code("login", "refused");
+    refused["to"] = json!("+15550000001");
+    world.publisher(&config).await.json("login", &refused).await;
+    assert_eq!(world.rest(1).await[0].phase, Failed);
+    wait_for_readable(&world, &[]).await;
+    worker.stop().await;
+
+    let resend = [
+        "resolve",
+        "refused",
+        "--channel",
+        "login",
+        "--resend",
+        "--reason",
+        "test",
+        "--by",
+        "ann",
+        "--yes",
+    ];
+    let ended = world.nuncio(&config, &resend).await;
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    assert!((ended.stdout + &ended.stderr).contains("`keep_content`"));
+    let requeue = "update entry set phase = 'queued', due_at = now(), settled_at = null";
+    let error = execute(&world, requeue).await.expect_err("refused");
+    let constraint = error
+        .as_database_error()
+        .and_then(|error| error.constraint());
+    assert_eq!(constraint, Some("erased_content_is_final"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn workers_delete_quarantined_messages_after_their_retention() {
+    let world = World::new().await;
+    let mut config = config(&world, "0s");
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    for body in ["old", "new"] {
+        publisher.raw("login", body.as_bytes(), None).await;
+    }
+    wait_until("both are quarantined", async || {
+        (world.quarantine().await.len() == 2).then_some(())
+    })
+    .await;
+    worker.stop().await;
+    execute(
+        &world,
+        "update quarantine set last_at = now() - interval '8 days' where body = 'old'",
+    )
+    .await
+    .unwrap();
+    config.end += "[retention]\nquarantine = \"7d\"\n";
+    let worker = world.start(&config).await;
+    let left = wait_until("one is deleted", async || {
+        Some(world.quarantine().await).filter(|rows| rows.len() < 2)
+    });
+    assert_eq!(
+        left.await
+            .iter()
+            .map(|row| &row.body[..])
+            .collect::<Vec<_>>(),
+        [b"new"]
+    );
+    worker.stop().await;
+}
