@@ -7,10 +7,13 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 
 use super::page::{ConsoleError, ConsolePage};
-use super::paging::{FETCH, Pager, Paging, invalid_cursor};
+use super::paging::{Pager, Paging, invalid_cursor};
 use super::{Console, links};
 use crate::ledger::control::audit::{AuditCursor, AuditEntry};
 use crate::output::format;
+
+/// More than other lists have, because released clients get this many without paging.
+const PAGE_SIZE: u32 = 200;
 
 #[derive(Deserialize)]
 pub(super) struct AuditQuery {
@@ -40,14 +43,15 @@ pub(super) async fn list(
 ) -> Result<ConsolePage, ConsoleError> {
     let by = by.filter(|by| !by.trim().is_empty());
     let params = by.as_deref().map(|by| ("by", by));
-    let paging = Paging::new("/decisions", params, after.as_deref());
+    let mut paging = Paging::new("/decisions", params, after.as_deref());
+    paging.size = PAGE_SIZE as usize;
     let before = paging
         .position::<String>()?
         .map(|text| text.parse::<AuditCursor>());
     let before = before.transpose().map_err(|_| invalid_cursor())?;
     let mut entries = console
         .ledger
-        .audit_log(by.as_deref(), before, FETCH)
+        .audit_log(by.as_deref(), before, PAGE_SIZE + 1)
         .await?;
     let paging = paging.cut(&mut entries, |entry| entry.cursor);
     let rows = entries.into_iter().map(|mut entry| {
@@ -59,7 +63,7 @@ pub(super) async fn list(
     let page = AuditPage {
         now: console.ledger.now().await?,
         by,
-        most: FETCH - 1,
+        most: PAGE_SIZE,
         paging,
         deeds: rows.collect(),
     };

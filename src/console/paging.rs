@@ -30,6 +30,8 @@ pub(super) struct Paging<'a> {
     /// The parameters that select the list.
     params: Vec<(&'a str, &'a str)>,
     cursor: Option<&'a str>,
+    /// Rows per page. A keyset query must fetch one more.
+    pub(super) size: usize,
 }
 
 /// The links to other pages, rendered by `parts/pager.html`.
@@ -52,6 +54,7 @@ impl<'a> Paging<'a> {
             path,
             params: params.into_iter().collect(),
             cursor: cursor.filter(|cursor| !cursor.is_empty()),
+            size: PAGE_SIZE,
         }
     }
 
@@ -70,8 +73,8 @@ impl<'a> Paging<'a> {
         rows: &mut Vec<Row>,
         key: impl FnOnce(&Row) -> Key,
     ) -> Pager {
-        let has_more = rows.len() > PAGE_SIZE;
-        rows.truncate(PAGE_SIZE);
+        let has_more = rows.len() > self.size;
+        rows.truncate(self.size);
         let last = rows.last().filter(|_| has_more);
         let after = last.and_then(|row| serde_json::to_vec(&key(row)).ok());
         let after = after.map(|key| URL_SAFE_NO_PAD.encode(key));
@@ -99,7 +102,7 @@ impl<'a> Paging<'a> {
 
     /// Cuts the [`FETCH`] rows from [`Paging::offset`] to one page.
     pub(super) fn cut_at_offset<Row>(&self, rows: &mut Vec<Row>) -> Result<Pager, ConsoleError> {
-        let next = self.offset()? as usize + PAGE_SIZE;
+        let next = self.offset()? as usize + self.size;
         Ok(self.cut(rows, |_| next))
     }
 

@@ -80,7 +80,12 @@ async fn the_pages_of_every_list_have_each_row_once() {
             assert_eq!(html.contains("Next page"), next.is_some(), "{path}");
             assert!(!html.contains("q=%2B44"), "a link has the recipient");
         }
-        assert_eq!((sizes, seen.len()), (vec![100, 100, 50], ROWS), "{first}");
+        let expected = if list == "deeds" {
+            vec![200, 50]
+        } else {
+            vec![100, 100, 50]
+        };
+        assert_eq!((sizes, seen.len()), (expected, ROWS), "{first}");
         let separator = if first.contains('?') { '&' } else { '?' };
         let malformed = format!("{first}{separator}after=x");
         assert_eq!(console.get(&malformed, &[]).await.status, 400, "{first}");
