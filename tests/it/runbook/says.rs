@@ -1,7 +1,7 @@
 //! Expected output of the commands for which the runbook shows none.
 
 /// By task: a fragment of the command (`$` anchors it at the end) and a fragment of its output, empty if it prints nothing.
-const SAYS: [(&str, &[(&str, &str)]); 36] = [
+const SAYS: [(&str, &[(&str, &str)]); 37] = [
     ("Triage", &[("list", "1 notification.")]),
     (
         "a provider is unavailable",
