@@ -102,7 +102,7 @@ pub(crate) fn read_all(
                 {
                     table.insert(AUTO_SUBMITTED.into(), provider.auto_submitted.into());
                 }
-                let form = RequestTemplate::new(table, &path, &secrets, reading.env, receipts);
+                let form = RequestTemplate::new(table, &path, &secrets, reading, receipts);
                 provider.template = Arc::new(form);
             }
             providers.insert(name, listed);

@@ -11,7 +11,8 @@ use url::Url;
 use super::Provider;
 use super::settings::{AUTO_SUBMITTED, read};
 use crate::section::secret::variable;
-use crate::section::{Env, KeyLocation, ParseContext, Section};
+use crate::section::secret_file::{self, SecretFiles};
+use crate::section::{KeyLocation, ParseContext, Section};
 
 /// Keys that are not part of a template: those that do not affect the bytes; those that select the destination, because
 /// current credentials must not go to an old address; and the name of the idempotency key, because a replay under
@@ -58,6 +59,8 @@ pub struct RequestTemplate {
     secret: BTreeSet<String>,
     /// The environment variables that the table names.
     env: BTreeMap<String, SecretString>,
+    /// The secret files that it names, as read at the start. A stored template cannot make a worker read another.
+    files: BTreeMap<String, SecretString>,
     receipts: Option<Url>,
 }
 
@@ -67,7 +70,7 @@ impl RequestTemplate {
         table: Value,
         path: &str,
         secrets: &[String],
-        env: Env<'_>,
+        context: &ParseContext<'_>,
         receipts: Option<Url>,
     ) -> Self {
         let own = secrets.iter().filter_map(|secret| {
@@ -76,15 +79,27 @@ impl RequestTemplate {
         });
         let secret: BTreeSet<String> = own.collect();
         let (form, rest) = split(table, &secret);
-        let mut named = BTreeMap::new();
-        for value in rest.values().chain(form.values()) {
-            collect_env(value, env, &mut named);
+        let (mut env, mut files) = (BTreeMap::new(), BTreeMap::new());
+        for text in rest.values().chain(form.values()).flat_map(strings) {
+            if let Some(name) = variable(text) {
+                env.extend(
+                    (context.env)(name).map(|value| (name.to_owned(), SecretString::from(value))),
+                );
+            } else if let Some(path) = secret_file::path(text) {
+                files.extend(
+                    context
+                        .files
+                        .cached(path)
+                        .map(|value| (path.to_owned(), value)),
+                );
+            }
         }
         Self {
             template: form,
             rest: Value::Object(rest).to_string().into(),
             secret,
-            env: named,
+            env,
+            files,
             receipts,
         }
     }
@@ -118,7 +133,10 @@ impl RequestTemplate {
             }
         }
         let env = |name: &str| Some(self.env.get(name)?.expose_secret().to_owned());
-        let reading = ParseContext::new(&env);
+        let reading = ParseContext {
+            files: SecretFiles::snapshot(self.files.clone()),
+            ..ParseContext::new(&env)
+        };
         let place = KeyLocation {
             offset: 0,
             path: String::new(),
@@ -160,21 +178,13 @@ fn origin(form: &Map<String, Value>) -> Option<url::Origin> {
     Some(Url::parse(fixed).ok()?.origin())
 }
 
-/// Collects the environment variables that a value refers to.
-fn collect_env(value: &Value, env: Env<'_>, named: &mut BTreeMap<String, SecretString>) {
+/// Every string in a value.
+fn strings(value: &Value) -> Vec<&str> {
     match value {
-        Value::String(text) => {
-            if let Some(name) = variable(text)
-                && let Some(secret) = env(name)
-            {
-                named.insert(name.to_owned(), secret.into());
-            }
-        }
-        Value::Array(items) => items.iter().for_each(|item| collect_env(item, env, named)),
-        Value::Object(fields) => fields
-            .values()
-            .for_each(|item| collect_env(item, env, named)),
-        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        Value::String(text) => vec![text.as_str()],
+        Value::Array(items) => items.iter().flat_map(strings).collect(),
+        Value::Object(fields) => fields.values().flat_map(strings).collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) => Vec::new(),
     }
 }
 

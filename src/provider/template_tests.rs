@@ -8,6 +8,7 @@ use crate::domain::notification::{Content, Kind};
 use crate::provider::bytes_tests::{EVERY_KIND, text};
 use crate::provider::settings::parse;
 use crate::provider::{Credentials, Message, Provider, Request};
+use crate::section::secret_file::tests::TemporaryFile;
 
 fn providers(file: &str) -> Vec<Provider> {
     parse(file).unwrap_or_else(|errors| panic!("{errors}"))
@@ -152,4 +153,39 @@ fn a_template_of_another_kind_is_not_restored() {
             .is_none()
     );
     assert!(find("brevo").template.restore(Value::Null).is_none());
+}
+
+#[test]
+fn a_template_stores_the_path_of_a_secret_file_and_is_restored_without_the_disk() {
+    let gateway = |file: &TemporaryFile| {
+        let path = file.path();
+        providers(&format!(
+            "[providers.p]\nkind = \"http\"\nauth = {{ bearer = \"file:{path}\" }}\n\
+             [providers.p.send]\nurl = \"https://p.example/\"\nanswers = [{{ id = \"$.id\", means = \"accepted\" }}]\n\
+             json = {{ to = \"{{{{ to }}}}\", pin = \"file:{path}\" }}"
+        ))
+        .remove(0)
+    };
+    let file = TemporaryFile::new(b"hush\n");
+    let provider = gateway(&file);
+    let stored = kept(&provider).to_string();
+    assert!(
+        stored.contains(file.path()) && !stored.contains("hush"),
+        "{stored}"
+    );
+
+    std::fs::write(file.path(), "rotated").expect("writable");
+    assert_eq!(request(&gateway(&file)).hash(), request(&provider).hash());
+    drop(file);
+    let restored = provider
+        .template
+        .restore(kept(&provider))
+        .expect("restored");
+    assert_eq!(
+        &request(&restored).body[..],
+        br#"{"pin":"hush","to":"a@example.com"}"#
+    );
+
+    let other = TemporaryFile::new(b"other");
+    assert!(provider.template.restore(kept(&gateway(&other))).is_none());
 }

@@ -6,6 +6,7 @@
 
 mod error;
 pub(crate) mod secret;
+pub(crate) mod secret_file;
 pub(crate) mod values;
 
 use std::cell::RefCell;
@@ -19,6 +20,7 @@ pub(crate) use error::KeyLocation;
 pub use error::{ConfigError, ConfigErrors};
 
 use error::ErrorCollector;
+use secret_file::SecretFiles;
 
 /// Reads an environment variable.
 pub type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -31,6 +33,7 @@ pub(crate) struct ParseContext<'a> {
     /// The paths of all keys that were read as secrets.
     pub(crate) secrets: RefCell<Vec<String>>,
     pub(crate) env: Env<'a>,
+    pub(crate) files: SecretFiles,
     pub(crate) needs: RequiredSecrets,
 }
 
@@ -62,7 +65,16 @@ impl<'a> ParseContext<'a> {
             warnings: RefCell::default(),
             secrets: RefCell::default(),
             env,
+            files: SecretFiles::default(),
             needs: RequiredSecrets::All,
+        }
+    }
+
+    /// Resolves `file:PATH`, `env:NAME` or a literal.
+    fn resolve(&self, text: String) -> Result<SecretString, String> {
+        match secret_file::path(&text) {
+            Some(path) => self.files.read(path),
+            None => secret::secret(text, self.env),
         }
     }
 
@@ -71,7 +83,7 @@ impl<'a> ParseContext<'a> {
         if matches!(self.needs, RequiredSecrets::Names | RequiredSecrets::Queues) {
             return secret::name_of(text, self.env);
         }
-        match secret::secret(text, self.env) {
+        match self.resolve(text) {
             Err(_) if self.needs == RequiredSecrets::Database => Ok(SecretString::default()),
             read => read,
         }
@@ -247,7 +259,7 @@ impl<'r, 'de> Section<'r, 'de> {
         self.optional(name, read)
     }
 
-    /// Reads a required secret: a literal or `env:NAME`.
+    /// Reads a required secret: a literal, `env:NAME` or `file:PATH`.
     pub(crate) fn secret(&mut self, name: &'static str) -> Option<SecretString> {
         let path = self.location(name).path;
         self.context.secrets.borrow_mut().push(path);
@@ -256,7 +268,7 @@ impl<'r, 'de> Section<'r, 'de> {
             needs if needs.has_name_for(&self.path) => secret::name_of(text, self.context.env),
             RequiredSecrets::Names => return None,
             RequiredSecrets::All | RequiredSecrets::Database | RequiredSecrets::Queues => {
-                secret::secret(text, self.context.env)
+                self.context.resolve(text)
             }
         };
         match read {
@@ -276,7 +288,7 @@ impl<'r, 'de> Section<'r, 'de> {
         read: impl FnOnce(&str) -> Result<T, String>,
     ) -> Option<T> {
         let text = self.peek(name).and_then(Value::as_str)?;
-        let secret = secret::secret(text.to_owned(), self.context.env).ok()?;
+        let secret = self.context.resolve(text.to_owned()).ok()?;
         read(secret.expose_secret())
             .map_err(|message| self.malformed_secret(name, message))
             .ok()

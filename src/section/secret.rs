@@ -2,7 +2,7 @@
 
 use secrecy::SecretString;
 
-use super::Env;
+use super::{Env, secret_file};
 
 /// Resolves a secret. Trailing newlines are removed: `echo`, editors and mounted files add them, and no service expects
 /// them.
@@ -27,19 +27,27 @@ pub(crate) fn secret(text: String, env: Env<'_>) -> Result<SecretString, String>
 const NAMED: &str = "._env_.";
 const LITERAL: &str = "._secret_.";
 
-/// The stand-in for a secret in requests that are only displayed. The variable is not read.
+/// The same for a file's path, and for the slashes in it.
+const FILE: &str = "._file_.";
+const SLASH: &str = "._slash_.";
+
+/// The stand-in for a secret in requests that are only displayed. The variable or file is not read.
 ///
 /// # Errors
 /// If a literal secret is invalid.
 pub(crate) fn name_of(text: String, env: Env<'_>) -> Result<SecretString, String> {
+    if let Some(path) = secret_file::path(&text).filter(|path| path.starts_with('/')) {
+        return Ok(format!("{FILE}{}", path.replace('/', SLASH)).into());
+    }
     match variable(&text) {
         Some(name) => Ok(format!("{NAMED}{name}").into()),
         None => secret(text, env).map(|_| LITERAL.into()),
     }
 }
 
-/// Replaces [stand-ins](name_of) with `env:NAME` or `***`.
+/// Replaces [stand-ins](name_of) with `env:NAME`, `file:PATH` or `***`.
 pub(crate) fn with_names(text: &str) -> String {
+    let text = text.replace(FILE, "file:").replace(SLASH, "/");
     text.replace(NAMED, "env:").replace(LITERAL, "***")
 }
 
@@ -57,7 +65,7 @@ fn literal(text: String, env: Env<'_>) -> Result<SecretString, String> {
 }
 
 /// `None` if the secret is blank.
-fn trim_newlines(mut secret: String) -> Option<SecretString> {
+pub(super) fn trim_newlines(mut secret: String) -> Option<SecretString> {
     secret.truncate(secret.trim_end_matches(['\r', '\n']).len());
     (!secret.trim().is_empty()).then(|| secret.into())
 }
@@ -233,6 +241,7 @@ mod tests {
         for (text, expected) in [
             ("env:TOKEN", "env:TOKEN"),
             ("env:OTHER", "env:OTHER"),
+            ("file:/run/secrets/absent", "file:/run/secrets/absent"),
             ("t0ken", "***"),
         ] {
             let name = name_of(text.to_owned(), &env).expect("it has one");

@@ -8,6 +8,7 @@ use toml_span::value::ValueInner;
 
 use super::inner;
 use super::secret::{placeholder, variable};
+use super::secret_file;
 use crate::domain::country;
 use crate::domain::rate::{InvalidRate, Rate};
 use crate::domain::regions::Regions;
@@ -38,11 +39,14 @@ pub(crate) fn raw_string(value: ValueInner<'_>) -> Result<String, String> {
     Ok(text.into_owned())
 }
 
-/// A literal string: `env:NAME` is rejected.
+/// A literal string: `env:NAME` and `file:/PATH` are rejected.
 pub(crate) fn string(value: ValueInner<'_>) -> Result<String, String> {
     let text = raw_string(value)?;
     match variable(&text) {
         Some(_) => Err("\"env:NAME\" is only supported for secrets: write the value itself".into()),
+        None if secret_file::is_reference(&text) => {
+            Err("\"file:PATH\" is only supported for secrets: write the value itself".into())
+        }
         None => Ok(text),
     }
 }

@@ -11,6 +11,7 @@ use secrecy::{ExposeSecret as _, SecretString};
 use crate::domain::notification::Content;
 use crate::section::ParseContext;
 use crate::section::secret::{is_variable, placeholder, variable, variable_inside};
+use crate::section::secret_file;
 use crate::section::values::nearest;
 
 /// Variables that every template has.
@@ -105,14 +106,15 @@ pub(super) enum Secrets {
 }
 
 impl Template {
-    /// Like [`Template::parse`], but the whole field may be a secret, `env:NAME`. A tag such as `env:prod` is not one,
-    /// unless that variable exists.
+    /// Like [`Template::parse`], but the whole field may be a secret, `env:NAME` or `file:/PATH`. A tag such as
+    /// `env:prod` is not one, unless that variable exists.
     pub(super) fn or_secret(
         source: &str,
         variables: &[&[&str]],
         reading: &ParseContext<'_>,
     ) -> Result<Self, String> {
-        if variable(source).is_some_and(|name| is_variable(name) || (reading.env)(name).is_some()) {
+        let is_secret = |name: &str| is_variable(name) || (reading.env)(name).is_some();
+        if variable(source).is_some_and(is_secret) || secret_file::is_reference(source) {
             let secret = reading.secret(source.to_owned())?;
             return Ok(Self {
                 form: TemplateKind::Secret(source.to_owned(), secret),
@@ -264,11 +266,13 @@ impl Template {
     }
 }
 
-/// Rejects `env:NAME` inside a longer string, where it would be sent literally.
+/// Rejects `env:NAME` and `file:/PATH` inside a longer string, where it would be sent literally.
 fn without_variable(source: &str) -> Result<(), String> {
-    match variable_inside(source) {
-        Some(name) => Err(format!(
-            "env:{name} is not replaced here: put the secret in `auth`, or make it a whole field of `form` or `json`"
+    let is_file = secret_file::is_reference(source) || secret_file::has_reference_inside(source);
+    let variable = variable_inside(source).map(|name| format!("env:{name}"));
+    match variable.or_else(|| is_file.then(|| "file:/PATH".to_owned())) {
+        Some(reference) => Err(format!(
+            "{reference} is not replaced here: put the secret in `auth`, or make it a whole field of `form` or `json`"
         )),
         None => Ok(()),
     }
