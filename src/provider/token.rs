@@ -74,6 +74,13 @@ struct Token {
     renewed: Instant,
 }
 
+/// An OAuth token for a protocol other than HTTP.
+pub(super) struct AccessToken {
+    number: u64,
+    /// `Bearer` and the token.
+    pub(super) bearer: SecretString,
+}
+
 /// A token response (RFC 6749, section 5.1). Some services send `expires_in` as a string.
 #[derive(Deserialize)]
 struct TokenResponse {
@@ -162,6 +169,26 @@ impl TokenSource {
         }
         let token = self.token(client, latest, Some(token.number)).await?;
         client.once(with(&token), left()).await
+    }
+
+    /// Returns the cached token, or fetches one by `deadline` if it is stale or the `rejected` one.
+    pub(super) async fn access_token(
+        &self,
+        client: &Client,
+        deadline: Instant,
+        rejected: Option<&AccessToken>,
+    ) -> Result<AccessToken, RequestFailure> {
+        let rejected = rejected.map(|token| token.number);
+        let token = self.token(client, deadline, rejected).await?;
+        let Credentials::Header(_, value) = &token.credentials else {
+            return Err(no_token(NotSent::Account, None, "not an OAuth token"));
+        };
+        Ok(AccessToken {
+            number: token.number,
+            bearer: String::from_utf8_lossy(value.as_bytes())
+                .into_owned()
+                .into(),
+        })
     }
 
     /// Evicts a rejected token. If the lock is held, a new one is already being fetched.

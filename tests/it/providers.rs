@@ -25,6 +25,7 @@ mod resend;
 mod sendgrid;
 mod ses;
 mod smtp;
+mod smtp_oauth;
 mod smtp_sessions;
 mod sns;
 mod twilio;

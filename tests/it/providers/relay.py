@@ -1,10 +1,11 @@
 """A real mail relay (aiosmtpd) for the tests. What it does with a mail depends on the recipient.
 
 Prints its port, and then each mail that it took as a line of JSON.
-Usage: relay.py plain | utf8 | starttls CERTIFICATE KEY | implicit CERTIFICATE KEY
+Usage: relay.py plain | utf8 | oauth | starttls CERTIFICATE KEY | implicit CERTIFICATE KEY
 """
 
 import asyncio
+import base64
 import json
 import logging
 import ssl
@@ -83,6 +84,31 @@ class Handler:
         return "250 2.0.0 Ok: queued as 4F3A2"
 
 
+class OAuthHandler(Handler):
+    """Accepts tokens that start with "valid". A mail to revoke@ revokes the token of its session."""
+
+    revoked = set()
+
+    async def auth_XOAUTH2(self, server, arguments):
+        user, auth, *end = base64.b64decode(arguments[1]).decode().split("\x01")
+        is_valid = auth.startswith("auth=Bearer valid") and auth not in self.revoked
+        if user == "user=billing@example.com" and is_valid and end == ["", ""]:
+            return AuthResult(success=True, auth_data=auth)
+        # Like Gmail: the details come as a challenge, before the final reply.
+        await server.challenge_auth('{"status":"401"}')
+        return AuthResult(success=False, handled=False)
+
+    async def handle_MAIL(self, server, session, envelope, address, options):
+        if session.auth_data in self.revoked:
+            return "530 5.7.57 Client not authenticated to send mail"
+        return await super().handle_MAIL(server, session, envelope, address, options)
+
+    async def handle_DATA(self, server, session, envelope):
+        if envelope.rcpt_tos[0].startswith("revoke@"):
+            self.revoked.add(session.auth_data)
+        return await super().handle_DATA(server, session, envelope)
+
+
 def authenticate(server, session, envelope, mechanism, data):
     right = data.login == b"nuncio" and data.password == b"pass word"
     return AuthResult(success=right)
@@ -90,6 +116,10 @@ def authenticate(server, session, envelope, mechanism, data):
 
 async def main(mode, *files):
     settings = {"enable_SMTPUTF8": mode == "utf8"}
+    handler = Handler
+    if mode == "oauth":
+        handler = OAuthHandler
+        settings |= {"auth_required": True, "auth_require_tls": False}
     tls = None
     if files:
         tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
@@ -101,7 +131,7 @@ async def main(mode, *files):
             settings |= {"auth_require_tls": False}
     loop = asyncio.get_running_loop()
     server = await loop.create_server(
-        lambda: SMTP(Handler(), hostname="relay.example", **settings),
+        lambda: SMTP(handler(), hostname="relay.example", **settings),
         "127.0.0.1",
         0,
         ssl=tls if mode == "implicit" else None,

@@ -1,5 +1,7 @@
 //! `auth`: credentials, which are never hashed or printed.
 
+use std::sync::Arc;
+
 use reqwest::header::HeaderName;
 use secrecy::{ExposeSecret, SecretString};
 use toml_span::Value;
@@ -31,7 +33,9 @@ pub(super) fn read(
         ["bearer"] => auth.secret_as("bearer", Credentials::bearer),
         ["basic"] => basic(&mut auth),
         ["header"] => header(&mut auth),
-        ["oauth"] => oauth::read(&mut auth, common),
+        ["oauth"] => {
+            oauth::read(&mut auth, common).map(|source| Credentials::Token(Arc::new(source)))
+        }
         ["query"] => query(&mut auth),
         _ => {
             auth.context.errors.add(

@@ -12,7 +12,7 @@ mod extract;
 mod fields;
 mod listing;
 mod lookup;
-mod oauth;
+pub(super) mod oauth;
 mod paging;
 mod receipt_auth;
 mod receipts;

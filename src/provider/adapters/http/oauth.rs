@@ -1,6 +1,4 @@
-//! `auth.oauth`: the OAuth 2.0 token request.
-
-use std::sync::Arc;
+//! `auth.oauth`: the OAuth 2.0 token request, also for SMTP.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -27,7 +25,7 @@ const CLIENT_AUTH: &[(&str, ClientAuth)] =
     &[("basic", ClientAuth::Basic), ("body", ClientAuth::Body)];
 
 /// Reads `oauth`.
-pub(super) fn read(auth: &mut Section<'_, '_>, common: &CommonSettings) -> Option<Credentials> {
+pub(crate) fn read(auth: &mut Section<'_, '_>, common: &CommonSettings) -> Option<TokenSource> {
     let mut oauth = auth.section("oauth")?;
     let url = oauth.required("token_url", |value| {
         token_url(&values::string(value)?, common)
@@ -37,6 +35,13 @@ pub(super) fn read(auth: &mut Section<'_, '_>, common: &CommonSettings) -> Optio
     let client_auth = oauth.optional("client_auth", values::choice(CLIENT_AUTH));
     let scope = oauth.optional("scope", values::line);
     let audience = oauth.optional("audience", values::line);
+    let refresh_token = match oauth.has("refresh_token") {
+        true => oauth.secret("refresh_token").map(Some),
+        false => {
+            oauth.take("refresh_token");
+            Some(None)
+        }
+    };
     let reading = oauth.context;
     // Extra fields, such as `resource`. Each may be a secret.
     let more = match oauth.section("form") {
@@ -46,12 +51,17 @@ pub(super) fn read(auth: &mut Section<'_, '_>, common: &CommonSettings) -> Optio
         None => Some(Vec::new()),
     };
     oauth.finish();
-    let (url, id, secret, more) = (url?, id?, secret?, more?);
+    let (url, id, secret, mut more) = (url?, id?, secret?, more?);
+    more.extend(refresh_token?.map(|token| ("refresh_token".to_owned(), token)));
 
-    let has_grant = more.iter().any(|(name, _)| name == "grant_type");
+    let has = |field: &str| more.iter().any(|(name, _)| name == field);
+    let grant = match has("refresh_token") {
+        true => "refresh_token",
+        false => "client_credentials",
+    };
     let in_body = client_auth == Some(ClientAuth::Body);
     let own = [
-        ("grant_type", (!has_grant).then_some("client_credentials")),
+        ("grant_type", (!has("grant_type")).then_some(grant)),
         ("client_id", in_body.then(|| id.expose_secret())),
         ("client_secret", in_body.then(|| secret.expose_secret())),
         ("scope", scope.as_deref()),
@@ -78,8 +88,7 @@ pub(super) fn read(auth: &mut Section<'_, '_>, common: &CommonSettings) -> Optio
     };
     let secrets = fields.flat_map(|secret| [secret.clone(), encoded(secret), in_form(secret)]);
     let secrets = secrets.chain([pair]).collect();
-    let source = TokenSource::new(request, secrets);
-    Some(Credentials::Token(Arc::new(source)))
+    Some(TokenSource::new(request, secrets))
 }
 
 fn token_url(text: &str, common: &CommonSettings) -> Result<Url, String> {

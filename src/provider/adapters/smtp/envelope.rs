@@ -8,6 +8,7 @@ use super::mail::{FROM, TO};
 use super::refusal::{RejectionScope, is_session_limit};
 use super::reply::{refused, smtp_response};
 use crate::domain::mailbox::split;
+use crate::provider::client::RequestFailure;
 use crate::provider::{Request, Response};
 
 /// Reserved for examples, and never followed by an email.
@@ -19,6 +20,8 @@ pub(super) enum SmtpFailure {
     Rejected(Box<Response>),
     /// The email was not transmitted completely.
     NotSent(String),
+    /// No OAuth token could be fetched, so no session was opened.
+    NoToken(RequestFailure),
     /// The final dot was written, or may have been.
     Unknown(String),
 }
@@ -28,11 +31,18 @@ impl SmtpFailure {
     pub(super) fn ends_session(&self) -> bool {
         match self {
             Self::Rejected(response) => {
-                response.status == 421 || is_session_limit(&response.text(""))
+                response.status == 421
+                    || self.is_unauthenticated()
+                    || is_session_limit(&response.text(""))
             }
             Self::NotSent(_) => true,
-            Self::Unknown(_) => false,
+            Self::NoToken(_) | Self::Unknown(_) => false,
         }
+    }
+
+    /// Whether the relay rejected the credentials (RFC 4954). A session's token may also expire while it is open.
+    pub(super) fn is_unauthenticated(&self) -> bool {
+        matches!(self, Self::Rejected(response) if matches!(response.status, 530 | 534 | 535))
     }
 
     /// The error message.
@@ -43,6 +53,7 @@ impl SmtpFailure {
                 format!("the relay replied: {} {text}", response.status)
             }
             Self::NotSent(detail) | Self::Unknown(detail) => detail,
+            Self::NoToken(failure) => failure.to_string(),
         }
     }
 }

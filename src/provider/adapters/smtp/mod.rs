@@ -2,6 +2,7 @@
 //!
 //! Source: RFC 5321. The outcome is only unknown between the final dot and its reply (section 4.5.3.2.6, RFC 1047).
 
+mod auth;
 mod connection;
 mod envelope;
 mod mail;
@@ -15,7 +16,6 @@ mod session;
 use std::sync::Arc;
 use std::time::Duration;
 
-use secrecy::SecretString;
 use url::Url;
 
 use super::status::enhanced_code;
@@ -29,6 +29,7 @@ use crate::provider::settings::{AdapterSetup, CommonSettings};
 use crate::provider::{Adapter, Message, RenderError, Request, Response, Transport};
 use crate::section::{Section, values};
 
+use auth::SmtpAuth;
 use refusal::RejectionScope;
 use relay::SmtpRelay;
 use session::{SmtpConnector, is_name};
@@ -70,7 +71,9 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
     {
         section.error("plain", PLAIN_HTTP_ERROR);
     }
-    let auth = section.section("auth").map(read_auth);
+    let auth = section
+        .section("auth")
+        .map(|auth| SmtpAuth::read(auth, common));
     let name = section.optional("helo_name", |value| {
         let name = values::string(value)?;
         let problem = "expected the name of this host, such as worker.example.com";
@@ -87,12 +90,6 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
             relay: SmtpRelay::new(connector?),
         }))
     })
-}
-
-fn read_auth(mut auth: Section<'_, '_>) -> Option<(SecretString, SecretString)> {
-    let (user, password) = (auth.secret("user"), auth.secret("password"));
-    auth.finish();
-    Some((user?, password?))
 }
 
 impl Adapter for Smtp {

@@ -55,6 +55,7 @@ impl SmtpRelay {
             )),
             Ok(Err(SmtpFailure::Rejected(response))) => Ok(*response),
             Ok(Err(SmtpFailure::NotSent(detail))) => Err(RequestFailure::NotSent(detail)),
+            Ok(Err(SmtpFailure::NoToken(failure))) => Err(failure),
             Ok(Err(SmtpFailure::Unknown(text))) => Err(RequestFailure::Unknown {
                 cause: Doubt::ConnectionLost,
                 text,
@@ -96,7 +97,9 @@ impl SmtpRelay {
                     }
                 }
                 Ok(_) | Err(SmtpFailure::Rejected(_)) => self.pool.release(pooled),
-                Err(SmtpFailure::NotSent(_) | SmtpFailure::Unknown(_)) => {}
+                Err(
+                    SmtpFailure::NotSent(_) | SmtpFailure::NoToken(_) | SmtpFailure::Unknown(_),
+                ) => {}
             }
             return sent;
         }

@@ -5,20 +5,19 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use lettre::transport::smtp::extension::ClientId;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
-use secrecy::{ExposeSecret, SecretString};
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 use url::Url;
 
+use super::auth::{OAuthAccount, SmtpAuth, log_in_with_password};
 use super::connection::{Connection, SmtpError, Stream};
 use super::envelope::SmtpFailure;
 use super::refusal::RejectionScope;
 use super::reply::smtp_response;
+use crate::provider::token::AccessToken;
 
 /// As with HTTP, an unreachable relay yields "not sent" instead of a timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,13 +26,16 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const NO_STARTTLS: &str = "5.7.0 nuncio did not try: the relay offers no STARTTLS. Use smtps:// if the port has \
     implicit TLS, or set plain = true (a remote relay also needs allow_plain_http)";
 
+const NO_XOAUTH2: &str = "5.7.4 nuncio did not try: the relay does not offer AUTH XOAUTH2. Enable OAuth on the \
+    relay, or set a password instead of auth.oauth";
+
 /// The settings for opening a session.
 pub(super) struct SmtpConnector {
     host: String,
     port: u16,
     tls: TlsConnector,
     security: Security,
-    auth: Option<(SecretString, SecretString)>,
+    auth: Option<SmtpAuth>,
     /// The configured EHLO name.
     name: Option<String>,
 }
@@ -49,7 +51,7 @@ impl SmtpConnector {
     pub(super) fn new(
         url: &Url,
         plain: bool,
-        auth: Option<(SecretString, SecretString)>,
+        auth: Option<SmtpAuth>,
         name: Option<String>,
     ) -> Result<Self, String> {
         let host = url
@@ -73,7 +75,48 @@ impl SmtpConnector {
         })
     }
 
+    /// Opens an authenticated session. A rejected token is replaced once, on a new connection, because relays may close
+    /// theirs after a failed login.
     pub(super) async fn open(&self) -> Result<Connection, SmtpFailure> {
+        match &self.auth {
+            None => self.greet().await,
+            Some(SmtpAuth::Password { user, password }) => {
+                let mut connection = self.greet().await?;
+                let result = log_in_with_password(&mut connection, user, password).await;
+                result.map(|()| connection).map_err(handshake_failure)
+            }
+            Some(SmtpAuth::OAuth(account)) => {
+                let deadline = account.token_deadline();
+                let token = account.token(deadline, None).await?;
+                match self.open_with_token(account, &token).await {
+                    Err(failure) if failure.is_unauthenticated() => {}
+                    opened => return opened,
+                }
+                let token = account.token(deadline, Some(&token)).await?;
+                self.open_with_token(account, &token).await
+            }
+        }
+    }
+
+    async fn open_with_token(
+        &self,
+        account: &OAuthAccount,
+        token: &AccessToken,
+    ) -> Result<Connection, SmtpFailure> {
+        let mut connection = self.greet().await?;
+        if !connection.supports(&["AUTH", "XOAUTH2"]) {
+            let response = smtp_response(RejectionScope::Account, 504, NO_XOAUTH2.into());
+            return Err(SmtpFailure::Rejected(response.into()));
+        }
+        if let Err(error) = account.log_in(&mut connection, token).await {
+            connection.close().await;
+            return Err(handshake_failure(error));
+        }
+        Ok(connection)
+    }
+
+    /// Connects, with TLS and EHLO.
+    async fn greet(&self) -> Result<Connection, SmtpFailure> {
         let (socket, address) = self.connect().await.map_err(handshake_failure)?;
         let name = self.ehlo_name(address);
         let mut connection = match self.security {
@@ -100,15 +143,6 @@ impl SmtpConnector {
                 .await
                 .map_err(handshake_failure)?;
             connection.ehlo(&name).await.map_err(handshake_failure)?;
-        }
-        if let Some((user, password)) = &self.auth {
-            authenticate(
-                &mut connection,
-                user.expose_secret(),
-                password.expose_secret(),
-            )
-            .await
-            .map_err(handshake_failure)?;
         }
         Ok(connection)
     }
@@ -165,34 +199,6 @@ fn tls_connector() -> Result<TlsConnector, rustls::Error> {
             .with_root_certificates(roots)
             .with_no_client_auth();
     Ok(Arc::new(config).into())
-}
-
-/// RFC 4954, with PLAIN or, as Microsoft 365 requires, LOGIN.
-async fn authenticate(
-    connection: &mut Connection,
-    user: &str,
-    password: &str,
-) -> Result<(), SmtpError> {
-    let lines = if connection.supports(&["AUTH", "PLAIN"]) {
-        vec![format!(
-            "AUTH PLAIN {}",
-            STANDARD.encode(format!("\0{user}\0{password}"))
-        )]
-    } else if connection.supports(&["AUTH", "LOGIN"]) {
-        vec![
-            "AUTH LOGIN".to_owned(),
-            STANDARD.encode(user),
-            STANDARD.encode(password),
-        ]
-    } else {
-        return Err(io::Error::other("the relay offers neither AUTH PLAIN nor AUTH LOGIN").into());
-    };
-    for line in lines {
-        if connection.command(line + "\r\n").await?.code < 300 {
-            return Ok(());
-        }
-    }
-    Err(io::Error::other("the relay sent an unexpected AUTH challenge").into())
 }
 
 /// Whether a host name is fully qualified.
