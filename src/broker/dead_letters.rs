@@ -16,11 +16,12 @@ use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
 use super::connection::{BrokerError, connect, is_unreadable};
+use super::envelope;
 use super::pool::close_connection;
 use super::publisher::{PublishError, Publisher};
 use super::topology;
 use crate::config::{Broker, Channel};
-use crate::intake::envelope::Envelope;
+use crate::intake::decode::MAX_BODY_BYTES;
 use crate::intake::raw::RawMessage;
 use crate::ledger::LedgerError;
 
@@ -221,7 +222,8 @@ pub async fn redrive(
 impl RedriveOptions<'_> {
     fn matches(&self, dead: &Delivery) -> bool {
         self.fits.is_none_or(|fits| {
-            let envelope = Envelope::from(&dead.properties);
+            let limit = dead.data.len().max(MAX_BODY_BYTES);
+            let envelope = envelope::read(&dead.properties, &dead.data, limit);
             fits(&RawMessage::new(
                 dead.data.clone(),
                 usize::MAX,

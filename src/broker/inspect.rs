@@ -16,12 +16,12 @@ use uuid::Uuid;
 
 use super::connection::{connect, is_unreadable, with_timeout};
 use super::dead_letters::{RedriveError, copy_properties};
+use super::envelope;
 use super::pool::close_connection;
 use super::publisher::Publisher;
 use super::topology::find_queue;
 use crate::config::{Broker, Channel};
 use crate::domain::identity::notification_id;
-use crate::intake::envelope::Envelope;
 use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;
@@ -201,10 +201,11 @@ impl QueueInspection<'_> {
         let deliveries = earlier.unwrap_or(0).saturating_add(1);
         let copy = (deliveries >= self.limit().into())
             .then(|| Box::new((delivery.data.clone(), copy_properties(properties, &[]))));
+        let envelope = envelope::read(properties, &delivery.data, self.channel.max_body_bytes());
         let message = RawMessage::new(
             delivery.data,
             self.channel.max_body_bytes(),
-            Envelope::from(properties),
+            envelope,
             delivery.redelivered,
         );
         let seen = MessageSummary::of(Some(self.channel), &message);

@@ -15,11 +15,11 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 
 use super::connection::{BrokerError, is_unreadable, with_timeout};
+use super::envelope;
 use super::pool::{CLOSE_TIMEOUT, release};
 use super::topology;
 use super::watermark::DeliveryProgress;
 use crate::config::{Broker, Channel};
-use crate::intake::envelope::Envelope;
 use crate::intake::raw::RawMessage;
 
 /// How long to wait for the error that ends a stream.
@@ -200,7 +200,7 @@ pub(crate) struct ReceivedDelivery {
 
 impl ReceivedDelivery {
     fn new(delivery: Delivery, max_body_bytes: usize) -> Self {
-        let envelope = Envelope::from(&delivery.properties);
+        let envelope = envelope::read(&delivery.properties, &delivery.data, max_body_bytes);
         Self {
             message: RawMessage::new(
                 delivery.data,

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::decode::json::parse;
+use super::decode::string_map::Scalar;
 use super::decode::{Rejection, stream_key};
 
 /// The unvalidated fields that route and identify a message.
@@ -73,19 +73,15 @@ impl PeekedFields<'_> {
         Self::text(self.send_at)
     }
 
-    /// The metadata entries whose values are strings.
+    /// The metadata entries whose values are valid.
     #[must_use]
     pub fn metadata(&self) -> BTreeMap<String, String> {
         let entries = self.metadata.map(RawValue::get);
         let entries = entries.and_then(|entries| serde_json::from_str(entries).ok());
-        let entries: BTreeMap<String, Value> = entries.unwrap_or_default();
-        let texts = entries.into_iter().filter_map(|(name, value)| match value {
-            Value::String(text) => Some((name, text)),
-            Value::Null
-            | Value::Bool(_)
-            | Value::Number(_)
-            | Value::Array(_)
-            | Value::Object(_) => None,
+        let entries: BTreeMap<String, &RawValue> = entries.unwrap_or_default();
+        let texts = entries.into_iter().filter_map(|(name, value)| {
+            let value: Scalar = serde_json::from_str(value.get()).ok()?;
+            Some((name, Option::<String>::from(value)?))
         });
         texts.collect()
     }

@@ -39,6 +39,13 @@ language sql security definer set search_path = pg_catalog, pg_temp as $$
     select SCHEMA.send(channel, key, message::text)
 $$;
 
+-- For json_build_object and to_json. It runs as the caller, so the privileges below decide who may use it.
+create or replace function SCHEMA.send(channel text, key text, message json) returns void
+language sql security invoker set search_path = pg_catalog, pg_temp as $$
+    select SCHEMA.send(channel, key, message::text)
+$$;
+grant execute on function SCHEMA.send(text, text, json) to public;
+
 -- The application's role needs only these privileges:
 --   grant usage on schema SCHEMA to ROLE;
 --   grant execute on function SCHEMA.send(text, text, text), SCHEMA.send(text, text, jsonb) to ROLE;

@@ -216,6 +216,14 @@ async fn odd_headers_are_as_good_as_none_and_an_event_gives_a_key() {
     headers.insert("cloudEvents:id".into(), text("42"));
     let binary = BasicProperties::default().with_headers(headers);
     publish(&config, &amqp, binary, &keyless).await;
+    let mut headers = FieldTable::default();
+    headers.insert("ce-source".into(), text("/orders"));
+    headers.insert("ce-id".into(), text("44"));
+    let from_sdk = BasicProperties::default().with_headers(headers);
+    publish(&config, &amqp, from_sdk.clone(), &keyless).await;
+    let in_stream =
+        json!({"to": "+442079460018", "text": "a step", "stream": "s", "seq": 1, "metadata": []});
+    publish(&config, &amqp, from_sdk, &in_stream).await;
     let structured =
         BasicProperties::default().with_content_type("application/cloudevents+json".into());
     let event = json!({"specversion": "1.0", "id": "43", "source": "/orders", "type": "t",
@@ -223,10 +231,11 @@ async fn odd_headers_are_as_good_as_none_and_an_event_gives_a_key() {
     publish(&config, &amqp, structured, &event).await;
 
     let worker = world.start(&config).await;
-    let rows = world.rest(odd.len() + 3).await;
+    let rows = world.rest(odd.len() + 5).await;
     let sent = |key: &str| rows.iter().any(|r| r.key == key && r.phase == Phase::Sent);
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     assert!(sent(&id) && sent("/orders 42") && sent("/orders 43"));
+    assert!(sent("/orders 44") && sent("s#1"));
     worker.stop().await;
     world.audit(&config).await;
 }

@@ -156,7 +156,18 @@ async fn an_application_needs_the_right_to_send_and_no_other() {
     }
     let message = body("sms", "order-1").to_string();
     let sent = send(&mut session, "sms", "order-1", &message).await;
+    let as_json = "select shop.send('sms', 'order-2',
+        json_build_object('to', '+442079460018', 'text', 'On its way', 'metadata', json_build_object('order', 42)))";
+    let sent_as_json = session.execute(as_json).await;
     let read = session.execute("select * from shop.outbox").await;
+    let revoke = format!(
+        "reset role; revoke execute on all functions in schema shop from {role}; set role {role}"
+    );
+    session
+        .execute(AssertSqlSafe(revoke))
+        .await
+        .expect("revoked");
+    let without_privilege = session.execute(as_json).await;
     for statement in [
         "reset role".to_owned(),
         format!("drop owned by {role}"),
@@ -168,9 +179,11 @@ async fn an_application_needs_the_right_to_send_and_no_other() {
             .expect("the role goes");
     }
     assert!(sent.is_ok(), "{sent:?}");
+    assert!(sent_as_json.is_ok(), "{sent_as_json:?}");
+    assert!(without_privilege.is_err(), "any role could send");
     assert!(read.is_err(), "it could read the outbox");
     let worker = world.start_as(&config, ROLES).await;
-    world.rest(1).await;
+    assert!(world.rest(2).await.iter().all(|row| row.phase == Sent));
     worker.stop().await;
     world.audit(&config).await;
 }

@@ -4,6 +4,7 @@ use serde::Deserialize;
 use serde_path_to_error::Segment;
 
 use super::body::encoding_problem;
+use super::string_map::SCALAR;
 use super::{Rejection, VERSION, reject};
 
 /// Reads an object.
@@ -77,6 +78,7 @@ fn expected(message: &str) -> Option<&'static str> {
     let (expected, _) = expected.split_once(" at line ")?;
     match expected {
         "a string" => Some("a string"),
+        SCALAR => Some(SCALAR),
         "a map" => Some("an object"),
         "a sequence" => Some("an array"),
         "a boolean" => Some("true or false"),

@@ -5,14 +5,14 @@
 mod attachments;
 pub mod body;
 pub(crate) mod json;
+pub(crate) mod string_map;
 pub(crate) mod times;
-
-use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use self::json::parse;
+use self::string_map::{Scalar, StringMap};
 use self::times::TimeFields;
 use super::envelope::Envelope;
 use crate::config::Channel;
@@ -83,7 +83,7 @@ struct Wire {
     from: Option<String>,
     reply_to: Option<String>,
     unsubscribe: Option<String>,
-    headers: Option<BTreeMap<String, String>>,
+    headers: Option<StringMap<String>>,
     attachments: Option<Vec<Box<RawValue>>>,
     send_at: Option<String>,
     expires_at: Option<String>,
@@ -93,7 +93,7 @@ struct Wire {
     seq: Option<i64>,
     reschedule: Option<bool>,
     traceparent: Option<String>,
-    metadata: Option<BTreeMap<String, String>>,
+    metadata: Option<StringMap<Scalar>>,
 }
 
 impl Wire {
@@ -129,8 +129,16 @@ impl Wire {
             html: take(&mut self.html),
             from: take(&mut self.from),
             reply_to: take(&mut self.reply_to),
-            metadata: self.metadata.take().unwrap_or_default(),
-            headers: self.headers.take().unwrap_or_default(),
+            metadata: self
+                .metadata
+                .take()
+                .map(StringMap::into_strings)
+                .unwrap_or_default(),
+            headers: self
+                .headers
+                .take()
+                .map(StringMap::into_strings)
+                .unwrap_or_default(),
             time_zone: None,
         }
     }

@@ -3,6 +3,7 @@
 mod bytes;
 mod fields;
 mod keys;
+mod metadata;
 mod shape;
 
 use serde_json::{Value, json};

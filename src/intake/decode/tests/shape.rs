@@ -102,7 +102,7 @@ fn a_wrong_type_is_refused_in_every_field() {
         json!({"stream": "s", "seq": 1.5}),
         json!({"stream": "s", "seq": 1e40}),
         json!({"to": null}),
-        json!({"metadata": {"a": 1}}),
+        json!({"metadata": {"a": [1]}}),
         json!({"metadata": [TEXT]}),
         json!({"metadata": TEXT}),
     ];
@@ -131,7 +131,7 @@ fn a_duplicate_or_unknown_field_is_refused() {
         format!(r#""a {TEXT}":1"#),
         format!(r#""{MAIL}":1"#),
         format!(r#""to{TO}":1"#),
-        format!(r#""metadata":{{"{TO}":1}}"#),
+        format!(r#""metadata":{{"{TO}":[1]}}"#),
         format!(r#""{TO}":1"#),
         // Repeated, either would break the quarantine's own write or a terminal.
         r#""a\u0000b":1"#.into(),
@@ -158,8 +158,8 @@ fn a_field_error_names_the_field() {
             "unknown field Text: did you mean text?",
         ),
         (
-            json!({"metadata": {"order": 42}}),
-            "metadata.order must be a string",
+            json!({"metadata": {"order": {"id": 42}}}),
+            "metadata.order must be a string, number or boolean",
         ),
         (json!({"metadata": [TEXT]}), "metadata must be an object"),
         (json!({"to": 15_550_001_234_u64}), "to must be a string"),
