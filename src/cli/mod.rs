@@ -8,6 +8,7 @@ pub mod filter;
 pub mod find;
 pub mod forget;
 mod help;
+mod init;
 pub mod list;
 mod migrate;
 mod outbox;
@@ -84,6 +85,8 @@ enum Command {
         )]
         role: Vec<Role>,
     },
+    #[command(display_order = CommandGroup::Run as usize)]
+    Init(init::InitArgs),
     #[command(display_order = CommandGroup::Run as usize)]
     Check(check::CheckArgs),
     #[command(display_order = CommandGroup::Run as usize)]
@@ -194,6 +197,7 @@ async fn command(cli: Cli) -> ExitCode {
             let stop = stop_on_signal();
             with_config(config(), async |config| run(config, &role, stop).await).await
         }
+        Command::Init(args) => init::run(&cli.config, args),
         Command::Check(args) => {
             with_config(config(), async |config| check::run(&config, &args).await).await
         }

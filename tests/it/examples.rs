@@ -1,4 +1,6 @@
-//! The programs in `examples/`, as they stand there.
+//! The programs in `examples/`, as they stand there, and the first steps of a new user.
+
+mod first_steps;
 
 use std::path::Path;
 

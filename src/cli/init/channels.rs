@@ -1,0 +1,85 @@
+//! The channels that `nuncio init` writes.
+
+use super::providers::SANDBOX;
+use super::{EDIT_MARK, InitArgs};
+use crate::domain::notification::Kind;
+
+struct ChannelTemplate {
+    purpose: &'static str,
+    comment: &'static str,
+    settings: &'static str,
+    sms: &'static str,
+    email: &'static str,
+}
+
+const CHANNELS: [ChannelTemplate; 3] = [
+    ChannelTemplate {
+        purpose: "codes",
+        comment: "Login codes and reset links. A late one is useless, and the user can ask for another.",
+        settings: r#"policy = "at-most-once"
+priority = "high"
+expires_after = "10m"
+keep_content = "1h"             # then the text is erased from the ledger
+per_recipient = "5/h"           # further messages to one person are suppressed
+ignores_suppression = true      # an opt-out must not lock anyone out
+"#,
+        sms: "budget = \"5000/d\"               # segments; then messages wait or expire\n",
+        email: "",
+    },
+    ChannelTemplate {
+        purpose: "transactional",
+        comment: "Orders, invoices and warnings. A rare duplicate is better than a loss.",
+        settings: r#"policy = "at-least-once"
+per_recipient = "20/h"
+"#,
+        sms: "budget = \"5000/d\"\n",
+        email: "max_attachments = \"7MB\"\n",
+    },
+    ChannelTemplate {
+        purpose: "marketing",
+        comment: "Campaigns. A rare loss is better than a duplicate.",
+        settings: r#"policy = "at-most-once"
+per_recipient = "3/d"
+"#,
+        sms: r#"budget = "5000/d"
+send_window = { hours = "09:00-20:00", time_zone = "TIME_ZONE" }    # check the rules for your recipients
+"#,
+        email: "",
+    },
+];
+
+/// One table for each purpose, or none if no provider sends this kind.
+pub(super) fn render(kind: Kind, args: &InitArgs) -> Vec<String> {
+    let providers = args
+        .provider
+        .iter()
+        .filter(|provider| provider.kinds.contains(&kind));
+    let providers: Vec<&str> = providers.map(|provider| provider.name).collect();
+    if providers.is_empty() {
+        return Vec::new();
+    }
+    let mark = match providers == [SANDBOX] {
+        true => String::new(),
+        false => format!("    {EDIT_MARK}"),
+    };
+    let (from, regions) = match kind {
+        Kind::Sms if args.regions.is_empty() => (
+            "+15005550006",
+            "# regions = [\"GB\", \"DE\"]        # the only countries to send to\n".to_owned(),
+        ),
+        Kind::Sms => ("+15005550006", format!("regions = {:?}\n", args.regions)),
+        Kind::Email => ("shop@example.com", String::new()),
+    };
+    let tables = CHANNELS.iter().map(|channel| {
+        let ChannelTemplate { purpose, comment, settings, sms, email } = channel;
+        let specific = match kind {
+            Kind::Sms => sms.replace("TIME_ZONE", args.time_zone.name()),
+            Kind::Email => (*email).to_owned(),
+        };
+        format!(
+            "# {comment}\n[channels.{kind}-{purpose}]\nkind = \"{kind}\"\nproviders = {providers:?}\n\
+             from = \"{from}\"{mark}\n{settings}{specific}{regions}"
+        )
+    });
+    tables.collect()
+}

@@ -1,0 +1,193 @@
+//! `nuncio init`.
+
+mod channels;
+mod providers;
+
+use std::collections::BTreeSet;
+use std::fs::OpenOptions;
+use std::io::{self, ErrorKind, Write as _};
+use std::path::Path;
+use std::process::ExitCode;
+
+use chrono_tz::Tz;
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+
+use self::providers::{PROVIDERS, ProviderTemplate, SANDBOX};
+use super::exit::{COULD_NOT, NOT_CHANGED};
+use super::{fail, print};
+use crate::domain::country;
+use crate::domain::notification::Kind;
+use crate::output::terminal::shell_quote;
+
+/// Marks the values that only the user knows.
+const EDIT_MARK: &str = "# EDIT";
+
+const HEADER: &str = "\
+# nuncio's configuration. Postgres and RabbitMQ are taken from NUNCIO_DATABASE_URL and NUNCIO_AMQP_URL.
+# A secret is \"env:NAME\" or \"file:/run/secrets/name\". docs/reference/configuration.md describes every key.
+";
+
+/// Write a first configuration for your providers.
+///
+/// It has channels for login codes, transactional messages and marketing, with limits against producers' loops and SMS
+/// pumping. The file is the one that --config names. If it exists, it is kept and the exit code is 3.
+#[derive(clap::Args, Debug)]
+pub(super) struct InitArgs {
+    /// The kinds of provider, in order of preference. `sandbox` is the local one of `nuncio sandbox`.
+    #[arg(long, value_name = "KIND", required = true, num_args = 1.., value_delimiter = ',')]
+    #[arg(value_parser = PossibleValuesParser::new(PROVIDERS.iter().map(|provider| provider.name)).try_map(|name| providers::find(&name)))]
+    provider: Vec<&'static ProviderTemplate>,
+    /// Send SMS only to these regions, such as GB,DE. [default: all]
+    #[arg(long, value_name = "REGION", num_args = 1.., value_delimiter = ',', value_parser = country::parse)]
+    regions: Vec<String>,
+    /// Time zone of the hours in which marketing SMS are sent, such as Europe/Berlin.
+    #[arg(long, value_name = "ZONE", default_value = "UTC", value_parser = time_zone)]
+    time_zone: Tz,
+    /// Replace the file if it exists.
+    #[arg(long, conflicts_with = "print")]
+    force: bool,
+    /// Print the configuration instead of writing it.
+    #[arg(long)]
+    print: bool,
+}
+
+fn time_zone(name: &str) -> Result<Tz, &'static str> {
+    name.parse()
+        .map_err(|_| "expected an IANA time zone, such as Europe/Berlin")
+}
+
+pub(super) fn run(path: &Path, mut args: InitArgs) -> ExitCode {
+    let mut seen = BTreeSet::new();
+    args.provider.retain(|provider| seen.insert(provider.name));
+    let text = render(&args);
+    if args.print {
+        return print(text.trim_end());
+    }
+    let name = path.display();
+    match write(path, &text, args.force) {
+        Ok(()) => print(&next_steps(path, &args, &text)),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => fail(
+            &format!(
+                "{name} already exists: replace it with --force, or name another file with --config"
+            ),
+            NOT_CHANGED,
+        ),
+        Err(error) => fail(&format!("cannot write {name}: {error}"), COULD_NOT),
+    }
+}
+
+fn write(path: &Path, text: &str, replace: bool) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    options
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .create_new(!replace);
+    options.open(path)?.write_all(text.as_bytes())
+}
+
+fn render(args: &InitArgs) -> String {
+    let mut parts = vec![HEADER.to_owned()];
+    for kind in [Kind::Sms, Kind::Email] {
+        parts.extend(channels::render(kind, args));
+    }
+    parts.extend(args.provider.iter().map(|provider| provider.render()));
+    parts.join("\n")
+}
+
+fn next_steps(path: &Path, args: &InitArgs, text: &str) -> String {
+    let name = path.display().to_string();
+    let mut lines = vec![format!("Wrote {name}.")];
+    if text.contains(EDIT_MARK) {
+        lines.push(format!("Replace the values that are marked `{EDIT_MARK}`."));
+    }
+    let sends_sms = args
+        .provider
+        .iter()
+        .any(|provider| provider.kinds.contains(&Kind::Sms));
+    if sends_sms && args.regions.is_empty() {
+        lines.push("SMS may go to any country. Set `regions` to limit SMS pumping.".into());
+    }
+    lines.push("\nNext:".into());
+    if name != "nuncio.toml" {
+        lines.push(format!("  export NUNCIO_CONFIG={}", shell_quote(&name)));
+    }
+    lines.push("  export NUNCIO_DATABASE_URL=postgres://USER:PASSWORD@HOST/DATABASE".into());
+    lines.push("  export NUNCIO_AMQP_URL=amqp://USER:PASSWORD@HOST".into());
+    let secrets = args
+        .provider
+        .iter()
+        .flat_map(|provider| provider.variables());
+    let secrets: BTreeSet<&str> = secrets.collect();
+    lines.extend(secrets.iter().map(|name| format!("  export {name}=...")));
+    if args
+        .provider
+        .iter()
+        .any(|provider| provider.name == SANDBOX)
+    {
+        lines.push("  nuncio sandbox &".into());
+    }
+    let (channel, message) = match sends_sms {
+        true => ("sms-transactional", "--to YOUR_NUMBER"),
+        false => ("email-transactional", "--to YOUR_ADDRESS --subject Hello"),
+    };
+    lines.push(format!(
+        "  nuncio migrate\n  nuncio check\n  nuncio run &\n  \
+         nuncio publish --channel {channel} --key hello/1 {message} --text Hello\n  \
+         nuncio explain --channel {channel} hello/1"
+    ));
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config;
+    use crate::intake::decode::decode;
+    use crate::intake::envelope::Envelope;
+    use crate::intake::prepare;
+    use crate::provider::SERVICES;
+
+    #[test]
+    fn the_configuration_for_every_kind_loads_and_renders_a_request_on_each_channel() {
+        let names = SERVICES.iter().map(|(name, _)| *name).chain([SANDBOX]);
+        let all: Vec<_> = names
+            .map(|name| providers::find(name).expect(name))
+            .collect();
+        let alone = all.iter().map(|provider| (vec![*provider], Vec::new()));
+        for (provider, regions) in alone.chain([(all.clone(), vec!["GB".to_owned()])]) {
+            let variables: Vec<_> = provider
+                .iter()
+                .flat_map(|provider| provider.variables())
+                .collect();
+            let env = |name: &str| match name {
+                "NUNCIO_DATABASE_URL" => {
+                    Some("postgres://localhost/nuncio?sslmode=disable".to_owned())
+                }
+                "NUNCIO_AMQP_URL" => Some("amqp://localhost".to_owned()),
+                name => variables.contains(&name).then(|| "bk_eu1_key".to_owned()),
+            };
+            let text = render(&InitArgs {
+                provider,
+                regions,
+                time_zone: Tz::Europe__Berlin,
+                force: false,
+                print: false,
+            });
+            let config = config::parse("nuncio.toml", &text, &env);
+            let config = config.unwrap_or_else(|errors| panic!("{errors}\n{text}"));
+            assert_eq!(config.warnings, [""; 0], "{text}");
+            assert!(matches!(config.channels.len(), 3 | 6), "{text}");
+            for channel in &config.channels {
+                let body = match channel.kind {
+                    Kind::Sms => r#"{"key":"k","to":"+442079460018","text":"a"}"#,
+                    Kind::Email => r#"{"key":"k","to":"ann@example.org","subject":"a","text":"a"}"#,
+                };
+                let message =
+                    decode(channel, body.as_bytes(), &Envelope::default()).expect("valid");
+                let rejection = prepare::render(channel, 0, &message).err();
+                assert_eq!(rejection, None, "{text}");
+            }
+        }
+    }
+}
