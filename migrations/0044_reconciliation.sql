@@ -76,7 +76,8 @@ create table if not exists reconcile_record (
     content      text,
     sender       text,
     at           timestamptz not null,
-    delivery     delivery,
+    -- Not the enum, which the restore of an older backup must be able to drop.
+    delivery     text,
     delivery_at  timestamptz not null,
     error_code   text,
     opted_out_at timestamptz,

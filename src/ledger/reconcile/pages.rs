@@ -174,8 +174,8 @@ impl Ledger {
             sqlx::query_as!(
                 StagedRecord,
                 r#"select case when has_id then identity end as "provider_id?", is_rejected, reference, owner, recipient,
-                    content, sender, at, delivery as "delivery?: Delivery", delivery_at, error_code, opted_out_at,
-                    segments, cost_micros, currency
+                    content, sender, at, delivery::delivery as "delivery?: Delivery", delivery_at, error_code,
+                    opted_out_at, segments, cost_micros, currency
                    from reconcile_record where run = $1 and position >= $2 and position < $3 order by at"#,
                 claim.id,
                 positions.start,

@@ -135,7 +135,7 @@ impl Ledger {
                         coalesce(o.position, reconcile_position(u.recipient, u.identity)) as position
                     from json_to_recordset($4::text::json) as u(
                         identity text, has_id bool, is_rejected bool, reference uuid, named uuid, recipient text,
-                        content text, sender text, at timestamptz, delivery delivery, error_code text, opted_out bool,
+                        content text, sender text, at timestamptz, delivery text, error_code text, opted_out bool,
                         segments int, cost_micros bigint, currency text)
                     left join lateral (
                         select id, reconcile_position(recipient, id::text) as position from entry where id = u.named
@@ -180,7 +180,7 @@ impl Ledger {
                         select * from (values
                             (r.delivery, r.delivery_at, r.error_code),
                             (excluded.delivery, excluded.delivery_at, excluded.error_code)) as v(delivery, at, code)
-                        order by array_position($5, v.delivery) desc nulls last, v.at desc limit 1),
+                        order by array_position($5, v.delivery::delivery) desc nulls last, v.at desc limit 1),
                     opted_out_at = greatest(r.opted_out_at, excluded.opted_out_at),
                     segments = coalesce(excluded.segments, r.segments),
                     cost_micros = coalesce(excluded.cost_micros, r.cost_micros),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sqlx::postgres::PgRow;
 use sqlx::{Connection as _, Row as _};
 
-use super::{FIRST, RELEASES};
+use super::{FIRST, RELEASES, SECOND};
 use crate::harness::{World, wait_until};
 
 pub async fn entries(world: &World) -> Vec<PgRow> {
@@ -215,4 +215,18 @@ async fn a_backup_that_takes_long_does_not_hold_up_the_new_schema() {
         ledger.migrate().await.expect("migrated beside the backup");
         backup.rollback().await.expect("the backup ends");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_the_last_release_can_be_restored_over_the_upgraded_ledger() {
+    let world = World::new().await;
+    SECOND.restore(&world).await;
+    let (config, backup) = (SECOND.config(&world), world.database.dump().await);
+    let migrate = async || {
+        let ended = world.nuncio(&config, &["migrate"]).await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    };
+    migrate().await;
+    world.database.restore(&backup).await;
+    migrate().await;
 }
