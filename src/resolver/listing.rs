@@ -88,6 +88,10 @@ impl CheckQueue {
         else {
             return Ok(Vec::new());
         };
+        // A match by recipient and time must not replace a lookup by send key.
+        if !log.has_reference && provider.adapter.capability().look_up.proves_absence() {
+            return Ok(Vec::new());
+        }
         let ledger = &self.resolver.ledger;
         let mut selection = self.selection();
         selection.retention = Some(log.retention);

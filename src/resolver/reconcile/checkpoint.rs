@@ -96,6 +96,7 @@ impl Checkpoint {
             let (first, last) = export.lines.unwrap_or_default();
             covered = (covered.0.max(first + early), covered.1.min(last - late));
         }
+        let listing = provider.adapter.listing().filter(|_| self.export.is_none());
         Scope {
             provider: provider.name.to_string(),
             period: self.period.clone(),
@@ -104,6 +105,7 @@ impl Checkpoint {
             settled_before: before(self.started_at, settle_time(provider)),
             retained_from: retained_from(provider, now).filter(|_| self.export.is_none()),
             from_file: self.export.is_some(),
+            has_references: listing.is_some_and(|it| it.properties().has_reference),
             unreadable: self.unreadable,
             truncated: self.truncated,
             failure: self.failure.clone(),

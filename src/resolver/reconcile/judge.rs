@@ -52,7 +52,10 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
     let may_be_refusal =
         |link: &&Link<'_>| scope.from_file && link.record.delivery == Some(Delivery::Undelivered);
     let evidence = links.iter().filter(|link| link.is_current);
+    let is_only_similar =
+        |link: &&Link<'_>| scope.has_references && link.basis != Basis::Named && !is_sent;
     let evidence = evidence.filter(|link| is_sent || !may_be_refusal(link));
+    let evidence = evidence.filter(|link| !is_only_similar(link));
     let best = evidence.max_by_key(|link| (link.record.delivery, link.basis == Basis::Named));
     let messages = count_messages(&links);
     let is_shared = match &row.provider_id {
@@ -69,6 +72,9 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         (Some(_), ReceiptEffect::Corrects | ReceiptEffect::Contradicts) => Presence::Contradicted,
         (None, _) if !is_own => Presence::NotExpected,
         (None, _) if row.is_held => Presence::NotCompared(LimitationReason::SettleTime),
+        (None, _) if links.iter().any(|it| it.is_current && is_only_similar(&it)) => {
+            Presence::NotCompared(LimitationReason::Ambiguous)
+        }
         (None, ReceiptEffect::Settles) => Presence::InDoubt,
         (None, ReceiptEffect::Corrects | ReceiptEffect::Contradicts) => Presence::NotExpected,
         (None, ReceiptEffect::None) => {

@@ -32,6 +32,8 @@ pub(super) struct Scope {
     pub(super) gaps: Vec<Period>,
     /// An export's "failed" may mean that the provider refused the request.
     pub(super) from_file: bool,
+    /// The records of nuncio's messages have the send key, so a similar record without it proves nothing.
+    pub(super) has_references: bool,
     pub(super) unreadable: u64,
     pub(super) truncated: bool,
     /// Why the listing ended early.

@@ -90,3 +90,21 @@ async fn a_paid_or_expensive_listing_is_not_made_and_an_underestimated_one_is_ab
         );
     }
 }
+
+#[tokio::test]
+async fn a_listing_without_references_does_not_replace_lookups_by_reference() {
+    let world = World::new().await;
+    let mut config = world.config().channel(channel());
+    let with = "retention = \"24h\"\nreference = \"$.reference\"\n";
+    let toml = config.toml();
+    let (before, after) = toml.rsplit_once(with).expect("the listing has references");
+    config.whole = Some(format!("{before}retention = \"24h\"\n{after}"));
+    seed_sent(&world, "sms", 40).await;
+    make_recent(&world).await;
+    let ended = world.reconcile(&config, &[]).await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    assert_eq!(
+        (listings(&world).await, lookups(&world.sandbox).await),
+        (0, 40)
+    );
+}

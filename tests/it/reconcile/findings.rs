@@ -143,6 +143,18 @@ async fn a_log_without_references_settles_by_recipient_and_time() {
 }
 
 #[tokio::test]
+async fn another_applications_message_settles_nothing_in_a_log_with_references() {
+    let world = World::new().await;
+    let config = world.config().channel(sms());
+    script(&world, &[("a", Fault::Drop)]).await;
+    send(&world, &config, "worker,resolver", &["a"]).await;
+    world.sandbox.foreign(json!({ "to": recipient("a") })).await;
+    let (code, report) = reconcile(&world, &config, &[]).await;
+    assert_eq!(world.row("sms", "a").await.phase, Parked, "{report}");
+    assert_eq!((code, limitations(&report)), (2, vec!["ambiguous"]));
+}
+
+#[tokio::test]
 async fn a_listed_bounce_suppresses_once_and_never_after_a_release() {
     let world = World::new().await;
     let config = world.config().channel(sms());
