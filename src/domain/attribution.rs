@@ -138,7 +138,8 @@ impl Attribution {
         match outcome {
             Outcome::NotSent { text, .. } if is_final => Outcome::Refused {
                 opted_out: false,
-                ambiguous: false,
+                // The response blamed the sender or the account, so its code says nothing about the recipient.
+                ambiguous: true,
                 error_code: super::error_code::in_response_text(&text),
                 text: format!("{text} (the provider accepts other messages)"),
             },

@@ -115,6 +115,7 @@ fn suppression_reason(provider: &Provider, outcome: &Outcome) -> Option<Suppress
             opted_out: true, ..
         } => Some(SuppressionReason::OptedOut),
         Outcome::Refused {
+            ambiguous: false,
             error_code: Some(code),
             ..
         } if provider.adapter.is_hard_bounce(code) => Some(SuppressionReason::Bounced),

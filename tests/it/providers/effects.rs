@@ -9,7 +9,7 @@ use super::account::says;
 use super::fake::Fake;
 use super::infobip::infobip;
 use super::smtp::Relay;
-use crate::harness::{Channel, Config, Gives, Row, World};
+use crate::harness::{Channel, Config, Gives, Row, World, wait_until};
 
 /// A configuration with the channel `c` and its provider `c`.
 pub(super) fn config(world: &World, kind: &'static str, policy: Policy, service: String) -> Config {
@@ -68,6 +68,38 @@ async fn an_smtp_refusal_suppresses_only_a_mailbox_that_does_not_exist() {
         serde_json::from_str(&world.nuncio(&config, &arguments).await.stdout).unwrap();
     assert_eq!(shown["entries"][0]["reason"], "bounced", "{shown}");
     worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_smtp_refusal_of_the_channels_sender_suppresses_nobody() {
+    let world = World::new().await;
+    let relay = Relay::start(&["plain"]).await;
+    let service = format!(
+        "kind = \"smtp\"\nurl = \"smtp://127.0.0.1:{}\"\nplain = true",
+        relay.port
+    );
+    let mut config = config(&world, "email", Policy::AtMostOnce, service);
+    // The relay refuses this sender with 5.1.1.
+    config.whole = Some(config.toml().replace("shop@", "nobody@"));
+    let _worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    let send_as_shop = async |key: &str, to: &str| {
+        let mut email = message(key, to);
+        email["from"] = json!("shop@example.com");
+        publisher.json("c", &email).await;
+        let row = world.row_when("is final", "c", key, |row| row.phase.is_final());
+        row.await.phase
+    };
+    let refused = message("refused", "ann@example.org");
+    publisher.json("c", &refused).await;
+    let mut keys = (0..).map(|key: u32| key.to_string());
+    wait_until("accepted emails single it out", async || {
+        send_as_shop(&keys.next()?, "bob@example.org").await;
+        let rows = world.rows().await;
+        rows.iter().any(|row| row.phase == Failed).then_some(())
+    })
+    .await;
+    assert_eq!(send_as_shop("later", "ann@example.org").await, Sent);
 }
 
 #[tokio::test(flavor = "multi_thread")]
