@@ -59,7 +59,14 @@ fn send<'l>(
                 let AttemptResult { outcome, unread } = tried.redacted(&job.notification);
                 let outcome = lane
                     .breakers
-                    .record_send(&lane.channel, provider, &job.claim, permit, outcome)
+                    .record_send(
+                        &lane.channel,
+                        provider,
+                        &job.notification,
+                        &job.claim,
+                        permit,
+                        outcome,
+                    )
                     .await;
                 AttemptResult { outcome, unread }
             }

@@ -12,6 +12,7 @@ use crate::domain::attribution::{
     Attribution, Hint, RUN_DETAIL, attribute, probe_delay, signature,
 };
 use crate::domain::breaker::Availability;
+use crate::domain::notification::Notification;
 use crate::domain::outcome::{NotSent, Outcome, describe};
 use crate::ledger::LedgerError;
 use crate::ledger::claim::batch::OwnClaim;
@@ -70,6 +71,7 @@ impl Breakers {
         &self,
         channel: &Channel,
         provider: &Provider,
+        notification: &Notification,
         claim: &OwnClaim,
         permit: BreakerPermit,
         outcome: Outcome,
@@ -110,7 +112,7 @@ impl Breakers {
         let has_alternative = channel
             .providers
             .iter()
-            .any(|other| !has_refused(&other.name));
+            .any(|other| other.serves(notification) && !has_refused(&other.name));
         attribution.apply(outcome, claim.in_doubt, has_alternative)
     }
 

@@ -278,3 +278,18 @@ async fn an_account_error_that_comes_and_goes_fails_no_message() {
     });
     assert_eq!(phase.await, Phase::Sent);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_message_fails_if_the_other_provider_does_not_serve_its_region() {
+    let world = World::new().await;
+    let first = twilio(21606, |text| text.contains("offers")).await;
+    let second = twilio(0, |_| false).await;
+    let mut config = config(&world, &[&first, &second]);
+    let limited = "[providers.p1]\nregions = \"JP\"\n";
+    config.whole = Some(config.toml().replace("[providers.p1]\n", limited));
+    let publisher = world.publisher(&config).await;
+    let _worker = world.start(&config).await;
+    publisher.send("offers", "offers 0").await;
+    send_codes_until_failed(&world, &publisher, 1).await;
+    assert!(second.book().taken.is_empty());
+}
