@@ -111,6 +111,26 @@ async fn events_include_the_recipient_if_configured() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_event_about_a_failure_has_its_reason_and_code_without_the_recipient() {
+    let world = World::new().await;
+    let config = config(&world, "");
+    let listener = Listener::bound(&world, &exchange(&config), "sms.undelivered").await;
+    let sender = world.start_as(&config, "events").await;
+    sent(&world, "one").await;
+    let receipt = "with failed as (
+            update entry set delivery = 'undelivered', delivery_at = now(), last_text = recipient || ' is unknown'
+            returning id)
+        insert into error_detail select id, 1, 'undelivered', now(), 'undelivered', '30005' from failed";
+    execute(&world, receipt.to_owned()).await;
+    let data = listener.next().await.event["data"].clone();
+    assert_eq!(data["reason"], "undelivered");
+    assert_eq!(data["error_code"], "30005");
+    let text = data["reason_text"].as_str().expect("a text");
+    assert!(text.ends_with("is unknown") && !text.contains("2079460018"));
+    sender.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_broker_outage_neither_loses_nor_reorders_events() {
     let world = World::new().await;
     let proxy = Proxy::before_url(&world.broker.url).await;
