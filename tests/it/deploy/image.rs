@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 const SENT: &str = include_str!("../../../.dockerignore");
 
-/// The sources of the program, without those of its tests.
-fn sources(folder: &Path) -> Vec<PathBuf> {
+/// The sources of the program with this extension, without those of its tests.
+fn sources(folder: &Path, wanted: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).expect("a folder");
     let entries = entries.map(|entry| entry.expect("an entry"));
     let paths = entries
@@ -13,10 +13,13 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
         .map(|entry| entry.path());
     paths
         .flat_map(|path| match path.is_dir() {
-            true => sources(&path),
+            true => sources(&path, wanted),
             false => vec![path],
         })
-        .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
+        .filter(|path| {
+            path.extension()
+                .is_some_and(|extension| extension == wanted)
+        })
         .collect()
 }
 
@@ -26,8 +29,11 @@ fn included(source: &Path) -> Vec<PathBuf> {
     let program = text.split("\nmod tests {").next().unwrap_or_default();
     let names = program.split("include_str!(").skip(1);
     names
-        .filter_map(|rest| rest.split('"').nth(1))
-        .map(|name| source.with_file_name(name))
+        .flat_map(|rest| match rest.split('"').nth(1) {
+            // A macro builds the names of the templates beside it.
+            _ if rest.starts_with("concat!") => sources(&source.with_file_name(""), "html"),
+            name => Vec::from_iter(name.map(|name| source.with_file_name(name))),
+        })
         .map(|file| file.canonicalize().expect("it is there"))
         .collect()
 }
@@ -41,7 +47,7 @@ fn the_image_is_built_with_every_file_that_the_program_includes() {
         .filter_map(|line| line.strip_prefix('!'))
         .map(|name| root.join(name))
         .collect();
-    let files: Vec<_> = sources(&root.join("src"))
+    let files: Vec<_> = sources(&root.join("src"), "rs")
         .iter()
         .flat_map(|source| included(source))
         .collect();
