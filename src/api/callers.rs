@@ -25,6 +25,7 @@ pub(super) struct Callers {
 pub(super) struct ApiCaller {
     pub(super) name: Arc<str>,
     pub(super) channels: BTreeSet<Arc<str>>,
+    pub(super) suppressions: bool,
     limiter: Option<DefaultDirectRateLimiter>,
 }
 
@@ -35,6 +36,7 @@ impl Callers {
             let client = Arc::new(ApiCaller {
                 name: caller.name.clone(),
                 channels: caller.channels.clone(),
+                suppressions: caller.suppressions,
                 limiter: caller.rate.map(limiter),
             });
             by_token.extend(caller.tokens.iter().map(|token| (*token, client.clone())));
@@ -42,6 +44,7 @@ impl Callers {
         let anonymous = ApiCaller {
             name: "anybody".into(),
             channels,
+            suppressions: true,
             limiter: None,
         };
         Self {

@@ -1,5 +1,5 @@
-//! The HTTP API: applications submit notifications, query their status and cancel them. It is documented in
-//! `docs/guides/http.md` and `docs/openapi.json`.
+//! The HTTP API: applications submit notifications, query their status and cancel them, and manage the suppression
+//! lists. It is documented in `docs/guides/http.md` and `docs/openapi.json`.
 
 mod body_budget;
 mod callers;
@@ -8,6 +8,7 @@ mod post;
 mod problem;
 mod request_body;
 mod status;
+mod suppressions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,6 +60,10 @@ impl Api {
         Router::new()
             .route("/v1/notifications", by_key.post(post::post))
             .route("/v1/notifications/{id}", by_id)
+            .route(
+                "/v1/suppressions/{action}",
+                axum::routing::post(suppressions::post),
+            )
             .route("/v1/openapi.json", openapi)
             .with_state(Arc::new(self))
     }

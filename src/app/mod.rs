@@ -118,6 +118,7 @@ pub async fn run(
     let process = RunningProcess {
         ledger: Ledger::open(&database.url, database.pool, database.pgbouncer)?
             .with_suppression_key(config.suppression_key.clone())
+            .with_consent(config.consent_rules())
             .with_switchovers(database.synchronous_replication)
             .with_longest_lease(longest_lease(&config)),
         client: Client::new()?,

@@ -134,6 +134,7 @@ fn settings_since_releases(config: &Config) -> Vec<&'static str> {
         ("`per_recipient`", |c| c.limits.per_recipient.is_some()),
         ("`budget`", |c| c.limits.budget.is_some()),
         ("`send_window`", |c| c.limits.send_window.is_some()),
+        ("`category`", |c| c.consent.category.is_some()),
         ("`keep_content`", |c| c.keep_content.is_some()),
         ("`max_attachments`", |c| c.max_attachments.is_some()),
     ];

@@ -31,6 +31,17 @@ pub struct SuppressArgs {
     command: SuppressCommand,
 }
 
+impl SuppressArgs {
+    /// The value of `--category`.
+    fn category(&self) -> Option<&str> {
+        match &self.command {
+            SuppressCommand::Add(args) | SuppressCommand::Remove(args) => args.category.as_deref(),
+            SuppressCommand::Show { category, .. } => category.as_deref(),
+            SuppressCommand::List { .. } => None,
+        }
+    }
+}
+
 #[derive(Clone, Debug, Subcommand)]
 enum SuppressCommand {
     /// Add recipients to the list: phone numbers for all SMS channels, email addresses for all email
@@ -45,6 +56,9 @@ enum SuppressCommand {
         /// The phone number or email address, in any spelling.
         #[arg(value_name = "TO")]
         to: String,
+        /// Also count an opt-out from this category.
+        #[arg(long, value_name = "NAME")]
+        category: Option<String>,
         /// Region of a phone number without a country code, such as GB. [default: the channels' default_region, if they agree]
         #[arg(long, value_name = "REGION", value_parser = region)]
         region: Option<Region>,
@@ -66,6 +80,9 @@ struct ChangeArgs {
     /// Phone numbers and email addresses.
     #[arg(value_name = "TO", required_unless_present = "file")]
     to: Vec<String>,
+    /// Change the opt-outs from this category only, instead of the list for all messages.
+    #[arg(long, value_name = "NAME")]
+    category: Option<String>,
     /// Read them from a file, one per line or in the columns of a table (CSV or xlsx); - reads standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "to")]
     file: Option<PathBuf>,
@@ -114,20 +131,27 @@ pub async fn run(
     args: &SuppressArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
+    suppress::check_category(args.category(), names.categories.iter().map(String::as_str))?;
     match &args.command {
         SuppressCommand::Add(args) => change(ledger, names, ListChange::Add, args, terminal).await,
         SuppressCommand::Remove(args) => {
             change(ledger, names, ListChange::Remove, args, terminal).await
         }
-        SuppressCommand::Show { to, region, json } => {
+        SuppressCommand::Show {
+            to,
+            category,
+            region,
+            json,
+        } => {
             let region = Regions::select(*region, None, names).agreed();
-            let status = suppress::status(ledger, to, region).await?;
+            let status = suppress::status(ledger, to, region, category.as_deref()).await?;
+            let of_category = in_category(category.as_deref());
             let is = if status.suppressed { "is" } else { "is not" };
             let entries: String = status.entries.iter().map(format_entry).collect();
             terminal.print(&match json {
                 true => json::print(&status),
                 false => format!(
-                    "{} {is} on the suppression list for {}.\n{entries}",
+                    "{} {is} on the suppression list for {}{of_category}.\n{entries}",
                     status.to, status.kind
                 ),
             })?;
@@ -181,6 +205,7 @@ async fn change(
     let region = Regions::select(args.region, None, names).agreed();
     let request = SuppressRequest {
         change,
+        category: args.category.as_deref(),
         dry_run: args.dry_run,
         region,
         list_refused: args.json,
@@ -236,7 +261,8 @@ async fn change(
             (ListChange::Remove, true) => ("Would remove", "not"),
         };
         let changed = plural(changed, "recipient");
-        text += &format!("{verb} {changed}; {unchanged} {state} on the list.\n");
+        let of_category = in_category(args.category.as_deref());
+        text += &format!("{verb} {changed}; {unchanged} {state} on the list{of_category}.\n");
     }
     terminal.print(&text)?;
     let skipped_all = parser.skipped > 0 && parser.recipients() == 0;
@@ -307,6 +333,12 @@ async fn import(
     Ok((columns, notes))
 }
 
+fn in_category(category: Option<&str>) -> String {
+    category.map_or_else(String::new, |name| {
+        format!(" (category {})", format::name(name))
+    })
+}
+
 fn format_entry(entry: &SuppressionEntry) -> String {
     let since = format::ago(entry.since, entry.now);
     let (by, detail) = (
@@ -314,8 +346,9 @@ fn format_entry(entry: &SuppressionEntry) -> String {
         format::text(&entry.detail, ""),
     );
     let added = format!(
-        "{}, according to {by}: {detail}.",
-        describe_reason(&entry.reason)
+        "{}{}, according to {by}: {detail}.",
+        describe_reason(&entry.reason),
+        in_category(entry.category.as_deref())
     );
     match entry.until {
         None => format!("  since {since}: {added}\n"),
@@ -342,7 +375,7 @@ fn format_groups(groups: &[SuppressionGroup]) -> String {
     ]);
     for group in groups {
         table.add_row([
-            group.kind.clone(),
+            group.kind.clone() + &in_category(group.category.as_deref()),
             describe_reason(&group.reason).to_owned(),
             format::name(&group.told_by),
             group.people.to_string(),

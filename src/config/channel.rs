@@ -8,7 +8,7 @@ use rlibphonenumber::Region;
 use toml_span::value::ValueInner;
 
 use super::process::{amqp_name, queue_of};
-use super::types::{Channel, LEASE_MARGIN};
+use super::types::{Channel, LEASE_MARGIN, ReceiptsConfig};
 use crate::domain::attachment::parse_max_total;
 use crate::domain::limit::Priority;
 use crate::domain::notification::Kind;
@@ -58,6 +58,7 @@ const RESOLVE_WITHIN: Duration = Duration::from_secs(3600);
 pub(super) fn read_all(
     file: &mut Section<'_, '_>,
     providers: &ProviderEntries,
+    receipts: Option<&ReceiptsConfig>,
 ) -> Vec<Arc<Channel>> {
     let Some(all) = file.section("channels") else {
         file.error(
@@ -90,7 +91,7 @@ pub(super) fn read_all(
         if let Some(other) = queues.insert(queue.clone(), name.clone()) {
             section.error("queue", format!("channel {other} already reads {queue:?}"));
         }
-        channels.extend(read(name, queue, section, providers).map(Arc::new));
+        channels.extend(read(name, queue, section, providers, receipts).map(Arc::new));
     }
     channels
 }
@@ -100,6 +101,7 @@ fn read(
     queue: String,
     mut section: Section<'_, '_>,
     providers: &ProviderEntries,
+    receipts: Option<&ReceiptsConfig>,
 ) -> Option<Channel> {
     let kind = section.required("kind", choice(KINDS));
     let policy = section.required("policy", choice(POLICIES));
@@ -148,6 +150,7 @@ fn read(
     let max_segments = section.optional("max_segments", integer(1..=255));
     let max_segments = max_segments.unwrap_or(MAX_SEGMENTS);
     let limits = super::limits::read(&mut section, kind, max_segments);
+    let consent = super::consent::read(&mut section, kind, receipts);
     let max_attachments =
         section.optional("max_attachments", |value| parse_max_total(&string(value)?));
     let only_to = only_to(&mut section, kind, default_region);
@@ -191,6 +194,7 @@ fn read(
         default_region,
         max_segments,
         limits,
+        consent,
         max_attachments,
         from,
         only_to,

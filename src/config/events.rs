@@ -16,6 +16,8 @@ pub struct EventsConfig {
     pub exchange: String,
     /// Whether events include the recipient.
     pub recipient: bool,
+    /// The optional topics: `suppression` and `reply`.
+    pub topics: Vec<&'static str>,
     /// An additional HTTP destination.
     pub webhook: Option<WebhookConfig>,
 }
@@ -46,11 +48,15 @@ pub(super) fn events(file: &mut Section<'_, '_>) -> Option<EventsConfig> {
     let mut section = file.section("events")?;
     let exchange = section.optional("exchange", amqp_name);
     let recipient = section.optional("recipient", boolean);
+    let topics = [("suppressions", "suppression"), ("replies", "reply")].into_iter();
+    let topics = topics.filter(|(key, _)| section.optional(key, boolean) == Some(true));
+    let topics = topics.map(|(_, topic)| topic).collect();
     let webhook = section.section("webhook").and_then(webhook);
     section.finish();
     Some(EventsConfig {
         exchange: exchange.unwrap_or_else(|| "nuncio.events".into()),
         recipient: recipient.unwrap_or_default(),
+        topics,
         webhook,
     })
 }

@@ -10,7 +10,7 @@ use super::process::address;
 use super::types::Channel;
 use crate::domain::rate::Rate;
 use crate::section::Section;
-use crate::section::values::{name, one_or_more, rate, string, unknown_name};
+use crate::section::values::{boolean, name, one_or_more, rate, string, unknown_name};
 
 /// The HTTP intake.
 pub struct IntakeConfig {
@@ -31,6 +31,8 @@ pub struct Caller {
     pub channels: BTreeSet<Arc<str>>,
     /// Its rate limit, in notifications.
     pub rate: Option<Rate>,
+    /// Whether it may read and change the suppression lists, which all channels share.
+    pub suppressions: bool,
 }
 
 /// `None` disables the HTTP intake.
@@ -91,12 +93,14 @@ fn read_callers(tokens: Section<'_, '_>, channels: &[Arc<Channel>]) -> Option<Ve
                 })
             });
             let rate = section.optional("rate", rate);
+            let suppressions = section.optional("suppressions", boolean);
             section.finish();
             Some(Caller {
                 name: entry_name.into(),
                 tokens: tokens?,
                 channels: named.map_or_else(all, |named| named.into_iter().collect()),
                 rate,
+                suppressions: suppressions.unwrap_or_default(),
             })
         });
     // Collect first, so that every error is recorded.

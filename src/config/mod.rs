@@ -4,6 +4,7 @@
 //! checked here, before any port is bound or queue declared. `docs/reference/configuration.md` lists every key.
 
 mod channel;
+mod consent;
 pub mod console;
 mod copies;
 mod events;
@@ -123,7 +124,7 @@ fn read(mut file: Section<'_, '_>) -> ParsedSections {
     let receipts = process::receipts(&mut file);
     let events = events::events(&mut file);
     let providers = settings::read_all(&mut file, |name| Some(receipts.as_ref()?.url_of(name)));
-    let channels = channel::read_all(&mut file, &providers);
+    let channels = channel::read_all(&mut file, &providers, receipts.as_ref());
     let intake = intake::intake(&mut file, &channels);
     let console = console::console(&mut file);
     let outboxes = outbox::outboxes(&mut file);

@@ -49,6 +49,8 @@ pub struct NamedChannel {
     pub providers: Vec<String>,
     /// The region of phone numbers without a country code.
     pub region: Option<Region>,
+    /// The category of its messages.
+    pub category: Option<String>,
     /// Its `budget`.
     pub budget: Option<Quota>,
 }
@@ -124,6 +126,7 @@ fn named((name, value): (&str, &Value<'_>)) -> NamedChannel {
         name: name.to_owned(),
         queue: queue.map_or_else(|| queue_of(name), str::to_owned),
         providers: providers.map(str::to_owned).collect(),
+        category: key("category").and_then(Value::as_str).map(str::to_owned),
         region: key("default_region")
             .and_then(Value::as_str)
             .and_then(recipient::region),

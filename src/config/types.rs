@@ -191,6 +191,8 @@ pub struct Channel {
     pub max_segments: u32,
     /// Limits on regions, volume and time of day.
     pub limits: super::limits::SendLimits,
+    /// Its category, and the scope of opt-outs.
+    pub consent: crate::domain::consent::Consent,
     /// Email: the maximum bytes of a message's attachments. `None` rejects attachments.
     pub max_attachments: Option<usize>,
     /// The default sender.

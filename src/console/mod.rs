@@ -99,7 +99,8 @@ impl Console {
         };
         let database = &config.database;
         let ledger = Ledger::open(&database.url, POOL_SIZE, database.pgbouncer)?
-            .with_suppression_key(config.suppression_key.clone());
+            .with_suppression_key(config.suppression_key.clone())
+            .with_consent(config.consent_rules());
         let mut names = ConfiguredNames::of(config);
         names.channels.sort();
         Ok(Some(Self {

@@ -27,6 +27,8 @@ struct SuppressionPage<'a> {
     /// Unmasked: the operator typed it, and the next form needs it.
     asked: Option<TypedAddress<'a>>,
     found: Option<SuppressionStatus>,
+    /// The configured categories.
+    categories: Vec<&'a str>,
     notice: Option<&'a str>,
 }
 
@@ -57,6 +59,9 @@ pub(super) async fn add(
 ) -> Result<ConsolePage, ConsoleError> {
     let added = console.change(&form, ListChange::Add).await;
     let notice = match added.map_err(|error| with_address(error, &form))? {
+        true if category(&form).is_some() => {
+            "Added. The recipient gets no more messages of this category."
+        }
         true => "Added. The recipient gets no more messages.",
         false => "The recipient was already on the list.",
     };
@@ -69,10 +74,15 @@ pub(super) async fn remove(
 ) -> Result<ConsolePage, ConsoleError> {
     let removed = console.change(&form, ListChange::Remove).await;
     let notice = match removed.map_err(|error| with_address(error, &form))? {
+        true if category(&form).is_some() => "Removed the opt-out from this category.",
         true => "Removed. The recipient gets new messages again.",
         false => "The recipient was not on the list.",
     };
     console.suppression(Some(&form), Some(notice), None).await
+}
+
+fn category(form: &SubmittedForm) -> Option<&str> {
+    form.get("category").filter(|name| !name.is_empty())
 }
 
 fn with_address(error: ConsoleError, form: &SubmittedForm) -> ConsoleError {
@@ -92,8 +102,10 @@ impl Console {
     /// Returns whether the list changed.
     async fn change(&self, form: &SubmittedForm, change: ListChange) -> Result<bool, ConsoleError> {
         let reason = text(form, "reason", "The reason")?;
+        suppress::check_category(category(form), self.ledger.consent().categories())?;
         let request = SuppressRequest {
             change,
+            category: category(form),
             dry_run: false,
             region: self.region(form.get("region"))?,
             list_refused: false,
@@ -121,9 +133,9 @@ impl Console {
             Some(TypedAddress { to, region })
         });
         let found = match &asked {
-            Some(typed) => {
-                Some(suppress::status(&self.ledger, typed.to, self.region(typed.region)?).await?)
-            }
+            Some(typed) => Some(
+                suppress::status(&self.ledger, typed.to, self.region(typed.region)?, None).await?,
+            ),
             None => None,
         };
         let mut groups = self.ledger.suppressions().await?;
@@ -137,6 +149,7 @@ impl Console {
             paging,
             asked,
             found,
+            categories: self.ledger.consent().categories().into_iter().collect(),
             notice,
         };
         Ok(ConsolePage::new("suppression", "Suppression list", page))

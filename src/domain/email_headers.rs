@@ -15,9 +15,10 @@ const MAX_LINE: usize = 996;
 /// The longest name, in characters.
 const MAX_NAME: usize = 76;
 
-/// The unsubscribe link (RFC 2369) and its one-click marker (RFC 8058).
-const UNSUBSCRIBE: &str = "List-Unsubscribe";
-const ONE_CLICK: (&str, &str) = ("List-Unsubscribe-Post", "List-Unsubscribe=One-Click");
+/// The unsubscribe link (RFC 2369).
+pub const UNSUBSCRIBE: &str = "List-Unsubscribe";
+/// Its one-click marker (RFC 8058).
+pub const ONE_CLICK: (&str, &str) = ("List-Unsubscribe-Post", "List-Unsubscribe=One-Click");
 
 /// Headers that come from other fields or from mail servers. A duplicate could add unintended recipients. Brevo reads
 /// its idempotency key from the last two.

@@ -7,6 +7,7 @@ pub mod attribution;
 pub mod breaker;
 pub mod capability;
 pub mod change;
+pub mod consent;
 pub mod country;
 pub mod email_headers;
 pub mod error_code;

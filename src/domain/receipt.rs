@@ -5,6 +5,7 @@ use std::fmt;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
+use super::consent::InboundText;
 use super::phase::Phase;
 
 /// The delivery status of an accepted message. A later variant replaces an earlier one, never the reverse, whatever the
@@ -116,6 +117,8 @@ pub enum ReceiptScope {
     SentTo(String),
     /// The provider has lifted its suppression of this address.
     Unsuppressed(String),
+    /// Not a delivery report: someone has sent us a text.
+    Inbound(Box<InboundText>),
 }
 
 /// A receipt's effect on its notification's phase. Any receipt, even a bounce, proves that the provider accepted the

@@ -4,29 +4,31 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
+use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use crate::ledger::event::PendingEvent;
+use crate::ledger::event::recipient::RecipientEvent;
 
 pub(super) const CONTENT_TYPE: &str = "application/cloudevents+json";
 
 pub(super) struct EncodedEvent {
     /// Stable across retries.
     pub id: String,
-    /// `CHANNEL.TYPE`.
+    /// `CHANNEL.TYPE`, or the type of an event about a recipient.
     pub routing_key: String,
     pub body: String,
 }
 
 #[derive(Serialize)]
-struct StatusCloudEvent<'e> {
+struct CloudEvent<'e, D> {
     specversion: &'static str,
     id: &'e str,
     source: &'static str,
     r#type: String,
     time: DateTime<Utc>,
     datacontenttype: &'static str,
-    data: StatusEventData<'e>,
+    data: D,
 }
 
 /// Never includes message content. Unknown values are omitted.
@@ -66,7 +68,7 @@ pub(super) fn encode(event: &PendingEvent) -> Option<EncodedEvent> {
     let about = event.details.as_ref()?;
     let news = event.news.as_str();
     let id = event.news.id(event.notification_id, event.attempt);
-    let cloud_event = StatusCloudEvent {
+    let cloud_event = CloudEvent {
         specversion: "1.0",
         id: &id,
         source: "nuncio",
@@ -100,4 +102,26 @@ pub(super) fn encode(event: &PendingEvent) -> Option<EncodedEvent> {
         routing_key,
         body,
     })
+}
+
+/// The routing key has three words, so that no binding for `CHANNEL.TYPE` matches it.
+pub(super) fn encode_about_recipient(event: &RecipientEvent) -> EncodedEvent {
+    let (id, name) = (event.id.to_string(), format!("nuncio.{}", event.name));
+    let mut data: Map<String, Value> = serde_json::from_str(&event.data).unwrap_or_default();
+    data.insert("recipient_id".into(), hex::encode(&event.recipient).into());
+    let cloud_event = CloudEvent {
+        specversion: "1.0",
+        id: &id,
+        source: "nuncio",
+        r#type: name.clone(),
+        time: event.at,
+        datacontenttype: "application/json",
+        data,
+    };
+    let body = serde_json::to_string(&cloud_event).unwrap_or_default();
+    EncodedEvent {
+        id,
+        routing_key: name,
+        body,
+    }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use lapin::{BasicProperties, Connection};
 use tokio_util::sync::CancellationToken;
 
-use super::cloud_event::CONTENT_TYPE;
+use super::cloud_event::{CONTENT_TYPE, EncodedEvent};
 use super::lease::{EventSink, run_with_lease};
 use super::{EventDispatcher, EventSendError, label};
 use crate::broker::connection::{BrokerError, connect};
@@ -95,18 +95,15 @@ async fn pass(
     publisher: &Publisher,
     limit: u32,
 ) -> Result<Option<Duration>, EventSendError> {
+    let had_recipient_events = pass_about_recipients(events, settings, publisher, limit).await?;
     let began = Instant::now();
     let (mut rows, encoded) = events.read(Exchange, settings, limit).await?;
     if rows.is_empty() {
-        return Ok(None);
+        return Ok(had_recipient_events.then_some(Duration::ZERO));
     }
-    let messages = encoded.iter().map(|(_, event)| {
-        let properties = BasicProperties::default()
-            .with_content_type(CONTENT_TYPE.into())
-            .with_message_id(event.id.as_str().into());
-        (&*event.routing_key, event.body.as_bytes(), properties)
-    });
-    let refused = publisher.publish_batch(messages).await?;
+    let refused = publisher
+        .publish_batch(messages(&encoded).into_iter())
+        .await?;
     let refused = refused.and_then(|index| encoded.get(index));
     if let Some((event, _)) = refused {
         // Earlier events reached every queue.
@@ -127,6 +124,47 @@ async fn pass(
     let busy = first.filter(|event| event.recent >= BUSY_THRESHOLD);
     let pause = busy.map(|event| pause(began.elapsed(), event.age));
     Ok(Some(pause.unwrap_or_default()))
+}
+
+/// As [`pass`], for events about recipients. Returns whether there were any.
+async fn pass_about_recipients(
+    events: &EventDispatcher,
+    settings: &config::EventsConfig,
+    publisher: &Publisher,
+    limit: u32,
+) -> Result<bool, EventSendError> {
+    let encoded = events
+        .read_about_recipients(Exchange, settings, limit)
+        .await?;
+    if encoded.is_empty() {
+        return Ok(false);
+    }
+    let refused = publisher
+        .publish_batch(messages(&encoded).into_iter())
+        .await?;
+    let mut rows: Vec<i64> = encoded.iter().map(|(event, _)| event.row).collect();
+    rows.truncate(refused.unwrap_or(encoded.len()));
+    events
+        .ledger
+        .delete_recipient_events(Exchange, &rows)
+        .await?;
+    let sent = events
+        .metrics
+        .events
+        .sent
+        .get_or_create_owned(&label(Exchange));
+    sent.inc_by(rows.len() as u64);
+    refused.map_or(Ok(true), |_| Err(EventSendError::Refused))
+}
+
+fn messages<E>(encoded: &[(E, EncodedEvent)]) -> Vec<(&str, &[u8], BasicProperties)> {
+    let messages = encoded.iter().map(|(_, event)| {
+        let properties = BasicProperties::default()
+            .with_content_type(CONTENT_TYPE.into())
+            .with_message_id(event.id.as_str().into());
+        (&*event.routing_key, event.body.as_bytes(), properties)
+    });
+    messages.collect()
 }
 
 /// The pause after a pass that `took` this long and whose first event was this `late`.

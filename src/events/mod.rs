@@ -18,6 +18,7 @@ mod lease;
 mod webhook;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
@@ -27,6 +28,7 @@ use crate::broker::publisher::PublishError;
 use crate::config::{self, Broker, Config};
 use crate::domain::event::Destination;
 use crate::ledger::event::PendingEvent;
+use crate::ledger::event::recipient::RecipientEvent;
 use crate::ledger::{Ledger, LedgerError};
 use crate::provider::client::Client;
 use crate::telemetry::metrics::Metrics;
@@ -53,6 +55,8 @@ pub struct EventDispatcher {
     metrics: Arc<Metrics>,
     broker: Broker,
     settings: Option<config::EventsConfig>,
+    /// The configured topics are recorded in the ledger.
+    is_subscribed: AtomicBool,
 }
 
 impl EventDispatcher {
@@ -65,11 +69,15 @@ impl EventDispatcher {
             metrics,
             broker: config.broker.clone(),
             settings: config.events.clone(),
+            is_subscribed: AtomicBool::new(false),
         }
     }
 
     /// Installs the triggers if that is possible without waiting. Otherwise [`EventDispatcher::run`] retries.
     pub async fn enable(&self) {
+        if let Err(error) = self.subscribe().await {
+            tracing::warn!(%error, "events about recipients are not recorded yet");
+        }
         for destination in self.destinations() {
             drop(self.metrics.events.sent.get_or_create(&label(destination)));
             match self.ledger.enable_events(destination, 1).await {
@@ -102,6 +110,38 @@ impl EventDispatcher {
             .as_ref()
             .map(config::EventsConfig::destinations)
             .unwrap_or_default()
+    }
+
+    /// Records the configured topics in the ledger, unless this process already has.
+    async fn subscribe(&self) -> Result<(), LedgerError> {
+        if let Some(settings) = &self.settings
+            && !self.is_subscribed.load(Ordering::Relaxed)
+        {
+            for destination in settings.destinations() {
+                self.ledger.subscribe(destination, &settings.topics).await?;
+            }
+            self.is_subscribed.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Reads and encodes the oldest events about recipients, if any topic is configured.
+    async fn read_about_recipients(
+        &self,
+        destination: Destination,
+        settings: &config::EventsConfig,
+        limit: u32,
+    ) -> Result<Vec<(RecipientEvent, cloud_event::EncodedEvent)>, LedgerError> {
+        self.subscribe().await?;
+        if settings.topics.is_empty() {
+            return Ok(Vec::new());
+        }
+        let events = self.ledger.recipient_events(destination, limit).await?;
+        let encoded = events.into_iter().map(|event| {
+            let encoded = cloud_event::encode_about_recipient(&event);
+            (event, encoded)
+        });
+        Ok(encoded.collect())
     }
 
     /// Reads and encodes the oldest events, skipping those of pruned notifications. Also returns the ids of all rows

@@ -11,6 +11,7 @@ use super::lease::{EventSink, run_with_lease};
 use super::{EventDispatcher, EventSendError, label};
 use crate::config;
 use crate::domain::event::Destination::{self, Webhook};
+use crate::ledger::event::recipient::ordering_key;
 use crate::ledger::event::webhook::{DueWebhookEvent, NewWebhookEvent};
 use crate::provider::Request;
 
@@ -104,9 +105,27 @@ async fn enqueue(
     events: &EventDispatcher,
     settings: &config::EventsConfig,
 ) -> Result<bool, EventSendError> {
+    let about_recipients = events
+        .read_about_recipients(Webhook, settings, ENQUEUE_BATCH)
+        .await?;
+    let about_recipients: Vec<NewWebhookEvent> = (about_recipients.into_iter())
+        .map(|(event, encoded)| NewWebhookEvent {
+            row: event.row,
+            notification_id: ordering_key(&event.recipient),
+            event_id: encoded.id,
+            at: event.at,
+            body: encoded.body,
+        })
+        .collect();
+    if !about_recipients.is_empty() {
+        events
+            .ledger
+            .enqueue_recipient_events(&about_recipients)
+            .await?;
+    }
     let (rows, encoded) = events.read(Webhook, settings, ENQUEUE_BATCH).await?;
     if rows.is_empty() {
-        return Ok(false);
+        return Ok(!about_recipients.is_empty());
     }
     let ready = encoded.into_iter().map(|(event, encoded)| NewWebhookEvent {
         row: event.row,

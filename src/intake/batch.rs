@@ -131,6 +131,11 @@ impl Ingester {
             Some(_) => Some(self.now(lane, batch.len(), stop).await?),
             None => None,
         };
+        let key = match lane.channel.consent.unsubscribe_url {
+            Some(_) if self.fails_fast => Some(self.ledger.list_key().await.ok()?),
+            Some(_) => Some(self.list_key(lane, batch.len(), stop).await?),
+            None => None,
+        };
         let mut results = Vec::with_capacity(batch.len());
         // By whether they are only queued for the due-row poller, and by provider.
         let mut groups: BTreeMap<(bool, usize), Vec<(usize, PreparedMessage)>> = BTreeMap::new();
@@ -141,7 +146,9 @@ impl Ingester {
             is_catching_up && times.is_some_and(|times| times.send_at.is_some() || times.reschedule)
         };
         for (index, message) in batch.iter().enumerate() {
-            match run_blocking(message.body.len(), || read(lane, provider, message, now)) {
+            match run_blocking(message.body.len(), || {
+                read(lane, provider, message, now, key.as_deref())
+            }) {
                 Ok(readable) => {
                     // Slots may hold reservations at the limiter of `provider`.
                     let has_slot = readable.provider == provider || lane.channel.routes_by_region();

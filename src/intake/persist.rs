@@ -1,6 +1,7 @@
 //! Intake's ledger writes, retried until the database responds.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 use std::time::Instant;
 
 use chrono::{DateTime, Utc};
@@ -13,6 +14,7 @@ use crate::domain::stream::Ordering;
 use crate::ledger::claim::reschedule::RequestedTimes;
 use crate::ledger::claim::{Claim, ClaimTerms, NewClaim};
 use crate::ledger::quarantine::Quarantined;
+use crate::ledger::suppression::key::ListKey;
 use crate::ledger::{Ledger, LedgerError};
 use crate::reconnect::Reconnect;
 use crate::telemetry::metrics::{self, ByReason};
@@ -155,6 +157,24 @@ impl Ingester {
             rows,
             stop,
             now,
+        )
+        .await
+    }
+
+    /// The key that signs unsubscribe links. `None`: stopped before the database responded.
+    pub(super) async fn list_key(
+        &self,
+        lane: &Lane,
+        rows: usize,
+        stop: &CancellationToken,
+    ) -> Option<Arc<ListKey>> {
+        let key = || self.ledger.list_key();
+        self.retry(
+            lane,
+            "could not read the suppression key, retrying",
+            rows,
+            stop,
+            key,
         )
         .await
     }

@@ -10,10 +10,12 @@ use super::decode::{DecodedMessage, Rejection, decode_message};
 use super::raw::RawMessage;
 use crate::config::Channel;
 use crate::domain::notification::{Kind, Notification};
-use crate::domain::route;
+use crate::domain::{email_headers, route};
 use crate::ledger::claim::NewClaim;
 use crate::ledger::claim::reschedule::RequestedTimes;
 use crate::ledger::quarantine::{self, Quarantined};
+use crate::ledger::suppression::key::ListKey;
+use crate::ledger::suppression::unsubscribe::UnsubscribeToken;
 use crate::provider::{Message, Provider, RenderError, Request};
 use crate::worker::lane::Lane;
 
@@ -31,11 +33,13 @@ pub(super) struct PreparedMessage {
 }
 
 /// Decodes a message and [`render`]s its request. `now` is the database's clock, for channels with `expires_after`.
+/// `key` signs the link on channels with `one_click_unsubscribe`.
 pub(super) fn read(
     lane: &Lane,
     provider: usize,
     message: &RawMessage,
     now: Option<DateTime<Utc>>,
+    key: Option<&ListKey>,
 ) -> Result<PreparedMessage, Rejection> {
     let channel = &lane.channel;
     if let Some(large) = message.large {
@@ -54,6 +58,9 @@ pub(super) fn read(
     if let (Some(after), Some(now)) = (channel.expires_after, now) {
         notification.set_default_expiry(after, now);
     }
+    if let Some(key) = key {
+        add_unsubscribe_link(channel, key, &mut notification)?;
+    }
     let provider = match channel.providers[provider].serves(&notification) {
         true => provider,
         false => route::next(&lane.availabilities_for(&notification), None, false)
@@ -71,6 +78,33 @@ pub(super) fn read(
         request,
         times,
     })
+}
+
+/// Adds the link unless the message has its own. It is stored with the other headers, so a replay has the same bytes
+/// whatever the configuration is by then.
+fn add_unsubscribe_link(
+    channel: &Channel,
+    key: &ListKey,
+    notification: &mut Notification,
+) -> Result<(), Rejection> {
+    let (Some(url), Some(category)) = (&channel.consent.unsubscribe_url, &channel.consent.category)
+    else {
+        return Ok(());
+    };
+    if email_headers::find(&notification.content.headers, email_headers::UNSUBSCRIBE).is_some() {
+        return Ok(());
+    }
+    let token = UnsubscribeToken::new(key, notification, category).encode(key);
+    let mut own = std::mem::take(&mut notification.content.headers);
+    own.retain(|name, _| !name.eq_ignore_ascii_case(email_headers::ONE_CLICK.0));
+    notification.content.headers = email_headers::read(own, Some(&format!("{url}{token}")))
+        .map_err(|why| {
+            Rejection::new(
+                "bad_content",
+                format!("cannot add the headers of `one_click_unsubscribe`: {why}"),
+            )
+        })?;
+    Ok(())
 }
 
 /// The rejection for a body over the channel's limit, with the setting that raises it.

@@ -53,6 +53,7 @@ use secrecy::SecretString;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{PgConnection, PgPool};
 
+use crate::domain::consent::ConsentRules;
 use claim::batch::FinishedBatches;
 pub use error::LedgerError;
 use restore::detection::{RestoreDetector, VerifiedLedger};
@@ -73,6 +74,7 @@ pub struct Ledger {
     /// Connections go through PgBouncer in transaction mode.
     pgbouncer: bool,
     key_ring: Arc<KeyRing>,
+    consent: Arc<ConsentRules>,
     done_records: Arc<FinishedBatches>,
     detector: Arc<RestoreDetector>,
     /// See [`Ledger::pin`].
@@ -100,6 +102,7 @@ impl Ledger {
             pool,
             pgbouncer,
             key_ring: Arc::default(),
+            consent: Arc::default(),
             done_records: Arc::default(),
             detector: life,
             pinned: None,

@@ -129,6 +129,7 @@ pub(crate) async fn apply(
     }
     ledger.erase_receipts(&pattern(request.recipient)).await?;
     ledger.staged_records_of(request.recipient, true).await?;
+    ledger.erase_recipient_events(request.recipient).await?;
     counts.left = (ids.len() as u64).saturating_sub(counts.erased);
     ledger
         .record_erasure(

@@ -10,9 +10,12 @@ use crate::domain::notification::Kind;
 use crate::import::recipients::addresses::{AddressBatch, AddressParser, canonical};
 use crate::import::recipients::reader::RecipientFile;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
-use crate::ledger::suppression::{SuppressionCause, SuppressionEntry, SuppressionReason};
+use crate::ledger::suppression::{
+    SuppressionCause, SuppressionEntry, SuppressionList, SuppressionReason,
+};
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;
+use crate::section::values::unknown_name;
 
 /// Shown with a notification whose recipient is on the list.
 pub(crate) const SUPPRESSED: &str = "The recipient is on the suppression list (see `nuncio suppress show`), so nothing is sent to them unless the channel has `ignores_suppression`.";
@@ -25,6 +28,8 @@ pub(crate) enum ListChange {
 
 pub(crate) struct SuppressRequest<'a> {
     pub(crate) change: ListChange,
+    /// `None`: the list for all messages.
+    pub(crate) category: Option<&'a str>,
     pub(crate) dry_run: bool,
     /// For phone numbers without a country code.
     pub(crate) region: Option<Region>,
@@ -106,6 +111,7 @@ impl<'a> ListUpdate<'a> {
     async fn apply(&mut self, batch: AddressBatch) -> Result<(), OpsError> {
         let SuppressRequest {
             change,
+            category,
             dry_run,
             by,
             reason,
@@ -118,27 +124,28 @@ impl<'a> ListUpdate<'a> {
             detail: reason,
         };
         for (kind, addresses) in batch {
+            let list = SuppressionList { kind, category };
             let all = addresses.len() as u64;
             let addresses: Vec<String> = addresses.into_iter().collect();
             self.changed += match change {
                 ListChange::Add if !self.has_list => all,
                 ListChange::Remove if !self.has_list => 0,
                 ListChange::Add if dry_run => {
-                    all - ledger.count_suppressed(kind, &addresses).await?
+                    all - ledger.count_suppressed(list, &addresses).await?
                 }
-                ListChange::Remove if dry_run => ledger.count_suppressed(kind, &addresses).await?,
+                ListChange::Remove if dry_run => ledger.count_suppressed(list, &addresses).await?,
                 ListChange::Add => {
-                    let added = ledger.suppress(kind, &addresses, cause).await?;
+                    let added = ledger.suppress(list, &addresses, cause).await?;
                     if added > 0 {
                         ledger.record_bulk_action(&self.action, added).await?;
                     }
                     // Read back, so that the report matches what the next claim will find.
-                    match all - ledger.count_suppressed(kind, &addresses).await? {
+                    match all - ledger.count_suppressed(list, &addresses).await? {
                         0 => added,
                         missing => return Err(OpsError::Unprotected(missing)),
                     }
                 }
-                ListChange::Remove => ledger.unsuppress(kind, &addresses, &self.action).await?,
+                ListChange::Remove => ledger.unsuppress(list, &addresses, &self.action).await?,
             };
         }
         Ok(())
@@ -151,7 +158,12 @@ pub(crate) struct SuppressionStatus {
     pub(crate) kind: Kind,
     /// Masked.
     pub(crate) to: String,
+    /// The hash under which events identify the recipient, in hexadecimal.
+    pub(crate) recipient_id: String,
+    /// Whether messages of the requested category, or else all messages, are suppressed.
     pub(crate) suppressed: bool,
+    /// The categories that have a current entry.
+    pub(crate) categories: Vec<String>,
     pub(crate) entries: Vec<SuppressionEntry>,
 }
 
@@ -160,6 +172,7 @@ pub(crate) async fn status(
     ledger: &Ledger,
     to: &str,
     region: Option<Region>,
+    category: Option<&str>,
 ) -> Result<SuppressionStatus, OpsError> {
     let (kind, address) =
         canonical(to, region).map_err(|why| OpsError::Usage(format!("the address {why}")))?;
@@ -167,15 +180,37 @@ pub(crate) async fn status(
     Ok(SuppressionStatus {
         kind,
         to: format::mask(&address),
-        suppressed: entries.iter().any(|entry| entry.until.is_none()),
+        recipient_id: hex::encode(ledger.list_key().await?.hash(&address)),
+        suppressed: entries.iter().any(|entry| blocks(entry, category)),
+        categories: (entries.iter().filter(|entry| entry.until.is_none()))
+            .filter_map(|entry| entry.category.clone())
+            .collect(),
         entries,
     })
 }
 
-/// Whether a recipient in canonical form is suppressed.
+/// Whether a recipient in canonical form is suppressed for all messages.
 pub(crate) async fn is_suppressed(ledger: &Ledger, recipient: &str) -> Result<bool, LedgerError> {
     let entries = ledger.suppression_of(Kind::of(recipient), recipient);
-    Ok(entries.await?.iter().any(|entry| entry.until.is_none()))
+    Ok(entries.await?.iter().any(|entry| blocks(entry, None)))
+}
+
+fn blocks(entry: &SuppressionEntry, category: Option<&str>) -> bool {
+    entry.until.is_none() && (entry.category.is_none() || entry.category.as_deref() == category)
+}
+
+/// Rejects a category that no channel has: an opt-out from a misspelled one would have no effect.
+pub(crate) fn check_category<'k>(
+    category: Option<&str>,
+    configured: impl IntoIterator<Item = &'k str>,
+) -> Result<(), OpsError> {
+    let configured: Vec<&str> = configured.into_iter().collect();
+    match category.filter(|category| !configured.contains(category)) {
+        Some(unknown) => Err(OpsError::Usage(unknown_name(
+            "category", unknown, configured,
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Describes a stored reason code.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, RawQuery, State};
+use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
@@ -16,7 +17,10 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::parse::{ReceiptError, ReceiptParser};
 use super::writer::{ReceiptWriteError, ReceiptWriter};
+use crate::domain::receipt::ReceiptScope;
 use crate::http::limits::{BodyError, BodyReader, ClientRateLimit, timeout_layer};
+use crate::ledger::Ledger;
+use crate::ledger::receipt::IncomingReceipt;
 use crate::provider::WebhookError;
 use crate::telemetry::metrics::{ByProviderReason, LabelValue, Metrics};
 
@@ -63,11 +67,16 @@ impl Default for Permits {
     }
 }
 
-pub(super) fn routes(state: ReceiptState, rate_limit: Arc<ClientRateLimit>) -> Router {
+pub(super) fn routes(
+    state: ReceiptState,
+    ledger: Ledger,
+    rate_limit: Arc<ClientRateLimit>,
+) -> Router {
     let routes = Router::new()
         // Vonage can send receipts as GET parameters.
         .route("/receipts/{provider}", post(receive).get(receive))
-        .with_state(Arc::new(state));
+        .with_state(Arc::new(state))
+        .merge(super::unsubscribe::routes(ledger));
     with_limits(routes, rate_limit)
 }
 
@@ -101,14 +110,26 @@ async fn receive(
         .parser
         .parse(&provider, query.as_deref(), &headers, &body);
     let rejection = match read.await {
-        Ok(receipts) => match state.writer.write(receipts).await {
-            Ok(()) => return StatusCode::OK.into_response(),
-            Err(ReceiptWriteError) => ReceiptRejection::ledger(),
-        },
+        Ok(receipts) => {
+            let response = acknowledgement(&receipts);
+            match state.writer.write(receipts).await {
+                Ok(()) => return response,
+                Err(ReceiptWriteError) => ReceiptRejection::ledger(),
+            }
+        }
         Err(error) => ReceiptRejection::from(error),
     };
     rejection.count(&state.metrics, &provider);
     rejection.into_response()
+}
+
+fn acknowledgement(receipts: &[IncomingReceipt]) -> Response {
+    if let Some(ReceiptScope::Inbound(text)) = receipts.first().map(|first| &first.receipt.beyond)
+        && let Some(xml) = text.response_xml
+    {
+        return ([(CONTENT_TYPE, "text/xml")], xml).into_response();
+    }
+    StatusCode::OK.into_response()
 }
 
 /// Reads a body. The permits are held until the response.

@@ -5,17 +5,18 @@
 //! | listen | [`listener`] | `POST /receipts/PROVIDER` on its own address, with size, time and rate limits |
 //! | parse | [`parse`] | the provider's adapter authenticates the request and extracts receipts |
 //! | batch | [`writer`] | concurrent requests are written together, on one connection |
-//! | apply | `side_effects` | account failures, and opt-outs that refer to no message |
+//! | apply | `side_effects` | account failures, inbound texts, and opt-outs that refer to no message |
 //! | record | [`record`] | each receipt is stored on its row, and settles it if it is in doubt |
 //!
 //! The response is 2xx only after the commit; otherwise the provider retries. Duplicate, late and reordered receipts do
-//! not change the result.
+//! not change the result. The listener also serves one-click unsubscribe links (`unsubscribe`).
 
 mod describe;
 pub mod listener;
 pub mod parse;
 pub mod record;
 mod side_effects;
+mod unsubscribe;
 pub mod writer;
 
 pub use describe::RESULTS;
@@ -79,7 +80,8 @@ impl ReceiptService {
             writer,
             metrics: self.recorder.metrics.clone(),
         };
-        let serving = listener.serve(listener::routes(state, rate_limit.clone()), stop.clone());
+        let routes = listener::routes(state, self.recorder.ledger.clone(), rate_limit.clone());
+        let serving = listener.serve(routes, stop.clone());
         let maintenance = maintain(self.recorder, rate_limit, stop);
         // The writer ends with the last request.
         let (served, (), ()) = tokio::join!(serving, writing, maintenance);

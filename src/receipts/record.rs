@@ -37,7 +37,14 @@ pub struct ReceiptRecorder {
 impl ReceiptRecorder {
     /// Handles receipts from a webhook. Those that match no row are stored for retry.
     pub async fn receive(&self, batch: &[IncomingReceipt]) -> Result<(), LedgerError> {
-        let mut providers: Vec<&str> = batch.iter().map(|of| &*of.provider).collect();
+        // An inbound text does not show that delivery reports are arriving.
+        let is_report =
+            |of: &&IncomingReceipt| !matches!(of.receipt.beyond, ReceiptScope::Inbound(_));
+        let mut providers: Vec<&str> = batch
+            .iter()
+            .filter(is_report)
+            .map(|of| &*of.provider)
+            .collect();
         providers.sort_unstable();
         providers.dedup();
         self.ledger.record_receipt_arrival(&providers).await?;
@@ -49,7 +56,10 @@ impl ReceiptRecorder {
             let names_none = of.receipt.reference.is_none() && of.receipt.provider_id.is_none();
             names_none && of.receipt.beyond != ReceiptScope::Nothing
         };
-        for event in batch.iter().filter(|of| is_about_recipient(of)) {
+        for event in batch
+            .iter()
+            .filter(|of| is_about_recipient(of) && is_report(of))
+        {
             self.count(event, "recorded");
         }
         let unknown = batch.iter().zip(found);

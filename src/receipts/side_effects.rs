@@ -1,12 +1,14 @@
 //! Effects of receipts beyond their message: on the provider account and on the suppression list.
 
 use super::record::{ReceiptRecorder, suppression_reason};
+use crate::domain::consent::{InboundText, Keyword, ReportOrigin};
 use crate::domain::identity::notification_of;
 use crate::domain::notification::Kind;
 use crate::domain::receipt::{Receipt, ReceiptScope};
 use crate::domain::recipient;
 use crate::ledger::LedgerError;
 use crate::ledger::receipt::IncomingReceipt;
+use crate::ledger::suppression::{RecipientReport, SuppressionReason};
 
 impl ReceiptRecorder {
     /// Idempotent, since providers repeat receipts.
@@ -16,7 +18,8 @@ impl ReceiptRecorder {
     ) -> Result<(), LedgerError> {
         // An account failure is reported for every message; once per provider is enough.
         let mut unavailable = Vec::new();
-        for IncomingReceipt { provider, receipt } in batch {
+        for incoming in batch {
+            let IncomingReceipt { provider, receipt } = incoming;
             match &receipt.beyond {
                 ReceiptScope::Account | ReceiptScope::Sender if unavailable.contains(provider) => {}
                 ReceiptScope::Sender if !self.used_channel_sender(receipt).await? => {}
@@ -30,23 +33,58 @@ impl ReceiptRecorder {
                     if let (Some(reason), Some(address)) =
                         (suppression_reason(receipt), canonical(address))
                     {
-                        let at = receipt.at;
                         self.ledger
-                            .suppress_reported(Kind::Email, &address, reason, provider, at)
+                            .suppress_reported(report(incoming, &address), reason)
                             .await?;
                     }
                 }
                 ReceiptScope::Unsuppressed(address) => {
                     if let Some(address) = canonical(address) {
                         self.ledger
-                            .unsuppress_reported(Kind::Email, &address, provider, receipt.at)
+                            .unsuppress_reported(report(incoming, &address))
                             .await?;
                     }
                 }
+                ReceiptScope::Inbound(text) => self.receive_text(incoming, text).await?,
                 ReceiptScope::Nothing | ReceiptScope::SentTo(_) => {}
             }
         }
         Ok(())
+    }
+
+    /// Applies STOP and START, and passes other texts to the application. The providers confirm keywords themselves.
+    async fn receive_text(
+        &self,
+        incoming: &IncomingReceipt,
+        text: &InboundText,
+    ) -> Result<(), LedgerError> {
+        let provider = &*incoming.provider;
+        let Some(from) = phone_number(&text.from) else {
+            tracing::warn!(
+                provider,
+                "inbound text ignored: its sender is not an international phone number"
+            );
+            return Ok(());
+        };
+        let mut report = report(incoming, &from);
+        report.origin.number = text.to.as_deref();
+        match text.keyword {
+            Some(Keyword::Stop) => {
+                report.detail = "texted STOP";
+                self.ledger
+                    .suppress_reported(report, SuppressionReason::OptedOut)
+                    .await
+            }
+            Some(Keyword::Start) => {
+                report.detail = "texted START";
+                self.ledger.unsuppress_reported(report).await
+            }
+            None => {
+                self.ledger
+                    .record_reply(provider, &from, text, report.at)
+                    .await
+            }
+        }
     }
 
     /// Suppresses the recipients of unmatched receipts if a restore may have lost their rows. Otherwise such receipts
@@ -55,7 +93,8 @@ impl ReceiptRecorder {
         &self,
         unknown: &[&IncomingReceipt],
     ) -> Result<(), LedgerError> {
-        for IncomingReceipt { provider, receipt } in unknown {
+        for incoming in unknown {
+            let receipt = &incoming.receipt;
             let (ReceiptScope::SentTo(address), Some(reason)) =
                 (&receipt.beyond, suppression_reason(receipt))
             else {
@@ -73,7 +112,7 @@ impl ReceiptRecorder {
                 && self.ledger.may_lack_rows().await?
             {
                 self.ledger
-                    .suppress_reported(kind, &address, reason, provider, receipt.at)
+                    .suppress_reported(report(incoming, &address), reason)
                     .await?;
             }
         }
@@ -96,4 +135,25 @@ impl ReceiptRecorder {
 /// to.
 fn canonical(address: &str) -> Option<String> {
     recipient::read(Kind::Email, address, None, true).ok()
+}
+
+/// Infobip and Vonage omit the plus sign.
+fn phone_number(text: &str) -> Option<String> {
+    let digits = text.strip_prefix('+').unwrap_or(text);
+    let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
+    let number = recipient::read(Kind::Sms, &format!("+{digits}"), None, true);
+    number.ok().filter(|_| is_number)
+}
+
+fn report<'a>(incoming: &'a IncomingReceipt, address: &'a str) -> RecipientReport<'a> {
+    RecipientReport {
+        origin: ReportOrigin {
+            kind: Kind::of(address),
+            provider: &incoming.provider,
+            number: None,
+        },
+        address,
+        at: incoming.receipt.at,
+        detail: "said in a receipt",
+    }
 }

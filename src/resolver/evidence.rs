@@ -15,7 +15,7 @@ use crate::domain::resolve::{Case, Evidence, PAUSED_RECHECK, Verdict, resolve};
 use crate::domain::stream::Ordering;
 use crate::ledger::LedgerError;
 use crate::ledger::claim::gate::Snapshot;
-use crate::ledger::suppression::{SuppressionCause, SuppressionReason};
+use crate::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 use crate::ledger::transition::takeover::StaleRow;
 use crate::ledger::transition::unclassified::NewUnclassified;
 use crate::provider::{Message, Provider, Request};
@@ -223,7 +223,11 @@ impl Resolver {
             detail: "refused a message",
         };
         let address = std::slice::from_ref(&row.notification.to);
-        self.ledger.suppress(channel.kind, address, cause).await?;
+        let list = SuppressionList {
+            kind: channel.kind,
+            category: self.ledger.consent().scope(&channel.name, cause.reason),
+        };
+        self.ledger.suppress(list, address, cause).await?;
         Ok(())
     }
 

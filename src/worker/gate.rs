@@ -16,6 +16,7 @@ use crate::domain::quota::budget_units;
 use crate::domain::regions::RegionFault;
 use crate::domain::{country, recipient};
 use crate::ledger::claim::gate::{BudgetState, SameText, Snapshot};
+use crate::ledger::suppression::SuppressionList;
 use crate::ledger::{Ledger, LedgerError};
 use crate::provider::Provider;
 use crate::telemetry::metrics::Metrics;
@@ -30,6 +31,7 @@ const MAX_PAUSES_AGE: Duration = Duration::from_secs(2);
 /// A statement that the gate may need.
 #[derive(Clone, Copy)]
 enum Step {
+    ReadCategory,
     ReadClock,
     ReserveText,
     ReserveRecipient,
@@ -39,7 +41,8 @@ enum Step {
 
 /// A notification that one step blocks uses up nothing of the later ones. The snapshot is last, so that it is fresh
 /// however long the others took.
-const STEPS: [Step; 5] = [
+const STEPS: [Step; 6] = [
+    Step::ReadCategory,
     Step::ReadClock,
     Step::ReserveText,
     Step::ReserveRecipient,
@@ -116,8 +119,10 @@ impl Gate<'_> {
 
     /// Reads the facts that a claim does not, and reserves nothing: for a row that may never come to a request.
     pub async fn inspect(&mut self) -> Result<(), LedgerError> {
-        if self.needs(Step::ReadClock) {
-            self.run(Step::ReadClock).await?;
+        for step in [Step::ReadCategory, Step::ReadClock] {
+            if self.needs(step) {
+                self.run(step).await?;
+            }
         }
         if self.channel.same_text_within.is_some()
             && let Some(key) = self.ledger.find_same_text(self.notification).await?
@@ -141,6 +146,10 @@ impl Gate<'_> {
     fn needs(&self, step: Step) -> bool {
         let (limits, snapshot) = (&self.channel.limits, &self.snapshot);
         match step {
+            // Every refresh reads the category's list and the pauses, and a claim reads neither.
+            Step::ReadCategory => {
+                self.channel.suppression_category().is_some() && snapshot.pauses_read_at.is_none()
+            }
             Step::ReadClock => limits.send_window.is_some() && snapshot.clock.is_none(),
             Step::ReserveText => {
                 self.channel.same_text_within.is_some()
@@ -183,10 +192,14 @@ impl Gate<'_> {
                     snapshot.budget = charge.map_or(BudgetState::Exhausted, BudgetState::Charged);
                 }
             }
-            Step::RefreshSnapshot => {
+            Step::ReadCategory | Step::RefreshSnapshot => {
+                let category = channel.suppression_category();
+                let list = channel
+                    .suppression()
+                    .map(|kind| SuppressionList { kind, category });
                 let provider = self.provider.map(|provider| &*provider.name);
                 ledger
-                    .refresh_snapshot(snapshot, notification, channel.suppression(), provider)
+                    .refresh_snapshot(snapshot, notification, list, provider)
                     .await?;
             }
         }

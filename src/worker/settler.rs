@@ -4,7 +4,7 @@
 //! Lingering and releasing slots together keep batches large. Otherwise a channel's slots fall into lockstep: the first
 //! outcome is written alone, its slot is used for a claim of one row, and the 127 others wait for two commits.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::domain::notification::Kind;
 use crate::ledger::receipt::IncomingReceipt;
-use crate::ledger::suppression::{SuppressionCause, SuppressionReason};
+use crate::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 use crate::ledger::transition::Move;
 use crate::ledger::transition::unclassified::NewUnclassified;
 use crate::ledger::{Ledger, LedgerError};
@@ -57,13 +57,6 @@ pub struct RefusedRecipient {
     pub reason: SuppressionReason,
     /// The recipient in canonical form.
     pub address: String,
-}
-
-impl RefusedRecipient {
-    /// What the recipients of one statement have in common.
-    fn group(&self) -> (Kind, &str, &str) {
-        (self.kind, &self.provider, self.reason.as_str())
-    }
 }
 
 /// Hands decisions to the writer. Cheap to clone; the writer ends when all clones are gone.
@@ -163,7 +156,11 @@ impl OutcomeWriter {
         let mut providers = Vec::with_capacity(batch.len());
         let mut moves = Vec::with_capacity(batch.len());
         for settled in batch {
-            refused.extend(settled.suppression);
+            refused.extend(
+                settled
+                    .suppression
+                    .map(|one| (settled.channel.clone(), one)),
+            );
             unread.extend(settled.unread.map(|unclassified| *unclassified));
             providers.push(settled.provider);
             moves.push(settled.change);
@@ -171,7 +168,7 @@ impl OutcomeWriter {
             slots.push(settled.slot);
             streams.extend(settled.stream);
         }
-        if self.suppress(refused).await
+        if self.suppress(&refused).await
             && self.store_unclassified(&unread).await
             && let Some(applied) = self.write(&moves).await
         {
@@ -199,21 +196,29 @@ impl OutcomeWriter {
         }
     }
 
-    /// Suppresses recipients, one statement per provider and reason. Returns `false` if aborted; the outcomes must then not be
-    /// written, or the suppressions would be lost.
-    async fn suppress(&self, mut refused: Vec<RefusedRecipient>) -> bool {
-        refused.sort_by(|a, b| a.group().cmp(&b.group()));
+    /// Suppresses recipients, given with their channels, in one statement per list, provider and reason. Returns `false`
+    /// if aborted; the outcomes must then not be written, or the suppressions would be lost.
+    async fn suppress(&self, refused: &[(Arc<str>, RefusedRecipient)]) -> bool {
+        let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
+        for (channel, one) in refused {
+            let category = self.ledger.consent().scope(channel, one.reason);
+            let list = SuppressionList {
+                kind: one.kind,
+                category,
+            };
+            let group = groups.entry((list, &*one.provider, one.reason));
+            group.or_default().push(one.address.clone());
+        }
         let mut reconnect = Reconnect::default();
-        for group in refused.chunk_by(|a, b| a.group() == b.group()) {
-            let addresses: Vec<String> = group.iter().map(|one| one.address.clone()).collect();
+        for ((list, told_by, reason), addresses) in groups {
             let cause = SuppressionCause {
-                reason: group[0].reason,
-                told_by: &group[0].provider,
+                reason,
+                told_by,
                 detail: "refused a message",
             };
-            while let Err(error) = self.ledger.suppress(group[0].kind, &addresses, cause).await {
+            while let Err(error) = self.ledger.suppress(list, &addresses, cause).await {
                 self.metrics.ledger_errors.inc();
-                tracing::error!(%error, people = group.len(), "cannot add refused recipients to the suppression list; retrying");
+                tracing::error!(%error, people = addresses.len(), "cannot add refused recipients to the suppression list; retrying");
                 if !reconnect.pause(&self.abort).await {
                     return false;
                 }

@@ -1,5 +1,6 @@
 //! Events report results to the application.
 
+mod consent;
 mod listener;
 mod noted;
 mod prune;

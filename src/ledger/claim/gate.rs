@@ -6,7 +6,8 @@ use chrono::{DateTime, Utc};
 
 use super::content::hash;
 use super::quota::BudgetCharge;
-use crate::domain::notification::{Kind, Notification};
+use crate::domain::notification::Notification;
+use crate::ledger::suppression::SuppressionList;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// The ledger's facts about one notification.
@@ -14,7 +15,7 @@ use crate::ledger::{Ledger, LedgerError, seconds};
 pub struct Snapshot {
     /// A moment before `suppressed` and `superseded` were read.
     pub read_at: Instant,
-    /// The recipient is on the suppression list that the channel obeys.
+    /// The recipient is on the suppression list that the channel obeys. A claim does not read its category's.
     pub suppressed: bool,
     /// A newer notification of its stream was claimed.
     pub superseded: bool,
@@ -78,12 +79,13 @@ pub enum SameText {
 }
 
 impl Ledger {
-    /// Reads suppression, stream position and pauses again. `list` is the suppression list that the channel obeys.
+    /// Reads suppression, stream position and pauses again. `list` is the suppression list that the channel obeys, beside
+    /// the one for all messages.
     pub async fn refresh_snapshot(
         &self,
         snapshot: &mut Snapshot,
         notification: &Notification,
-        list: Option<Kind>,
+        list: Option<SuppressionList<'_>>,
         provider: Option<&str>,
     ) -> Result<(), LedgerError> {
         let recipient = self.list_key().await?.hash(&notification.to);
@@ -93,18 +95,21 @@ impl Ledger {
                 r#"with paused as (
                     select part, name from pause where ended_at is null and coalesce(until > now(), true)
                  )
-                 select exists (select from suppression_under($1, $2)) as "suppressed!",
+                 select exists (select from suppression_under($1, $2))
+                        or $8::text is not null and exists (select from category_suppression
+                            where recipient = $2 and kind = $1 and category = $8) as "suppressed!",
                     exists (select from stream where channel = $3 and name = $4
                         and (seq > $5 or (seq = $5 and taken_by <> $6))) as "superseded!",
                     exists (select from paused where part = 'channel' and name = $3) as "channel_paused!",
                     exists (select from paused where part = 'provider' and name = $7) as "provider_paused!""#,
-                list.map(Kind::as_str),
+                list.map(|list| list.kind.as_str()),
                 &recipient[..],
                 &*notification.channel,
                 notification.stream.as_deref(),
                 notification.seq,
                 notification.id,
                 provider,
+                list.and_then(|list| list.category),
             )
             .fetch_one(connection)
             .await?;

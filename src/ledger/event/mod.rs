@@ -1,5 +1,6 @@
 //! The queue of pending events, in order of change. [`triggers`] write it.
 
+pub mod recipient;
 pub mod triggers;
 pub mod webhook;
 
@@ -267,6 +268,8 @@ impl Ledger {
                  from (
                     select destination, sum(cardinality(ids)) as events, min(at) as since
                     from event group by destination
+                    union all
+                    select destination, count(*), min(at) from recipient_event group by destination
                     union all
                     select 'webhook', count(*), min(at) from webhook_event having count(*) > 0
                  ) each group by destination"#

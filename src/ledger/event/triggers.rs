@@ -19,6 +19,7 @@ const DROP_TRIGGERS: &str = "
     drop trigger if exists events_for_DESTINATION on acceptance;
     drop trigger if exists new_events_for_DESTINATION on entry;
     drop trigger if exists events_for_DESTINATION on entry;
+    delete from event_subscription where destination = 'DESTINATION';
     delete from event_sender where destination = 'DESTINATION'";
 
 const DELETE_BATCH: i64 = 10_000;
@@ -118,6 +119,13 @@ impl Ledger {
                 DELETE_BATCH,
             );
             let noted = noted.execute(&mut *connection).await?.rows_affected();
+            let about_recipients = sqlx::query!(
+                "delete from recipient_event where ctid = any(array(
+                    select ctid from recipient_event where destination = $1 limit $2))",
+                destination.as_str(),
+                DELETE_BATCH,
+            );
+            let noted = noted + about_recipients.execute(&mut *connection).await?.rows_affected();
             if destination != Destination::Webhook {
                 return Ok(noted);
             }

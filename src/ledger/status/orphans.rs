@@ -27,6 +27,8 @@ pub const MAX_ORPHANS: i64 = 10_000;
 pub struct ConfiguredNames {
     /// Its channels.
     pub channels: Vec<String>,
+    /// The channels' categories.
+    pub categories: Vec<String>,
     /// Its outboxes.
     pub outboxes: Vec<String>,
     /// Its providers.
@@ -50,6 +52,7 @@ impl From<&Outline> for ConfiguredNames {
         let channels = || outline.channels.iter();
         Self {
             channels: channels().map(|of| of.name.clone()).collect(),
+            categories: channels().filter_map(|of| of.category.clone()).collect(),
             outboxes: outline.outboxes.clone(),
             providers: outline.providers.clone(),
             channel_providers: channels()
@@ -92,6 +95,9 @@ impl ConfiguredNames {
         let of_channel: HashMap<String, Vec<String>> = channels.collect();
         Self {
             channels: of_channel.keys().cloned().collect(),
+            categories: (config.channels.iter())
+                .filter_map(|of| of.consent.category.as_deref().map(str::to_owned))
+                .collect(),
             outboxes: config
                 .outboxes
                 .iter()

@@ -1,78 +1,154 @@
-//! Suppression changes from receipts that name a recipient but no message.
+//! Suppression changes that providers report. They are ordered by when they happened, not by when they arrive.
+
+use std::collections::{BTreeMap, HashMap};
 
 use chrono::{DateTime, Utc};
+use uuid::Uuid;
 
-use super::SuppressionReason;
+use super::{NewEntry, SuppressionCause, SuppressionList, SuppressionReason};
+use crate::domain::consent::ReportOrigin;
 use crate::domain::notification::Kind;
 use crate::ledger::{Ledger, LedgerError};
 
+const IN_A_RECEIPT: &str = "said in a receipt";
+
+/// A notification whose recipient a receipt suppresses.
+#[derive(Clone, Copy, Debug)]
+pub struct ReceiptSuppression<'a> {
+    /// Its row.
+    pub notification: Uuid,
+    /// Why.
+    pub reason: SuppressionReason,
+    /// The provider that sent the receipt.
+    pub provider: &'a str,
+    /// When it happened, by the provider's clock.
+    pub at: Option<DateTime<Utc>>,
+}
+
+/// A report that names a recipient but no message.
+#[derive(Clone, Copy, Debug)]
+pub struct RecipientReport<'a> {
+    /// Where it came from.
+    pub origin: ReportOrigin<'a>,
+    /// In canonical form.
+    pub address: &'a str,
+    /// When it happened, by the provider's clock. `None`: now.
+    pub at: Option<DateTime<Utc>>,
+    /// An explanation, without the address.
+    pub detail: &'a str,
+}
+
 impl Ledger {
-    /// Adds a canonical address that a provider reported at `at`, unless it was removed after that.
+    /// Adds the recipients of notifications, each to the list that its channel's settings select.
+    ///
+    /// Receipts can be late or redelivered, so a recipient who was removed or opted in after the receipt's time (or else
+    /// after the notification's first delivery report) is not added again.
     /// Safe to retry after an error.
-    pub async fn suppress_reported(
+    pub async fn suppress_recipients(
         &self,
-        kind: Kind,
-        address: &str,
-        reason: SuppressionReason,
-        provider: &str,
-        at: Option<DateTime<Utc>>,
+        reports: &[ReceiptSuppression<'_>],
     ) -> Result<(), LedgerError> {
         let key = self.key_for_entries().await?;
-        self.run(async |connection| {
+        let ids: Vec<Uuid> = reports.iter().map(|one| one.notification).collect();
+        let rows = self.run(async |connection| {
             sqlx::query!(
-                "insert into suppression (kind, recipient, reason, told_by, detail)
-                 select $1, hash, $5, $6, 'said in a receipt'
-                 from suppression_hash($2, $3, $4) as hash
-                 where not exists (select from suppression_past p
-                    where p.kind = $1 and p.recipient = hash and p.until > coalesce($7, now()))
-                 on conflict do nothing",
-                kind.as_str(),
-                address,
-                key.inner(),
-                key.outer(),
-                reason.as_str(),
-                provider,
-                at,
+                r#"select id, channel, recipient, delivery_at,
+                    coalesce(mark->>'kind' = 'email', recipient like '%@%') as "is_email!",
+                    decode(mark->>'erased', 'hex') as erased_hash
+                 from entry, lateral (
+                    select case when recipient = '' then convert_from(content, 'UTF8')::json end as mark) m
+                 where id = any($1)"#,
+                &ids,
             )
-            .execute(connection)
-            .await?;
-            Ok(())
-        })
-        .await
+            .fetch_all(connection)
+            .await
+        });
+        let rows = rows.await?;
+        let rows: HashMap<Uuid, _> = rows.iter().map(|row| (row.id, row)).collect();
+        let mut groups: BTreeMap<_, Vec<NewEntry<'_>>> = BTreeMap::new();
+        for report in reports {
+            let Some(row) = rows.get(&report.notification) else {
+                continue;
+            };
+            let hash = (!row.recipient.is_empty()).then(|| key.hash(&row.recipient));
+            let Some(hash) = hash.or_else(|| row.erased_hash.clone()) else {
+                continue;
+            };
+            let list = SuppressionList {
+                kind: if row.is_email { Kind::Email } else { Kind::Sms },
+                category: self.consent.scope(&row.channel, report.reason),
+            };
+            let group = groups.entry((list, report.reason, report.provider));
+            group.or_default().push(NewEntry {
+                hash,
+                address: None,
+                notification: Some(report.notification),
+                at: report.at,
+                first_report: row.delivery_at,
+            });
+        }
+        for ((list, reason, told_by), entries) in groups {
+            let cause = SuppressionCause {
+                reason,
+                told_by,
+                detail: IN_A_RECEIPT,
+            };
+            self.add_entries(list, cause, &entries).await?;
+        }
+        Ok(())
     }
 
-    /// Removes a canonical address if this provider added it before `at`.
-    /// Safe to retry after an error.
+    /// Adds a recipient, unless they were removed or opted in since. Safe to retry after an error.
+    pub async fn suppress_reported(
+        &self,
+        report: RecipientReport<'_>,
+        reason: SuppressionReason,
+    ) -> Result<(), LedgerError> {
+        let entries = [NewEntry {
+            hash: self.key_for_entries().await?.hash(report.address),
+            address: Some(report.address),
+            at: report.at,
+            ..NewEntry::default()
+        }];
+        let cause = SuppressionCause {
+            reason,
+            told_by: report.origin.provider,
+            detail: report.detail,
+        };
+        for category in self.consent.opt_out_scopes(report.origin, reason) {
+            let list = SuppressionList {
+                kind: report.origin.kind,
+                category,
+            };
+            self.add_entries(list, cause, &entries).await?;
+        }
+        Ok(())
+    }
+
+    /// Records an opt-in, which lifts what the same provider reported before it. An entry stays while it has another
+    /// cause. Safe to retry after an error.
     pub async fn unsuppress_reported(
         &self,
-        kind: Kind,
-        address: &str,
-        provider: &str,
-        at: Option<DateTime<Utc>>,
+        report: RecipientReport<'_>,
     ) -> Result<(), LedgerError> {
-        let key = self.list_key().await?;
-        self.run(async |connection| {
-            sqlx::query!(
-                "with gone as (
-                    delete from suppression
-                    where kind = $1 and recipient = suppression_hash($2, $3, $4)
-                        and told_by = $5 and reason <> 'by_hand' and since <= coalesce($6, now())
-                    returning *
-                 )
-                 insert into suppression_past
-                    (kind, recipient, reason, told_by, detail, since, removed_by, why)
-                 select kind, recipient, reason, told_by, detail, since, $5, 'said in a receipt' from gone",
-                kind.as_str(),
-                address,
-                key.inner(),
-                key.outer(),
-                provider,
-                at,
-            )
-            .execute(connection)
+        let hash = self.key_for_entries().await?.hash(report.address);
+        for category in self.consent.opt_in_scopes(report.origin) {
+            self.run(async |connection| {
+                sqlx::query_scalar!(
+                    "select record_opt_in($1, $2, $3, $4, $5, $6, $7)",
+                    report.origin.kind.as_str(),
+                    category.unwrap_or_default(),
+                    report.origin.provider,
+                    report.detail,
+                    &hash[..],
+                    report.address,
+                    report.at,
+                )
+                .fetch_one(connection)
+                .await
+            })
             .await?;
-            Ok(())
-        })
-        .await
+        }
+        Ok(())
     }
 }

@@ -224,17 +224,16 @@ impl Ledger {
         );
         let fits = self.run(async |connection| {
             sqlx::query_scalar!(
-                r#"select not exists (select from suppression)
-                    or not exists (select from suppression_fit where hash <> $1) as "fits!""#,
+                r#"select not exists (select from suppression_fit where hash <> $1) as "fits!""#,
                 key.fingerprint(),
             )
             .fetch_one(connection)
             .await
         });
-        match fits.await? {
-            true => Ok(key),
-            false => Err(LedgerError::SuppressionKeyMismatch),
+        if !fits.await? {
+            self.require_empty_list().await?;
         }
+        Ok(key)
     }
 
     /// The key for new entries. Records its fingerprint, replacing an earlier one if the list is empty.
@@ -245,6 +244,7 @@ impl Ledger {
                 sqlx::query!(
                     "with others as (
                         delete from suppression_fit where hash <> $1 and not exists (select from suppression)
+                            and not exists (select from category_suppression)
                      )
                      insert into suppression_fit
                         select $1 where not exists (select from suppression_fit where hash = $1)",
@@ -275,7 +275,7 @@ impl Ledger {
     /// read them.
     async fn require_empty_list(&self) -> Result<(), LedgerError> {
         let entries = self.run(async |connection| {
-            sqlx::query_scalar!(r#"select exists (select from suppression) as "some!""#)
+            sqlx::query_scalar!(r#"select exists (select from suppression) or exists (select from category_suppression) as "some!""#)
                 .fetch_one(connection)
                 .await
         });

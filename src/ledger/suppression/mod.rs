@@ -1,43 +1,40 @@
-//! The suppression list: recipients who get no more messages, per kind of channel.
+//! The suppression lists: recipients who get no more messages of a kind, or of one category of it.
 //!
-//! Entries come from provider refusals, receipts and operators. The claim statements check the list through the SQL
-//! function `suppression_of`. It stores keyed hashes, so only a known address can be looked up.
+//! Entries come from provider refusals, receipts, unsubscribe links, applications and operators. The claim statements
+//! check the list for all messages through the SQL function `suppression_of`, and the send gate checks the category's.
+//! The lists store keyed hashes, so only a known address can be looked up.
 
 pub(crate) mod from_receipts;
 pub(crate) mod key;
+pub(crate) mod unsubscribe;
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
+pub use self::from_receipts::{ReceiptSuppression, RecipientReport};
 use super::control::bulk_action::BulkAction;
 use super::{Ledger, LedgerError};
+use crate::domain::consent::ConsentRules;
+pub use crate::domain::consent::SuppressionReason;
 use crate::domain::notification::Kind;
 
-/// Why a recipient is on the list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SuppressionReason {
-    /// The recipient opted out, according to a provider's refusal or receipt.
-    OptedOut,
-    /// The recipient reported a message as spam.
-    Complained,
-    /// The address does not exist, or permanently rejects messages.
-    Bounced,
-    /// An operator added it.
-    ByHand,
+/// One list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SuppressionList<'a> {
+    /// SMS or email.
+    pub kind: Kind,
+    /// `None`: all messages of the kind.
+    pub category: Option<&'a str>,
 }
 
-impl SuppressionReason {
-    /// The name used in the ledger.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::OptedOut => "opted_out",
-            Self::Complained => "complained",
-            Self::Bounced => "bounced",
-            Self::ByHand => "by_hand",
+impl From<Kind> for SuppressionList<'_> {
+    fn from(kind: Kind) -> Self {
+        Self {
+            kind,
+            category: None,
         }
     }
 }
@@ -53,22 +50,25 @@ pub struct SuppressionCause<'a> {
     pub detail: &'a str,
 }
 
-/// A notification whose recipient a receipt suppresses.
-#[derive(Clone, Copy, Debug)]
-pub struct ReceiptSuppression<'a> {
-    /// Its row.
-    pub notification: Uuid,
-    /// Why.
-    pub reason: SuppressionReason,
-    /// The provider that sent the receipt.
-    pub provider: &'a str,
-    /// When it happened, by the provider's clock.
-    pub at: Option<DateTime<Utc>>,
+/// A recipient to add.
+#[derive(Default)]
+struct NewEntry<'a> {
+    hash: Vec<u8>,
+    /// For the event, which otherwise has the notification's recipient.
+    address: Option<&'a str>,
+    notification: Option<Uuid>,
+    /// When the recipient opted out. `None`: now.
+    at: Option<DateTime<Utc>>,
+    /// The time of the notification's first delivery report.
+    first_report: Option<DateTime<Utc>>,
 }
 
 /// A current or past entry of the list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SuppressionEntry {
+    /// `None`: it applies to all messages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub category: Option<String>,
     /// See [`SuppressionReason::as_str`].
     pub reason: String,
     /// The provider or operator who added it.
@@ -88,11 +88,14 @@ pub struct SuppressionEntry {
     pub now: DateTime<Utc>,
 }
 
-/// The current entries with the same kind, reason and source.
+/// The current entries with the same list, reason and source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SuppressionGroup {
     /// The kind of channel.
     pub kind: String,
+    /// `None`: they apply to all messages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub category: Option<String>,
     /// See [`SuppressionReason::as_str`].
     pub reason: String,
     /// The provider or operator who added them.
@@ -109,144 +112,117 @@ pub struct SuppressionGroup {
 }
 
 impl Ledger {
-    /// Adds canonical addresses for every channel of a kind. Returns how many were new; existing entries keep their
-    /// reason.
+    /// Sets the rules that select the list for a provider's report. Without them, it applies to all messages.
+    #[must_use]
+    pub fn with_consent(mut self, rules: ConsentRules) -> Self {
+        self.consent = Arc::new(rules);
+        self
+    }
+
+    /// The rules set by [`Ledger::with_consent`].
+    #[must_use]
+    pub fn consent(&self) -> &ConsentRules {
+        &self.consent
+    }
+
+    /// Adds canonical addresses to a list. Returns how many were new; existing entries keep their reason.
     ///
-    /// Once this returns, nothing more is claimed for them. Requests in flight continue.
+    /// Once this returns, nothing more is claimed or passes the gate for them. Requests in flight continue.
     /// Safe to retry after an error.
-    pub async fn suppress(
+    pub async fn suppress<'l>(
         &self,
-        kind: Kind,
+        list: impl Into<SuppressionList<'l>>,
         addresses: &[String],
         cause: SuppressionCause<'_>,
     ) -> Result<u64, LedgerError> {
+        let list = list.into();
         let key = self.key_for_entries().await?;
-        self.run(async |connection| {
-            // Sorted, so that overlapping batches cannot deadlock.
-            let added = sqlx::query!(
-                "insert into suppression (kind, recipient, reason, told_by, detail)
-                 select $1, suppression_hash(address, $3, $4) as hash, $5, $6, $7
-                 from unnest($2::text[]) as address
-                 order by hash
-                 on conflict do nothing",
-                kind.as_str(),
-                addresses,
-                key.inner(),
-                key.outer(),
+        let mut entries = Vec::with_capacity(addresses.len());
+        for address in addresses {
+            entries.push(NewEntry {
+                hash: key.hash(address),
+                address: Some(address),
+                ..NewEntry::default()
+            });
+        }
+        self.add_entries(list, cause, &entries).await
+    }
+
+    async fn add_entries(
+        &self,
+        list: SuppressionList<'_>,
+        cause: SuppressionCause<'_>,
+        entries: &[NewEntry<'_>],
+    ) -> Result<u64, LedgerError> {
+        let hashes: Vec<Vec<u8>> = entries.iter().map(|one| one.hash.clone()).collect();
+        let addresses: Vec<Option<&str>> = entries.iter().map(|one| one.address).collect();
+        let notifications: Vec<_> = entries.iter().map(|one| one.notification).collect();
+        let times: Vec<_> = entries.iter().map(|one| one.at).collect();
+        let first_reports: Vec<_> = entries.iter().map(|one| one.first_report).collect();
+        let added = self.run(async |connection| {
+            sqlx::query_scalar!(
+                r#"select add_suppressions($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) as "added!""#,
+                list.kind.as_str(),
+                list.category.unwrap_or_default(),
                 cause.reason.as_str(),
                 cause.told_by,
                 cause.detail,
+                &hashes,
+                &addresses as &[Option<&str>],
+                &notifications as &[Option<Uuid>],
+                &times as &[Option<DateTime<Utc>>],
+                &first_reports as &[Option<DateTime<Utc>>],
             )
-            .execute(connection)
-            .await?;
-            Ok(added.rows_affected())
-        })
-        .await
+            .fetch_one(connection)
+            .await
+        });
+        Ok(added.await?.unsigned_abs())
     }
 
-    /// Adds the recipients of notifications, as receipts demand.
-    ///
-    /// Receipts can be redelivered, so a recipient who was removed after the receipt's time (or else after the
-    /// notification's first delivery report) is not added again.
-    /// Safe to retry after an error.
-    pub async fn suppress_recipients(
-        &self,
-        barred: &[ReceiptSuppression<'_>],
-    ) -> Result<(), LedgerError> {
-        let key = self.key_for_entries().await?;
-        let ids: Vec<Uuid> = barred.iter().map(|one| one.notification).collect();
-        let reasons: Vec<&str> = barred.iter().map(|one| one.reason.as_str()).collect();
-        let providers: Vec<&str> = barred.iter().map(|one| one.provider).collect();
-        let ats: Vec<Option<DateTime<Utc>>> = barred.iter().map(|one| one.at).collect();
-        self.run(async |connection| {
-            sqlx::query!(
-                "insert into suppression (kind, recipient, reason, told_by, detail)
-                 select a.kind, a.hash, u.reason, u.provider, 'said in a receipt'
-                 from unnest($1::uuid[], $2::text[], $3::text[], $4::timestamptz[])
-                    as u(id, reason, provider, at)
-                 join entry n on n.id = u.id
-                 cross join lateral (
-                    select case when n.recipient like '%@%' then 'email' else 'sms' end as kind,
-                        suppression_hash(n.recipient, $5, $6) as hash
-                    where n.recipient <> ''
-                    union all
-                    -- Their data was erased, and the hash is the one that the list has.
-                    select mark->>'kind', decode(mark->>'erased', 'hex')
-                    from (select convert_from(n.content, 'UTF8')::json as mark where n.recipient = '') m
-                    where mark->>'erased' is not null) a
-                 where not exists (select from suppression_past p
-                    where p.kind = a.kind and p.recipient = a.hash and p.until > coalesce(u.at, n.delivery_at))
-                 order by a.kind, a.hash
-                 on conflict do nothing",
-                &ids,
-                &reasons as &[&str],
-                &providers as &[&str],
-                &ats as &[Option<DateTime<Utc>>],
-                key.inner(),
-                key.outer(),
-            )
-            .execute(connection)
-            .await?;
-            Ok(())
-        })
-        .await
-    }
-
-    /// Removes canonical addresses, and records who did so and why. Returns how many were on the list. Suppressed
+    /// Removes canonical addresses from a list, and records who did so and why. Returns how many were on it. Suppressed
     /// notifications stay suppressed; new ones are sent.
     /// Safe to retry after an error.
     pub async fn unsuppress(
         &self,
-        kind: Kind,
+        list: SuppressionList<'_>,
         addresses: &[String],
         action: &BulkAction,
     ) -> Result<u64, LedgerError> {
         let key = self.list_key().await?;
-        self.run(async |connection| {
-            let removed = sqlx::query_scalar!(
-                r#"with asked as (
-                    select suppression_hash(address, $3, $4) as hash
-                    from unnest($2::text[]) as address
-                 ), gone as (
-                    delete from suppression s using asked
-                    where s.kind = $1 and s.recipient = asked.hash
-                    returning s.*
-                 ), noted as (
-                    insert into suppression_past
-                        (kind, recipient, reason, told_by, detail, since, removed_by, why)
-                    select kind, recipient, reason, told_by, detail, since, $5, $6 from gone
-                    returning id
-                 )
-                 select count(*) as "lines!"
-                 from noted, record_bulk_lines($7, 'suppression_past', array(select id from noted))"#,
-                kind.as_str(),
-                addresses,
-                key.inner(),
-                key.outer(),
+        let hashes: Vec<Vec<u8>> = addresses.iter().map(|to| key.hash(to)).collect();
+        let removed = self.run(async |connection| {
+            sqlx::query_scalar!(
+                r#"select cardinality(ids)::bigint as "lines!"
+                 from remove_suppressions($1, $2, $3, $4, false, $5, $6) ids,
+                    record_bulk_lines($7, 'suppression_past', ids)"#,
+                list.kind.as_str(),
+                list.category.unwrap_or_default(),
                 action.actor,
                 action.reason,
+                &hashes,
+                addresses,
                 action.param(),
             )
             .fetch_one(connection)
-            .await?;
-            Ok(removed.unsigned_abs())
-        })
-        .await
+            .await
+        });
+        Ok(removed.await?.unsigned_abs())
     }
 
-    /// How many of these canonical addresses are on the list, as a claim would find them.
-    pub async fn count_suppressed(
+    /// How many of these canonical addresses are on a list.
+    pub async fn count_suppressed<'l>(
         &self,
-        kind: Kind,
+        list: impl Into<SuppressionList<'l>>,
         addresses: &[String],
     ) -> Result<u64, LedgerError> {
+        let list = list.into();
         let key = self.list_key().await?;
-        let hashes: BTreeSet<Vec<u8>> = addresses.iter().map(|to| key.hash(to)).collect();
-        let hashes: Vec<Vec<u8>> = hashes.into_iter().collect();
+        let hashes: Vec<Vec<u8>> = addresses.iter().map(|to| key.hash(to)).collect();
         let count = self.run(async |connection| {
             sqlx::query_scalar!(
-                r#"select count(*) as "count!" from suppression where kind = $1 and recipient = any($2)"#,
-                kind.as_str(),
+                r#"select count(*) as "count!" from suppression_entries($1, $2, $3)"#,
+                list.kind.as_str(),
+                list.category.unwrap_or_default(),
                 &hashes,
             )
             .fetch_one(connection)
@@ -265,7 +241,7 @@ impl Ledger {
         .await
     }
 
-    /// The entries of a canonical address: the current one, if any, then past ones, newest first.
+    /// The entries of a canonical address: the current ones, then past ones, newest first.
     pub async fn suppression_of(
         &self,
         kind: Kind,
@@ -276,13 +252,26 @@ impl Ledger {
             let rows = sqlx::query!(
                 r#"select reason as "reason!", told_by as "told_by!", detail as "detail!",
                     since as "since!", null::timestamptz as until, null as removed_by, null as why,
-                    now() as "now!"
+                    now() as "now!", null as category
                  from suppression_of($1, $2, $3, $4)
                  union all
-                 select reason, told_by, detail, since, until, removed_by, why, now()
-                 from suppression_past
+                 select reason, told_by, detail, since, null, null, null, now(), category
+                 from category_suppression
                  where kind = $1 and recipient = suppression_hash($2, $3, $4)
-                 order by until desc nulls first"#,
+                 union all
+                 select reason, told_by, detail, since, until, removed_by, why, now(),
+                    nullif(split_part(kind, ':', 2), '')
+                 from suppression_past
+                 where split_part(kind, ':', 1) = $1 and recipient = suppression_hash($2, $3, $4)
+                    -- The index begins with the kind, so the kinds are found first, one probe for each.
+                    and kind = any(array(
+                        with recursive kinds (name) as (
+                            select min(kind) from suppression_past
+                            union all
+                            select (select min(kind) from suppression_past where kind > name)
+                            from kinds where name is not null)
+                        select name from kinds))
+                 order by until desc nulls first, category nulls first"#,
                 kind.as_str(),
                 address,
                 key.inner(),
@@ -291,6 +280,7 @@ impl Ledger {
             .fetch_all(connection)
             .await?;
             let entries = rows.into_iter().map(|row| SuppressionEntry {
+                category: row.category,
                 reason: row.reason,
                 told_by: row.told_by,
                 detail: row.detail,
@@ -305,15 +295,19 @@ impl Ledger {
         .await
     }
 
-    /// Counts the current entries by kind, reason and source.
+    /// Counts the current entries by list, reason and source.
     pub async fn suppressions(&self) -> Result<Vec<SuppressionGroup>, LedgerError> {
         self.run(async |connection| {
             sqlx::query_as!(
                 SuppressionGroup,
-                r#"select kind, reason, told_by, count(*) as "people!", min(since) as "first!",
-                    max(since) as "last!", now() as "now!"
-                 from suppression group by kind, reason, told_by
-                 order by kind, count(*) desc, reason, told_by"#,
+                r#"select kind as "kind!", category, reason as "reason!", told_by as "told_by!",
+                    count(*) as "people!", min(since) as "first!", max(since) as "last!", now() as "now!"
+                 from (
+                    select kind, null as category, reason, told_by, since from suppression
+                    union all
+                    select kind, category, reason, told_by, since from category_suppression) entries
+                 group by kind, category, reason, told_by
+                 order by kind, category nulls first, count(*) desc, reason, told_by"#,
             )
             .fetch_all(connection)
             .await

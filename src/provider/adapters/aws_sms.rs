@@ -151,6 +151,14 @@ impl Adapter for AwsSms {
     ) -> Result<WebhookAction, WebhookError> {
         let topic = self.topic.as_ref().ok_or(WebhookError::NotConfigured)?;
         topic.receipts(webhook, responses, |message| {
+            if let Ok(text) = serde_json::from_str::<AwsInbound>(message) {
+                let (id, to) = (
+                    text.inbound_message_id.as_deref(),
+                    text.destination_number.as_deref(),
+                );
+                let text = InboundText::new(id, &text.origination_number, to, &text.message_body);
+                return Ok(vec![inbound(text, None)]);
+            }
             let event: AwsSmsEvent = serde_json::from_str(message)
                 .map_err(|_| WebhookError::InvalidPayload("not an SMS event".into()))?;
             Ok(event.receipt().into_iter().collect())
@@ -166,6 +174,16 @@ impl AwsSms {
             .header(TARGET, HeaderValue::from_static(target));
         self.aws.signed(request)
     }
+}
+
+/// The payload of two-way SMS.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AwsInbound {
+    inbound_message_id: Option<String>,
+    origination_number: String,
+    destination_number: Option<String>,
+    message_body: String,
 }
 
 #[derive(Deserialize)]

@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 use serde_json::Value;
 
+use crate::domain::consent::InboundText;
 use crate::domain::error_code;
 use crate::domain::log_record::LogRecord;
 use crate::domain::receipt::{Delivery, Receipt, ReceiptScope};
@@ -19,6 +20,15 @@ pub(super) fn status_receipt(delivery: Delivery, code: &str) -> Receipt {
         text: String::new(),
         error_code: has_failed.then(|| error_code::clean(code)).flatten(),
         beyond: ReceiptScope::Nothing,
+    }
+}
+
+/// An inbound text. It names no notification, so its delivery status is never used.
+pub(super) fn inbound(text: InboundText, at: Option<DateTime<Utc>>) -> Receipt {
+    Receipt {
+        at,
+        beyond: ReceiptScope::Inbound(Box::new(text)),
+        ..status_receipt(Delivery::Accepted, "")
     }
 }
 

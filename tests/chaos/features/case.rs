@@ -26,7 +26,7 @@ const FACTORS: &[&[&str]] = &[
     &["", "cancel", "delete"],
     &["", "bulk-cancel"],
     &["", "bulk-resend", "bulk-close"],
-    &["", "opt-out"],
+    &["", "opt-out", "category-opt-out"],
     &["", "forget"],
     &["", "reschedule"],
     &["", "per-recipient", "budget"],
@@ -147,6 +147,10 @@ impl Case {
                 &format!("per_recipient = \"{PER_RECIPIENT}/d\""),
             ),
             ("budget", "budget = \"6/2s\""),
+            (
+                "category-opt-out",
+                "category = \"news\"\ncomplaint_scope = \"category\"",
+            ),
         ] {
             if self.has(level) {
                 channel = channel.line(line);

@@ -19,13 +19,14 @@ use super::workload::{LATE_STREAMS, Workload};
 const INTERRUPTION: Millis = 6000;
 
 /// Levels that are single commands, and how often each runs.
-const COMMANDS: [(&str, usize); 7] = [
+const COMMANDS: [(&str, usize); 8] = [
     ("cancel", 3),
     ("delete", 6),
     ("bulk-cancel", 1),
     ("bulk-resend", 2),
     ("bulk-close", 1),
     ("opt-out", 2),
+    ("category-opt-out", 2),
     ("forget", 2),
 ];
 
@@ -82,7 +83,7 @@ impl Operator<'_> {
             "bulk-cancel" => self.cancel_campaign(message.campaign()).await,
             "bulk-resend" => self.decide("--resend", &Fact::Resending).await,
             "bulk-close" => self.decide("--close", &Fact::MayEnd(Unconfirmed)).await,
-            "opt-out" => self.opt_out(message.recipient).await,
+            "opt-out" | "category-opt-out" => self.opt_out(message.recipient).await,
             "forget" => self.forget(message.recipient % LATE_STREAMS).await,
             _ => unreachable!("{level} is not a command"),
         }
@@ -200,6 +201,11 @@ impl Operator<'_> {
                 self.first_provider
                     .post_receipt("SpamComplaint", record)
                     .await
+            }
+            None if case.has("category-opt-out") => {
+                self.change(&format!("suppress add {address} --category news"))
+                    .await
+                    .0
             }
             None => self.change(&format!("suppress add {address}")).await.0,
         };

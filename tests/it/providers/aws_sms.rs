@@ -184,3 +184,26 @@ async fn only_an_event_tells_what_became_of_a_text_whose_answer_aws_lost() {
     let receipt = hear("TEXT_DELIVERED", json!({ "campaign": "spring" })).await;
     assert_eq!(receipt.expect("a receipt").reference, None);
 }
+
+#[tokio::test]
+async fn an_inbound_text_from_aws_has_its_sender_keyword_and_time() {
+    let account = Account::open(aws, SETTINGS).await;
+    let event = event(&json!({ "originationNumber": "+442079460018", "messageBody": "Stop" }));
+    let now = std::time::SystemTime::now();
+    let receipts = account
+        .post_and_ask(now, &event, &mut Vec::new())
+        .await
+        .unwrap();
+    let nuncio::domain::receipt::ReceiptScope::Inbound(text) = &receipts[0].beyond else {
+        panic!("{receipts:?}");
+    };
+    assert_eq!(
+        (receipts.len(), &*text.from, text.keyword),
+        (
+            1,
+            "+442079460018",
+            Some(nuncio::domain::consent::Keyword::Stop)
+        )
+    );
+    assert!(receipts[0].at.is_some());
+}

@@ -188,3 +188,25 @@ async fn infobips_reports_count_with_user_and_password_and_come_in_batches() {
     let unreadable = account.post("", &[RIGHT], "{}");
     assert!(matches!(unreadable, Err(WebhookError::InvalidPayload(_))));
 }
+
+#[tokio::test]
+async fn an_inbound_text_from_infobip_has_its_sender_keyword_and_time() {
+    let account = Account::open(infobip, SETTINGS).await;
+    let body = json!({ "results": [{
+        "messageId": "8", "from": "442079460018", "to": "15550001111", "text": "Stop",
+        "receivedAt": "2026-03-02T09:14:06.000+0000"
+    }] });
+    let receipts = account.post("", &[RIGHT], &body.to_string()).unwrap();
+    let nuncio::domain::receipt::ReceiptScope::Inbound(text) = &receipts[0].beyond else {
+        panic!("{receipts:?}");
+    };
+    assert_eq!(
+        (receipts.len(), &*text.from, text.keyword),
+        (
+            1,
+            "442079460018",
+            Some(nuncio::domain::consent::Keyword::Stop)
+        )
+    );
+    assert_eq!(receipts[0].at, "2026-03-02T09:14:06Z".parse().ok());
+}

@@ -188,3 +188,29 @@ async fn only_a_signed_receipt_tells_what_became_of_a_text_whose_answer_vonage_l
     let unreadable: Result<Vec<Receipt>, _> = account.post("", &json, &Value::Null.to_string());
     assert!(matches!(unreadable, Err(WebhookError::InvalidPayload(_))));
 }
+
+#[tokio::test]
+async fn an_inbound_text_from_vonage_has_its_sender_keyword_and_time() {
+    let account = Account::open(vonage, SETTINGS).await;
+    let fields = [
+        ("msisdn", "442079460018"),
+        ("text", "Stop"),
+        ("message-timestamp", "2026-03-02 09:14:06 +0000"),
+    ];
+    let body = json!(signed(SystemTime::now(), &fields)).to_string();
+    let receipts = account
+        .post("", &[("content-type", "application/json")], &body)
+        .unwrap();
+    let nuncio::domain::receipt::ReceiptScope::Inbound(text) = &receipts[0].beyond else {
+        panic!("{receipts:?}");
+    };
+    assert_eq!(
+        (receipts.len(), &*text.from, text.keyword),
+        (
+            1,
+            "442079460018",
+            Some(nuncio::domain::consent::Keyword::Stop)
+        )
+    );
+    assert_eq!(receipts[0].at, "2026-03-02T09:14:06Z".parse().ok());
+}

@@ -3,6 +3,7 @@
 mod again;
 mod barred;
 mod beyond;
+mod consent;
 mod gateway;
 mod listener;
 mod order;

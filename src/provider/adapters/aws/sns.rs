@@ -16,7 +16,7 @@ use serde::Deserialize;
 use url::Url;
 use x509_parser::pem::parse_x509_pem;
 
-use crate::domain::receipt::Receipt;
+use crate::domain::receipt::{Receipt, ReceiptScope};
 use crate::provider::settings::CommonSettings;
 use crate::provider::webhook::{self, WebhookAction, WebhookError, WebhookRequest};
 use crate::provider::{Request, Response};
@@ -104,7 +104,16 @@ impl SnsTopic {
         *self.key.lock().unwrap_or_else(PoisonError::into_inner) =
             Some((posted.signing_cert_url.clone(), key));
         match (&*posted.kind, responses.get(1)) {
-            ("Notification", _) => read(&posted.message).map(WebhookAction::Receipts),
+            ("Notification", _) => {
+                let mut receipts = read(&posted.message)?;
+                for receipt in &mut receipts {
+                    // An inbound text has no time of its own.
+                    if matches!(receipt.beyond, ReceiptScope::Inbound(_)) {
+                        receipt.at = posted.timestamp.parse().ok();
+                    }
+                }
+                Ok(WebhookAction::Receipts(receipts))
+            }
             ("SubscriptionConfirmation", None) => posted.confirmation(),
             ("SubscriptionConfirmation", Some(response)) if !response.is_success() => {
                 Err(WebhookError::FetchFailed(response.status))

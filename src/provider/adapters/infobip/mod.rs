@@ -293,6 +293,7 @@ impl Adapter for Infobip {
         expected.check(webhook.headers)?;
         let report: InfobipReport<'_> = webhook.json()?;
         let receipts = parse_events(&report.results).filter_map(receipts::parse);
-        Ok(WebhookAction::of(receipts))
+        let texts = parse_events(&report.results).map(receipts::InfobipInbound::receipt);
+        Ok(WebhookAction::of(receipts.chain(texts)))
     }
 }

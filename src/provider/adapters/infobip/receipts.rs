@@ -1,4 +1,4 @@
-//! Infobip's delivery reports.
+//! Infobip's delivery reports and inbound texts.
 
 use super::{DELIVERED, DUPLICATE_ID, EXPIRED, InfobipMessage, PENDING, REJECTED, UNDELIVERABLE};
 use crate::provider::adapters::paging::Timestamp;
@@ -40,4 +40,27 @@ pub(super) fn parse_status(message: &InfobipMessage<'_>) -> Option<Receipt> {
         },
         ..status_receipt(delivery, code.unwrap_or(&status.name))
     })
+}
+
+/// An inbound text. A report has no `receivedAt`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct InfobipInbound {
+    message_id: Option<String>,
+    from: String,
+    to: Option<String>,
+    text: String,
+    received_at: String,
+}
+
+impl InfobipInbound {
+    pub(super) fn receipt(self) -> Receipt {
+        let text = InboundText::new(
+            self.message_id.as_deref(),
+            &self.from,
+            self.to.as_deref(),
+            &self.text,
+        );
+        inbound(text, Timestamp::parse(&self.received_at).map(|at| at.0))
+    }
 }

@@ -1,4 +1,4 @@
-//! Twilio's status callbacks and their signatures.
+//! Twilio's status callbacks and inbound texts, and their signatures.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -6,6 +6,7 @@ use ring::hmac;
 use secrecy::{ExposeSecret, SecretString};
 use url::{Position, Url};
 
+use crate::domain::consent::Keyword;
 use crate::provider::adapters::prelude::*;
 
 pub(super) fn parse(url: &Url, fields: &[(String, String)]) -> Option<Receipt> {
@@ -14,6 +15,18 @@ pub(super) fn parse(url: &Url, fields: &[(String, String)]) -> Option<Receipt> {
             .iter()
             .find_map(|(name, value)| (name == wanted).then_some(&**value))
     };
+    if field("SmsStatus").or(field("MessageStatus")) == Some("received") {
+        let body = field("Body").unwrap_or_default();
+        let mut text = InboundText::new(field("MessageSid"), field("From")?, field("To"), body);
+        // Advanced Opt-Out also knows the account's own keywords.
+        match field("OptOutType") {
+            Some("STOP") => text.keyword = Some(Keyword::Stop),
+            Some("START") => text.keyword = Some(Keyword::Start),
+            Some(_) | None => {}
+        }
+        text.response_xml = Some("<Response></Response>");
+        return Some(inbound(text, None));
+    }
     let mut query = url.query_pairs();
     let reference = query.find_map(|(name, value)| (name == REFERENCE).then_some(value));
     let receipt = Receipt {

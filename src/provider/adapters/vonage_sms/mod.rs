@@ -7,7 +7,7 @@ mod listing;
 
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, NaiveDateTime, Utc};
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value;
 use url::{Url, form_urlencoded};
@@ -190,6 +190,15 @@ fn check(fields: &BTreeMap<String, String>, secret: &SecretString) -> Result<(),
 
 fn receipt(fields: &BTreeMap<String, String>) -> Option<Receipt> {
     let field = |name| fields.get(name).map(String::as_str);
+    if let (None, Some(body)) = (field("status"), field("text")) {
+        let mut text = InboundText::new(field("messageId"), field("msisdn")?, field("to"), body);
+        // One part of a longer text.
+        text.keyword = text.keyword.filter(|_| field("concat-ref").is_none());
+        // In UTC, with or without an offset.
+        let at = field("message-timestamp")
+            .and_then(|at| NaiveDateTime::parse_and_remainder(at, "%Y-%m-%d %H:%M:%S").ok());
+        return Some(inbound(text, at.map(|(at, _)| at.and_utc())));
+    }
     let at = field("timestamp").and_then(|seconds| seconds.parse().ok());
     let reference = field("client-ref").and_then(|text| text.parse().ok());
     // Each segment has its own id, which must not look like a duplicate message.

@@ -1,0 +1,316 @@
+//! Consent: which messages an opt-out applies to, and the keywords of inbound texts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use url::Url;
+
+use super::notification::Kind;
+
+/// The keywords of the FCC's rule and of the major providers, without spaces and punctuation.
+const STOP_WORDS: &[&str] = &[
+    "STOP",
+    "STOPALL",
+    "UNSUBSCRIBE",
+    "CANCEL",
+    "END",
+    "QUIT",
+    "REVOKE",
+    "OPTOUT",
+    "REMOVE",
+    "ARRET",
+    "ARRÊT",
+    "TD",
+];
+
+/// Without YES, which usually answers a question.
+const START_WORDS: &[&str] = &["START", "UNSTOP"];
+
+/// Why a recipient is on the suppression list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SuppressionReason {
+    /// The recipient opted out, by STOP or by unsubscribing.
+    OptedOut,
+    /// The recipient reported a message as spam.
+    Complained,
+    /// The address does not exist, or permanently rejects messages.
+    Bounced,
+    /// An operator or an application added it.
+    ByHand,
+}
+
+impl SuppressionReason {
+    /// The name used in the ledger.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::OptedOut => "opted_out",
+            Self::Complained => "complained",
+            Self::Bounced => "bounced",
+            Self::ByHand => "by_hand",
+        }
+    }
+}
+
+/// A channel's consent settings.
+#[derive(Clone, Debug, Default)]
+pub struct Consent {
+    /// The category of its messages.
+    pub category: Option<Arc<str>>,
+    /// A complaint applies only to the category.
+    pub limits_complaints: bool,
+    /// A STOP applies only to the category.
+    pub limits_stop: bool,
+    /// With `one_click_unsubscribe`: the URL to which a token is appended.
+    pub unsubscribe_url: Option<Url>,
+}
+
+impl Consent {
+    /// The category to which a report about one of the channel's messages applies. `None`: all messages.
+    #[must_use]
+    pub fn scope(&self, kind: Kind, reason: SuppressionReason) -> Option<&str> {
+        let is_limited = match reason {
+            SuppressionReason::OptedOut => kind == Kind::Email || self.limits_stop,
+            SuppressionReason::Complained => self.limits_complaints,
+            SuppressionReason::Bounced | SuppressionReason::ByHand => false,
+        };
+        self.category.as_deref().filter(|_| is_limited)
+    }
+}
+
+/// What attributes a provider's report to a channel.
+#[derive(Clone, Debug)]
+pub struct ChannelConsent {
+    /// The channel's name.
+    pub name: Arc<str>,
+    /// Its kind.
+    pub kind: Kind,
+    /// The name of each of its providers, with the default sender there.
+    pub senders: Vec<(Arc<str>, Option<String>)>,
+    /// Whether it also sends to suppressed recipients.
+    pub ignores_suppression: bool,
+    /// Its settings.
+    pub consent: Consent,
+}
+
+/// Where a report that names no message came from.
+#[derive(Clone, Copy, Debug)]
+pub struct ReportOrigin<'a> {
+    /// SMS or email.
+    pub kind: Kind,
+    /// The provider.
+    pub provider: &'a str,
+    /// For an inbound text: our number.
+    pub number: Option<&'a str>,
+}
+
+/// The consent settings of all channels. A report that cannot be attributed applies to all messages.
+#[derive(Clone, Debug, Default)]
+pub struct ConsentRules(pub Vec<ChannelConsent>);
+
+impl ConsentRules {
+    /// The configured categories.
+    #[must_use]
+    pub fn categories(&self) -> BTreeSet<&str> {
+        let channels = self.0.iter();
+        channels
+            .filter_map(|one| one.consent.category.as_deref())
+            .collect()
+    }
+
+    /// [`Consent::scope`] of a channel.
+    #[must_use]
+    pub fn scope(&self, channel: &str, reason: SuppressionReason) -> Option<&str> {
+        let channel = self.0.iter().find(|one| *one.name == *channel)?;
+        channel.consent.scope(channel.kind, reason)
+    }
+
+    /// The scopes of an opt-out that names no message: those of every channel that it may refer to.
+    #[must_use]
+    pub fn opt_out_scopes(
+        &self,
+        origin: ReportOrigin<'_>,
+        reason: SuppressionReason,
+    ) -> BTreeSet<Option<&str>> {
+        let channels = self.candidates(origin).into_iter();
+        let channels = channels.filter(|one| !one.ignores_suppression);
+        let scopes: BTreeSet<Option<&str>> = channels
+            .map(|one| one.consent.scope(one.kind, reason))
+            .collect();
+        match scopes.is_empty() || scopes.contains(&None) {
+            true => [None].into(),
+            false => scopes,
+        }
+    }
+
+    /// The scopes in which an opt-in lifts the provider's opt-outs.
+    #[must_use]
+    pub fn opt_in_scopes(&self, origin: ReportOrigin<'_>) -> BTreeSet<Option<&str>> {
+        let channels = self.candidates(origin).into_iter();
+        let categories = channels.map(|one| one.consent.category.as_deref());
+        categories.chain([None]).collect()
+    }
+
+    /// The provider's channels; if some of them send from the number, only those.
+    fn candidates(&self, origin: ReportOrigin<'_>) -> Vec<&ChannelConsent> {
+        let number = origin.number.map(|number| number.trim_start_matches('+'));
+        let (mut all, mut from_number) = (Vec::new(), Vec::new());
+        for channel in self.0.iter().filter(|one| one.kind == origin.kind) {
+            let mut senders = channel.senders.iter();
+            let Some((_, from)) = senders.find(|(provider, _)| **provider == *origin.provider)
+            else {
+                continue;
+            };
+            all.push(channel);
+            if number.is_some()
+                && from.as_deref().map(|from| from.trim_start_matches('+')) == number
+            {
+                from_number.push(channel);
+            }
+        }
+        if from_number.is_empty() {
+            all
+        } else {
+            from_number
+        }
+    }
+}
+
+/// An inbound text that changes consent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keyword {
+    /// Opts out.
+    Stop,
+    /// Opts in again.
+    Start,
+}
+
+impl Keyword {
+    /// The keyword that makes up the whole text, ignoring case, spaces and punctuation.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let letters = text.chars().filter(|c| c.is_alphanumeric());
+        let word: String = letters.flat_map(char::to_uppercase).collect();
+        if STOP_WORDS.contains(&&*word) {
+            return Some(Self::Stop);
+        }
+        START_WORDS.contains(&&*word).then_some(Self::Start)
+    }
+}
+
+/// A text that someone sent to one of our numbers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InboundText {
+    /// The provider's id.
+    pub id: Option<String>,
+    /// The sender's international number, with or without a plus sign.
+    pub from: String,
+    /// Our number.
+    pub to: Option<String>,
+    /// The text.
+    pub text: String,
+    /// `None` for an ordinary reply.
+    pub keyword: Option<Keyword>,
+    /// The XML with which the provider expects it to be acknowledged.
+    pub response_xml: Option<&'static str>,
+}
+
+impl InboundText {
+    /// A text with the keyword that it consists of, if any.
+    #[must_use]
+    pub fn new(id: Option<&str>, from: &str, to: Option<&str>, text: &str) -> Self {
+        Self {
+            id: id.map(str::to_owned),
+            from: from.to_owned(),
+            to: to.map(str::to_owned),
+            text: text.to_owned(),
+            keyword: Keyword::parse(text),
+            response_xml: None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SuppressionReason::{Bounced, Complained, OptedOut};
+    use super::*;
+
+    fn channel(name: &str, from: &str, category: Option<&str>) -> ChannelConsent {
+        ChannelConsent {
+            name: name.into(),
+            kind: Kind::Sms,
+            senders: vec![("p".into(), Some(from.to_owned()))],
+            ignores_suppression: false,
+            consent: Consent {
+                category: category.map(Arc::from),
+                limits_stop: true,
+                ..Consent::default()
+            },
+        }
+    }
+
+    #[test]
+    fn only_an_unsubscribe_is_limited_to_the_category_by_default() {
+        let mut consent = Consent {
+            category: Some("news".into()),
+            ..Consent::default()
+        };
+        let reports = [
+            (Kind::Email, OptedOut),
+            (Kind::Email, Complained),
+            (Kind::Email, Bounced),
+            (Kind::Sms, OptedOut),
+        ];
+        let limited =
+            |consent: &Consent| reports.map(|(kind, reason)| consent.scope(kind, reason).is_some());
+        assert_eq!(limited(&consent), [true, false, false, false]);
+        (consent.limits_complaints, consent.limits_stop) = (true, true);
+        assert_eq!(limited(&consent), [true, true, false, true]);
+    }
+
+    #[test]
+    fn a_stop_applies_to_everything_unless_its_number_sends_only_categories() {
+        let rules = ConsentRules(vec![
+            channel("offers", "+15550001", Some("news")),
+            channel("orders", "+15550002", None),
+        ]);
+        for (provider, number, expected) in [
+            ("p", Some("15550001"), Some("news")),
+            ("p", Some("+15550002"), None),
+            ("p", Some("+15550003"), None),
+            ("p", None, None),
+            ("other", Some("+15550001"), None),
+        ] {
+            let origin = ReportOrigin {
+                kind: Kind::Sms,
+                provider,
+                number,
+            };
+            assert_eq!(
+                rules.opt_out_scopes(origin, OptedOut),
+                [expected].into(),
+                "{origin:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_keyword_is_the_whole_text_in_any_case_and_punctuation() {
+        let mut rng = fastrand::Rng::with_seed(7);
+        for (words, keyword) in [(STOP_WORDS, Keyword::Stop), (START_WORDS, Keyword::Start)] {
+            for word in words.repeat(20) {
+                let mut text = String::new();
+                for letter in word.chars() {
+                    text.extend(rng.choice([" ", "", "", "-", "!\n"]));
+                    match rng.bool() {
+                        true => text.push(letter),
+                        false => text.extend(letter.to_lowercase()),
+                    }
+                }
+                assert_eq!(Keyword::parse(&text), Some(keyword), "{text:?}");
+                assert_eq!(Keyword::parse(&format!("{text} order 7")), None, "{text:?}");
+            }
+        }
+        assert_eq!([Keyword::parse(""), Keyword::parse("yes")], [None, None]);
+    }
+}

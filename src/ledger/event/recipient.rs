@@ -1,0 +1,190 @@
+//! Events about recipients: suppression changes and replies. They are recorded only for subscribed destinations.
+
+use chrono::{DateTime, Utc};
+use uuid::Uuid;
+
+use super::webhook::NewWebhookEvent;
+use crate::domain::consent::InboundText;
+use crate::domain::event::Destination;
+use crate::ledger::{Ledger, LedgerError};
+
+/// A pending event about a recipient.
+#[derive(Clone, Debug)]
+pub struct RecipientEvent {
+    /// Its row in the `recipient_event` table.
+    pub row: i64,
+    /// The CloudEvent id.
+    pub id: Uuid,
+    /// The type without its prefix, such as `suppression.added`.
+    pub name: String,
+    /// When it happened.
+    pub at: DateTime<Utc>,
+    /// The recipient's keyed hash.
+    pub recipient: Vec<u8>,
+    /// A JSON object.
+    pub data: String,
+}
+
+/// The key by which the webhook's queue keeps one recipient's events in order.
+#[must_use]
+pub fn ordering_key(recipient: &[u8]) -> Uuid {
+    Uuid::from_bytes(recipient.first_chunk().copied().unwrap_or_default())
+}
+
+impl Ledger {
+    /// Sets the topics that a destination receives. Idempotent.
+    pub async fn subscribe(
+        &self,
+        destination: Destination,
+        topics: &[&str],
+    ) -> Result<(), LedgerError> {
+        self.run(async |connection| {
+            sqlx::query!(
+                "with others as (delete from event_subscription where destination = $1 and topic <> all($2::text[]))
+                 insert into event_subscription select $1, wanted from unnest($2::text[]) wanted
+                 where not exists (select from event_subscription where destination = $1 and topic = wanted)",
+                destination.as_str(),
+                topics as &[&str],
+            )
+            .execute(connection)
+            .await
+        })
+        .await?;
+        Ok(())
+    }
+
+    /// Records a reply from a canonical number. A redelivery has the same event id, if the provider gives an id.
+    pub async fn record_reply(
+        &self,
+        provider: &str,
+        from: &str,
+        reply: &InboundText,
+        at: Option<DateTime<Utc>>,
+    ) -> Result<(), LedgerError> {
+        let recipient = self.list_key().await?.hash(from);
+        // Postgres cannot store NUL.
+        let storable = |text: &str| text.replace('\0', "\u{fffd}");
+        let (id, to) = (
+            reply.id.as_deref().map(storable),
+            reply.to.as_deref().map(storable),
+        );
+        let text = storable(&reply.text);
+        self.run(async |connection| {
+            sqlx::query!(
+                "insert into recipient_event (destination, event_id, type, recipient, data)
+                 select destination,
+                    coalesce(encode(substr(sha256(convert_to($1::text || ' ' || $2::text, 'UTF8')), 1, 16), 'hex')::uuid, $3),
+                    'reply.received', $4, jsonb_strip_nulls(jsonb_build_object(
+                        'provider', $1::text, 'provider_id', $2::text, 'from', $5::text, 'number', $6::text,
+                        'text', $7::text, 'received_at', coalesce($8::timestamptz, now())))
+                 from subscribed_destinations('reply') destination",
+                provider,
+                id,
+                Uuid::new_v4(),
+                &recipient[..],
+                from,
+                to,
+                text,
+                at,
+            )
+            .execute(connection)
+            .await
+        })
+        .await?;
+        Ok(())
+    }
+
+    /// The oldest events for a destination.
+    pub async fn recipient_events(
+        &self,
+        destination: Destination,
+        limit: u32,
+    ) -> Result<Vec<RecipientEvent>, LedgerError> {
+        let rows = self.run(async |connection| {
+            sqlx::query!(
+                r#"select id, event_id, type as name, at, recipient,
+                    data::text as "data!"
+                 from recipient_event where destination = $1 order by id limit $2"#,
+                destination.as_str(),
+                i64::from(limit),
+            )
+            .fetch_all(connection)
+            .await
+        });
+        let events = rows.await?.into_iter().map(|row| RecipientEvent {
+            row: row.id,
+            id: row.event_id,
+            name: row.name,
+            at: row.at,
+            recipient: row.recipient,
+            data: row.data,
+        });
+        Ok(events.collect())
+    }
+
+    /// Deletes sent events.
+    pub async fn delete_recipient_events(
+        &self,
+        destination: Destination,
+        rows: &[i64],
+    ) -> Result<(), LedgerError> {
+        self.run(async |connection| {
+            sqlx::query!(
+                "delete from recipient_event where destination = $1 and id = any($2)",
+                destination.as_str(),
+                rows,
+            )
+            .execute(connection)
+            .await
+        })
+        .await?;
+        Ok(())
+    }
+
+    /// Moves events to the webhook's queue. Idempotent.
+    pub async fn enqueue_recipient_events(
+        &self,
+        ready: &[NewWebhookEvent],
+    ) -> Result<(), LedgerError> {
+        let rows: Vec<i64> = ready.iter().map(|one| one.row).collect();
+        let keys: Vec<Uuid> = ready.iter().map(|one| one.notification_id).collect();
+        let bodies: Vec<&str> = ready.iter().map(|one| &*one.body).collect();
+        self.run(async |connection| {
+            sqlx::query!(
+                "with taken as (
+                    delete from recipient_event where destination = $1 and id = any($2) returning id, event_id, at
+                 )
+                 insert into webhook_event (notification_id, event_id, at, body)
+                 select u.key, taken.event_id::text, taken.at, u.body
+                 from unnest($2::bigint[], $3::uuid[], $4::text[]) as u(id, key, body) join taken using (id)
+                 order by id",
+                Destination::Webhook.as_str(),
+                &rows,
+                &keys,
+                &bodies as &[&str],
+            )
+            .execute(connection)
+            .await
+        })
+        .await?;
+        Ok(())
+    }
+
+    /// Erases the address and the text from a canonical recipient's pending events. Safe to retry after an error.
+    pub async fn erase_recipient_events(&self, address: &str) -> Result<(), LedgerError> {
+        let recipient = self.list_key().await?.hash(address);
+        self.run(async |connection| {
+            sqlx::query!(
+                "with pending as (update recipient_event set data = data - '{to,from,text}'::text[] where recipient = $1)
+                 update webhook_event set body = (body::jsonb #- '{data,to}' #- '{data,from}' #- '{data,text}')::text
+                 where notification_id = $2",
+                &recipient[..],
+                ordering_key(&recipient),
+            )
+            .execute(connection)
+            .await
+        })
+        .await?;
+        Ok(())
+    }
+}

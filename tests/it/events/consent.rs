@@ -1,0 +1,363 @@
+//! Categories, unsubscribe links, the suppression API and inbound texts, with their events.
+
+use std::sync::{Arc, Mutex};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use nuncio::domain::phase::Phase::{self, Sent, Suppressed};
+use nuncio::domain::policy::Policy::AtMostOnce;
+use reqwest::{Client, Method};
+use ring::hmac;
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+
+use super::{Listener, exchange, execute};
+use crate::harness::{Channel, Config, Gives, Http, Proxy, Worker, World, body, wait_until};
+use crate::providers::fake::Fake;
+use crate::providers::postmark::postmark;
+
+const ANN: &str = "ann@example.org";
+const NUMBER: &str = "+442079460018";
+const PUBLIC_URL: &str = "https://hooks.example.com";
+
+struct Shop {
+    config: Config,
+    worker: Worker,
+    events: Listener,
+    receipts: String,
+    api: String,
+}
+
+impl Shop {
+    /// The token `preferences` may use the suppression API, and `sender` may not.
+    async fn start(world: &World, channels: Vec<Channel>, events: &str) -> Self {
+        let mut config = channels.into_iter().fold(world.config(), Config::channel);
+        let hash = |token| hex::encode(Sha256::digest(token));
+        config.end = format!(
+            "[receipts]\nlisten = \"127.0.0.1:0\"\nurl = \"{PUBLIC_URL}\"\n[intake]\nlisten = \"127.0.0.1:0\"\n\
+             [intake.tokens.preferences]\nsha256 = \"{}\"\nsuppressions = true\n\
+             [intake.tokens.sender]\nsha256 = \"{}\"\n[events]\nexchange = \"{}\"\n{events}\n",
+            hash("preferences"),
+            hash("sender"),
+            exchange(&config),
+        );
+        let events = Listener::bound(world, &exchange(&config), "nuncio.*.*").await;
+        let mut worker = world
+            .start_as(&config, "worker,resolver,receipts,intake,events")
+            .await;
+        let mut address_of = async |listener| {
+            let line = worker.says(listener).await;
+            let address = line
+                .split_once("address=")
+                .unwrap()
+                .1
+                .split_whitespace()
+                .next();
+            format!("http://{}", address.unwrap())
+        };
+        let receipts = address_of("listening for receipts").await;
+        let api = address_of("listening for notifications").await;
+        Self {
+            config,
+            worker,
+            events,
+            receipts,
+            api,
+        }
+    }
+
+    async fn call(&self, token: &str, path: &str, body: Value) -> (u16, Value) {
+        let request = Client::new()
+            .post(format!("{}/v1/{path}", self.api))
+            .bearer_auth(token);
+        let request = request
+            .header("content-type", "application/json")
+            .body(body.to_string());
+        let response = request.send().await.unwrap();
+        (
+            response.status().as_u16(),
+            serde_json::from_str(&response.text().await.unwrap()).unwrap(),
+        )
+    }
+
+    /// Posts a message, and returns its final phase.
+    async fn send(&self, world: &World, channel: &str, key: &str, to: &str) -> Phase {
+        let mut message = body(channel, key);
+        message["to"] = json!(to);
+        if to.contains('@') {
+            message["subject"] = json!("Hello");
+        }
+        let (status, response) = self.call("sender", "notifications", message).await;
+        assert_eq!(status, 202, "{response}");
+        world
+            .row_when("is final", channel, key, |row| row.phase.is_final())
+            .await
+            .phase
+    }
+
+    async fn next_event(&self, name: &str) -> Value {
+        let received = self.events.next().await;
+        assert_eq!(received.routing_key, format!("nuncio.{name}"));
+        assert_eq!(received.event["type"], received.routing_key);
+        received.event["data"].clone()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unsubscribe_link_outlives_its_notification_and_stops_only_its_category() {
+    let world = World::new().await;
+    let links = Arc::<Mutex<Vec<String>>>::default();
+    let seen_links = links.clone();
+    let fake = Fake::serve(move |book, seen| {
+        let request: Value = serde_json::from_slice(&seen.body).unwrap_or_default();
+        let headers = request["Headers"].as_array().into_iter().flatten();
+        let found = headers.filter(|header| header["Name"] == "List-Unsubscribe");
+        let found = found.map(|header| header["Value"].as_str().unwrap().to_owned());
+        seen_links.lock().unwrap().extend(found);
+        postmark(book, seen)
+    })
+    .await;
+    let provider = Proxy::before_url(&fake.url).await;
+    let channel = |name| {
+        let mut channel =
+            Channel::new(name, AtMostOnce, Gives::Nothing).line("from = \"shop@example.com\"");
+        channel.kind = "email";
+        channel.service = Some(format!(
+            "kind = \"postmark\"\nserver_token = \"server_token\"\nrequest_timeout = \"20s\"\n\
+             test_url = \"http://{}\"\nreceipts = {{ user = \"hook\", password = \"SWORDFISH\" }}",
+            provider.address
+        ));
+        channel
+    };
+    let news = channel("news").line("category = \"marketing\"\none_click_unsubscribe = true");
+    let shop = Shop::start(&world, vec![news, channel("orders")], "suppressions = true").await;
+
+    assert_eq!(shop.send(&world, "news", "1", ANN).await, Sent);
+    let link = links.lock().unwrap()[0]
+        .trim_matches(['<', '>'])
+        .replace(PUBLIC_URL, &shop.receipts);
+    let page = Http::new().get(&link).await;
+    assert_eq!(page.status, 200);
+    assert_eq!(
+        shop.send(&world, "news", "2", ANN).await,
+        Sent,
+        "GET changes nothing"
+    );
+    let click = async |link: &str| {
+        Http::new()
+            .ask(Method::POST, link, "List-Unsubscribe=One-Click".into())
+            .await
+            .status
+    };
+    assert_eq!(click(&link[..link.len() - 4]).await, 404);
+    assert_eq!([click(&link).await, click(&link).await], [200, 200]);
+    let added = shop.next_event("suppression.added").await;
+    assert_eq!(
+        (&added["to"], &added["category"]),
+        (&json!(ANN), &json!("marketing"))
+    );
+    assert_eq!(shop.send(&world, "news", "3", ANN).await, Suppressed);
+    assert_eq!(shop.send(&world, "orders", "4", ANN).await, Sent);
+    assert_eq!(links.lock().unwrap().len(), 2);
+
+    let marketing = json!({ "to": ANN, "category": "marketing" });
+    let (_, removed) = shop
+        .call("preferences", "suppressions/remove", marketing)
+        .await;
+    assert_eq!(
+        (&removed["changed"], &removed["suppressed"]),
+        (&json!(true), &json!(false))
+    );
+    assert_eq!(
+        shop.next_event("suppression.removed").await["recipient_id"],
+        removed["recipient_id"]
+    );
+    execute(&world, "delete from entry where key = '1'".to_owned()).await;
+    assert_eq!(click(&link).await, 200);
+    let added = shop.next_event("suppression.added").await;
+    assert_eq!(
+        (&added["to"], &added["recipient_id"]),
+        (&Value::Null, &removed["recipient_id"])
+    );
+
+    for (to, kind, bounce, category) in [
+        (
+            "bob@example.org",
+            "Bounce",
+            "Unsubscribe",
+            json!("marketing"),
+        ),
+        ("cat@example.org", "Bounce", "HardBounce", Value::Null),
+        ("dan@example.org", "SpamComplaint", "", Value::Null),
+    ] {
+        assert_eq!(shop.send(&world, "news", &to[..3], to).await, Sent);
+        let metadata = json!({ "ref": World::reference("news", &to[..3]) });
+        let receipt = json!({ "RecordType": kind, "Type": bounce, "Metadata": metadata });
+        let request = Client::new().post(format!("{}/receipts/news", shop.receipts));
+        let request = request
+            .basic_auth("hook", Some("SWORDFISH"))
+            .body(receipt.to_string());
+        assert_eq!(request.send().await.unwrap().status(), 200);
+        let added = shop.next_event("suppression.added").await;
+        assert_eq!((&added["to"], &added["category"]), (&json!(to), &category));
+    }
+    assert!(!shop.worker.log().contains(ANN));
+    shop.worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_api_the_command_line_and_a_refusal_change_the_list_of_one_category() {
+    let world = World::new().await;
+    let channel = |name| Channel::new(name, AtMostOnce, Gives::Nothing);
+    let offers = channel("offers").line("category = \"marketing\"\nstop_scope = \"category\"");
+    let shop = Shop::start(
+        &world,
+        vec![offers, channel("orders")],
+        "suppressions = true",
+    )
+    .await;
+    let marketing = json!({ "to": NUMBER, "category": "marketing" });
+    for (token, body, expected) in [
+        ("unknown", marketing.clone(), 401),
+        ("sender", marketing.clone(), 403),
+        (
+            "preferences",
+            json!({ "to": NUMBER, "category": "marketting" }),
+            422,
+        ),
+        (
+            "preferences",
+            json!({ "to": NUMBER, "categroy": "marketing" }),
+            422,
+        ),
+        ("preferences", json!({ "to": "nobody" }), 422),
+        ("preferences", marketing, 200),
+    ] {
+        let (status, response) = shop.call(token, "suppressions/add", body).await;
+        assert_eq!(status, expected, "{response}");
+    }
+    assert_eq!(
+        shop.next_event("suppression.added").await["source"],
+        "preferences"
+    );
+    let (_, all) = shop
+        .call("preferences", "suppressions/check", json!({ "to": NUMBER }))
+        .await;
+    assert_eq!(
+        (&all["suppressed"], &all["categories"]),
+        (&json!(false), &json!(["marketing"]))
+    );
+    assert_eq!(shop.send(&world, "offers", "1", NUMBER).await, Suppressed);
+    assert_eq!(shop.send(&world, "orders", "2", NUMBER).await, Sent);
+
+    let run = async |line: String| {
+        let arguments: Vec<&str> = line.split(' ').collect();
+        world.nuncio(&shop.config, &arguments).await.stdout
+    };
+    let groups: Value = serde_json::from_str(&run("suppress list --json".into()).await).unwrap();
+    assert_eq!(groups[0]["category"], "marketing");
+    run(format!(
+        "suppress remove {NUMBER} --category marketing --reason asked --by anna"
+    ))
+    .await;
+    assert_eq!(
+        shop.next_event("suppression.removed").await["source"],
+        "anna"
+    );
+    let status = run(format!(
+        "suppress check {NUMBER} --category marketing --json"
+    ))
+    .await;
+    let status: Value = serde_json::from_str(&status).unwrap();
+    assert_eq!(
+        (&status["suppressed"], &status["entries"][0]["category"]),
+        (&json!(false), &json!("marketing"))
+    );
+    assert_eq!(shop.send(&world, "offers", "3", NUMBER).await, Sent);
+
+    // The sandbox refuses this number as opted out.
+    assert_eq!(
+        shop.send(&world, "offers", "4", "+15550000002").await,
+        Suppressed
+    );
+    assert_eq!(
+        shop.next_event("suppression.added").await["category"],
+        "marketing"
+    );
+    shop.worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn signed_texts_stop_and_start_a_number_and_other_replies_reach_the_webhook() {
+    let world = World::new().await;
+    let posted = Arc::<Mutex<Vec<Value>>>::default();
+    let received = posted.clone();
+    let application = Fake::serve(move |_, seen| {
+        received.lock().unwrap().push(seen.json());
+        crate::providers::fake::Reply::text(200, "")
+    })
+    .await;
+    let mut channel =
+        Channel::new("sms", AtMostOnce, Gives::Nothing).line("from = \"+15550001111\"");
+    channel.service = Some(
+        "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"SWORDFISH\"\ntest_url = \"http://{address}\"\n\
+         receipts = { secret = \"SWORDFISH\" }"
+            .into(),
+    );
+    let events = format!(
+        "replies = true\n[events.webhook]\nurl = \"{}\"\nsecret = \"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\"",
+        application.url
+    );
+    let shop = Shop::start(&world, vec![channel], &events).await;
+    for (secret, text, status, suppressed) in [
+        ("wrong", "STOP", 401, false),
+        ("SWORDFISH", "Stop.", 200, true),
+        ("SWORDFISH", "start", 200, false),
+        ("SWORDFISH", "Where is my parcel?", 200, false),
+    ] {
+        let fields = [
+            ("Body", text),
+            ("From", NUMBER),
+            ("MessageSid", "SM1"),
+            ("SmsStatus", "received"),
+        ];
+        let signed: String = fields
+            .iter()
+            .flat_map(|(name, value)| [*name, *value])
+            .collect();
+        let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
+        let signature = hmac::sign(
+            &key,
+            format!("{PUBLIC_URL}/receipts/sms{signed}").as_bytes(),
+        );
+        let form = url::form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(fields)
+            .finish();
+        let request = Client::new()
+            .post(format!("{}/receipts/sms", shop.receipts))
+            .body(form);
+        let response = request
+            .header("x-twilio-signature", STANDARD.encode(signature))
+            .send()
+            .await
+            .unwrap();
+        assert_eq!(response.status().as_u16(), status, "{text}");
+        assert_eq!(
+            response.headers()["content-type"] == "text/xml",
+            status == 200
+        );
+        let (_, found) = shop
+            .call("preferences", "suppressions/check", json!({ "to": NUMBER }))
+            .await;
+        assert_eq!(found["suppressed"], suppressed, "{text}");
+    }
+    // The first event: suppression changes were not requested.
+    let reply = shop.next_event("reply.received").await;
+    assert_eq!(
+        (&reply["from"], &reply["text"]),
+        (&json!(NUMBER), &json!("Where is my parcel?"))
+    );
+    let event = wait_until("the webhook has it", async || posted.lock().unwrap().pop()).await;
+    assert_eq!(event["data"], reply);
+    shop.worker.stop().await;
+}

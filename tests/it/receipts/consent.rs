@@ -1,0 +1,124 @@
+//! Opt-outs and opt-ins are ordered by when they happened.
+
+use chrono::{TimeDelta, Utc};
+use nuncio::domain::consent::InboundText;
+use nuncio::domain::notification::Kind;
+use nuncio::domain::receipt::{Delivery, ReceiptScope};
+use nuncio::ledger::receipt::IncomingReceipt;
+use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
+
+use super::phases::{hearing, receipt};
+use crate::ops::harness::{notification, on_a_fresh_ledger};
+
+fn text(provider: &str, from: &str, text: &str) -> IncomingReceipt {
+    let mut incoming = receipt(None, None, Delivery::Accepted);
+    incoming.provider = provider.into();
+    incoming.receipt.at = None;
+    incoming.receipt.beyond =
+        ReceiptScope::Inbound(Box::new(InboundText::new(None, from, None, text)));
+    incoming
+}
+
+#[test]
+fn the_latest_keyword_at_each_provider_decides_in_any_order_of_arrival() {
+    // Provider, keyword and minute; and whether the recipient ends up suppressed.
+    type Texts<'a> = &'a [(&'a str, &'a str, i64)];
+    const CASES: &[(Texts<'_>, bool)] = &[
+        (&[("a", "STOP", 1), ("a", "START", 2)], false),
+        (&[("a", "START", 1), ("a", "STOP", 2)], true),
+        (&[("a", "STOP", 1), ("a", "START", 1)], true),
+        (
+            &[("a", "STOP", 1), ("a", "START", 2), ("a", "STOP", 3)],
+            true,
+        ),
+        (
+            &[("a", "STOP", 1), ("b", "STOP", 2), ("a", "START", 3)],
+            true,
+        ),
+        (
+            &[
+                ("a", "STOP", 1),
+                ("b", "STOP", 2),
+                ("a", "START", 3),
+                ("b", "START", 4),
+            ],
+            false,
+        ),
+    ];
+    on_a_fresh_ledger(async |h| {
+        let (recorder, start) = (hearing(&h), Utc::now() - TimeDelta::hours(1));
+        let mut rng = fastrand::Rng::with_seed(3);
+        for (index, (texts, expected)) in CASES.repeat(6).into_iter().enumerate() {
+            let number = [format!("+4420794600{index:02}")];
+            // Each arrives once, then all are redelivered.
+            for _ in 0..2 {
+                let mut texts = texts.to_vec();
+                rng.shuffle(&mut texts);
+                for (provider, keyword, minute) in &texts {
+                    let mut incoming = text(provider, &number[0], keyword);
+                    incoming.receipt.at = Some(start + TimeDelta::minutes(*minute));
+                    recorder.receive(&[incoming]).await.unwrap();
+                }
+                let count = h.ledger.count_suppressed(Kind::Sms, &number).await.unwrap();
+                assert_eq!(count == 1, expected, "{texts:?}");
+            }
+        }
+    });
+}
+
+#[test]
+fn start_lifts_a_refusal_but_neither_a_bounce_nor_an_operators_entry() {
+    use SuppressionReason::{Bounced, ByHand, OptedOut};
+    on_a_fresh_ledger(async |h| {
+        let cases: [(&[SuppressionReason], _); 5] = [
+            (&[OptedOut], None),
+            (&[Bounced], Some("bounced")),
+            (&[ByHand], Some("by_hand")),
+            (&[OptedOut, ByHand], Some("by_hand")),
+            (&[ByHand, OptedOut], Some("by_hand")),
+        ];
+        for (index, (reasons, expected)) in cases.into_iter().enumerate() {
+            let number = [format!("+44207946001{index}")];
+            for &reason in reasons {
+                let cause = SuppressionCause {
+                    reason,
+                    told_by: "a",
+                    detail: "a test",
+                };
+                h.ledger.suppress(Kind::Sms, &number, cause).await.unwrap();
+            }
+            hearing(&h)
+                .receive(&[text("a", &number[0], "start")])
+                .await
+                .unwrap();
+            let entries = h
+                .ledger
+                .suppression_of(Kind::Sms, &number[0])
+                .await
+                .unwrap();
+            let current = entries.iter().find(|entry| entry.until.is_none());
+            assert_eq!(current.map(|entry| &*entry.reason), expected, "{reasons:?}");
+        }
+    });
+}
+
+#[test]
+fn an_opt_out_found_in_the_log_counts_only_if_it_is_newer_than_the_opt_in() {
+    on_a_fresh_ledger(async |h| {
+        let message = notification("sms", "k");
+        let number = [message.to.clone()];
+        let mut found = receipt(Some(h.accept(message).await), None, Delivery::Undelivered);
+        found.receipt.opted_out = true;
+        let mut start = text(&found.provider, &number[0], "START");
+        start.receipt.at = Some(Utc::now() - TimeDelta::minutes(10));
+        hearing(&h).receive(&[start]).await.unwrap();
+        for (minutes_ago, expected) in [(11, 0), (9, 1)] {
+            found.receipt.at = Some(Utc::now() - TimeDelta::minutes(minutes_ago));
+            hearing(&h).record(&[found.clone()]).await.unwrap();
+            assert_eq!(
+                h.ledger.count_suppressed(Kind::Sms, &number).await.unwrap(),
+                expected
+            );
+        }
+    });
+}
