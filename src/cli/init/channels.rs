@@ -39,12 +39,13 @@ per_recipient = "20/h"
         purpose: "marketing",
         comment: "Campaigns. A rare loss is better than a duplicate.",
         settings: r#"policy = "at-most-once"
+category = "marketing"          # an opt-out from it does not block the other channels
 per_recipient = "3/d"
 "#,
         sms: r#"budget = "5000/d"
 send_window = { hours = "09:00-20:00", time_zone = "TIME_ZONE" }    # check the rules for your recipients
 "#,
-        email: "",
+        email: "# one_click_unsubscribe = true  # bulk email needs it; set up [receipts] first: docs/guides/consent.md\n",
     },
 ];
 

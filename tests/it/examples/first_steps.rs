@@ -106,6 +106,9 @@ async fn the_shop_tutorial_works_as_written() {
         ("login/2", Suppressed, 1),
         ("invoice/", Sent, 1),
         ("parcel/", Queued, 1),
+        ("sale/ann", Suppressed, 1),
+        ("sale/bob", Sent, 1),
+        ("order/", Sent, 1),
         ("loop/", Sent, 5),
         ("loop/", Suppressed, 2),
     ];
@@ -120,7 +123,7 @@ async fn the_shop_tutorial_works_as_written() {
         holds.then_some(())
     })
     .await;
-    assert_eq!(world.sandbox.summary().await["sent"], 7);
+    assert_eq!(world.sandbox.summary().await["sent"], 9);
     worker.stop().await;
 }
 
