@@ -4,6 +4,9 @@
 //! 1. A send key or a known provider id names a notification: [`identify`].
 //! 2. The other records are grouped with the notifications that they could belong to: [`by_recipient`].
 //! 3. A group proves its notifications only if it has a message for each: [`Pairing`].
+//! 4. Without an operator, doubt ends only on an exact text: [`is_same_text`].
+//!
+//! A lookup leaves steps 1 and 2 to the provider's search, whose results the adapter verifies.
 
 mod recipient;
 mod text;
@@ -14,7 +17,7 @@ use uuid::Uuid;
 pub use self::recipient::{
     Candidate, MatchGroup, RecipientMatches, Senders, UnnamedRecord, by_recipient,
 };
-pub use self::text::plain;
+pub use self::text::{is_same_text, plain};
 use super::identity::notification_of;
 
 /// How far a provider's clock may be from the database's.

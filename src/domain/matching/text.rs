@@ -8,6 +8,14 @@ pub(super) enum TextMatch<'c> {
     Unknown,
 }
 
+/// Whether a log has exactly this text, apart from what a provider does to it: it may redact the text, or replace
+/// characters to save segments.
+#[must_use]
+pub fn is_same_text(ours: &str, logged: &str) -> bool {
+    let logged = logged.trim();
+    logged.is_empty() || crate::domain::smart_encoding::matches(ours, logged)
+}
+
 /// Lower case, with single spaces between words.
 #[must_use]
 pub fn plain(text: &str) -> String {

@@ -1,6 +1,6 @@
 //! Assigns the records of a page to its notifications. Pure.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use uuid::Uuid;
 
@@ -8,7 +8,7 @@ use super::scope::{Scope, request_period};
 use crate::domain::identity::generation_of;
 use crate::domain::matching::{
     Candidate, MatchGroup, Pairing, Period, RecipientMatches, Senders, UnnamedRecord, by_recipient,
-    identify,
+    identify, is_same_text,
 };
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
@@ -99,7 +99,7 @@ pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> 
     let slots = all.open_slots(scope, has_ids);
     let found = all.group(scope, &slots, &left, senders.clone());
     for group in &found.groups {
-        all.link_group(scope, group, &slots, &left);
+        all.link_group(scope, group, &slots, &left, &senders.own);
     }
     let rest = found.unexplained.iter().chain(&found.foreign);
     let left: Vec<&StagedRecord> = rest.map(|index| left[*index]).collect();
@@ -224,6 +224,7 @@ impl<'p> Assignment<'p> {
         group: &MatchGroup,
         slots: &[Slot],
         records: &[&'p StagedRecord],
+        own_senders: &HashSet<&'p str>,
     ) {
         let slots: Vec<Slot> = group.candidates.iter().map(|it| slots[*it]).collect();
         let records: Vec<&StagedRecord> = group.records.iter().map(|it| records[*it]).collect();
@@ -247,10 +248,18 @@ impl<'p> Assignment<'p> {
             (_, Pairing::Unique | Pairing::Surplus | Pairing::Unclear) => None,
         };
         // Doubt is settled only by the log of the row's own provider, and only if no similar message can be unseen.
-        let is_whole = !scope.truncated && scope.failure.is_none();
+        let is_whole = !scope.truncated && scope.failure.is_none() && scope.unreadable == 0;
         let stays_in_doubt = |slot: &Slot| {
             let row = self.rows[slot.row].row;
-            let may_settle = is_whole && row.provider == scope.provider;
+            // A listing must prove as much as a lookup. An export may truncate, and an operator has chosen it.
+            let is_exact = |record: &&'p StagedRecord| {
+                let texts = row.text.as_deref().zip(record.content.as_deref());
+                let is_own = |sender: &str| own_senders.is_empty() || own_senders.contains(sender);
+                texts.is_none_or(|(ours, logged)| is_same_text(ours, logged))
+                    && record.sender.as_deref().is_none_or(is_own)
+            };
+            let is_proof = scope.from_file || records.iter().all(is_exact);
+            let may_settle = is_whole && is_proof && row.provider == scope.provider;
             slot.is_current && row.phase != Phase::Sent && !may_settle
         };
         // It stays a candidate, so that its record is not taken for a neighbour's.

@@ -6,7 +6,7 @@ use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
 
 use super::assign::counted_messages;
 use super::judge::{Judgement, Presence};
-use super::scope::{Scope, sent_at};
+use super::scope::{Scope, request_period, sent_at};
 use crate::domain::country;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
@@ -60,7 +60,13 @@ impl<'s> Tally<'s> {
         self.counts.deliveries += u64::from(delivery > row.delivery.max(Some(Delivery::Accepted)));
         let is_unexpected =
             judged.presence == Presence::Contradicted || judged.uncounted_copies > 0;
+        // Without a response, the request may have been made at any time of its lease.
+        let (first, last) = request_period(row);
+        let may_be_in_period =
+            row.phase != Phase::Sent && first < period.end && period.start <= last;
         let is_in_period = period.contains(&sent_at(row))
+            || (may_be_in_period
+                && (row.is_held || row.is_in_doubt || row.phase == Phase::Sending))
             || (is_unexpected && judged.links.iter().any(|it| period.contains(&it.record.at)));
         if judged.proof.is_some() {
             self.counts.settled += 1;

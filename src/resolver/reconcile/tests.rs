@@ -269,6 +269,28 @@ fn a_row_without_content_is_not_settled_by_recipient_and_time() {
 }
 
 #[test]
+fn a_listing_settles_doubt_only_on_the_exact_text_and_if_every_record_was_read() {
+    let rows = [row("a", Phase::Parked)];
+    let settles = |scope: &Scope, text: &str| {
+        let mut record = record("a");
+        record.content = Some(text.into());
+        summary(scope, &rows, &[record]).contains("settled 1")
+    };
+    assert!(settles(&scope(), "Your code"));
+    assert!(!settles(&scope(), "Your code for another shop"));
+    let mut damaged = scope();
+    damaged.unreadable = 1;
+    assert!(!settles(&damaged, "Your code"));
+}
+
+#[test]
+fn a_request_whose_lease_outlasts_the_period_makes_it_incomplete() {
+    let mut held = row("a", Phase::Sending);
+    (held.is_held, held.last_request_at) = (true, Some(scope().period.end));
+    assert_eq!(summary(&scope(), &[held], &[]), "SettleTime 1");
+}
+
+#[test]
 fn an_absence_with_an_excuse_is_incomplete_and_no_discrepancy() {
     type Change = fn(&mut Scope);
     let cases: [(Change, Reason, bool); 7] = [

@@ -15,8 +15,8 @@ use secrecy::SecretString;
 use url::{Url, form_urlencoded};
 
 use super::prelude::*;
+use crate::domain::matching::is_same_text;
 use crate::domain::recipient::phone;
-use crate::domain::smart_encoding;
 use crate::provider::base_url::label;
 use crate::provider::webhook;
 
@@ -312,6 +312,6 @@ impl TwilioMessage {
         let body = body.strip_prefix(TRIAL).unwrap_or(body);
         Ok(direction == "outbound-api"
             && senders.contains(&Some(&sender))
-            && (body.is_empty() || smart_encoding::matches(text, body)))
+            && is_same_text(text, body))
     }
 }
