@@ -194,7 +194,9 @@ impl QueueConsumer {
             return;
         }
         self.set_attached(true);
-        if by_operator {
+        if self.lane.is_over_budget() {
+            tracing::info!(channel = %name, "channel paused: its budget is exhausted");
+        } else if by_operator {
             tracing::info!(channel = %name, "channel paused by an operator");
         } else {
             tracing::warn!(channel = %name, "channel paused: all its providers are unavailable");

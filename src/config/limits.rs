@@ -38,7 +38,9 @@ pub(super) fn read(
     kind: Option<Kind>,
     max_segments: u32,
 ) -> SendLimits {
-    let budget = section.optional("budget", |value| quota(value, MAX_BUDGET));
+    let budget = section.optional("budget", |value| {
+        quota(value, MAX_BUDGET, r#""20000/d" or "1000/h""#)
+    });
     if budget.is_some_and(|budget| !DAY.as_secs().is_multiple_of(budget.period.as_secs())) {
         section.error(
             "budget",
@@ -52,25 +54,30 @@ pub(super) fn read(
     }
     SendLimits {
         regions: section.optional("regions", regions),
-        per_recipient: section.optional("per_recipient", |value| quota(value, MAX_PER_RECIPIENT)),
+        per_recipient: section.optional("per_recipient", |value| {
+            quota(
+                value,
+                MAX_PER_RECIPIENT,
+                r#""5/h", "3/10m" or "2/7d" (31 days at most)"#,
+            )
+        }),
         budget,
         send_window: send_window(section),
     }
 }
 
-fn quota(value: ValueInner<'_>, max: u32) -> Result<Quota, String> {
-    let text = string(value)?;
+fn quota(value: ValueInner<'_>, max: u32, examples: &str) -> Result<Quota, String> {
+    let expected = format!("expected 1 to {max} per period, such as {examples}");
+    let text = string(value).map_err(|_| expected.clone())?;
     let quota = parse_quota(&text).filter(|quota| (1..=max).contains(&quota.limit));
-    quota.ok_or_else(|| format!(
-        "expected 1 to {max} per period of up to 31 days, such as \"5/h\", \"3/10m\" or \"20000/d\", found {text:?}"
-    ))
+    quota.ok_or_else(|| format!("{expected}, found {text:?}"))
 }
 
 pub(super) fn parse_quota(text: &str) -> Option<Quota> {
     let (limit, period) = text.split_once('/')?;
-    let period = match period {
-        "s" | "m" | "h" | "d" => duration::parse(&format!("1{period}")),
-        period => duration::parse(period),
+    let period = match period.starts_with(char::is_alphabetic) {
+        true => duration::parse(&format!("1{period}")),
+        false => duration::parse(period),
     };
     let is_valid = |period: &Duration| {
         period.subsec_nanos() == 0 && !period.is_zero() && *period <= MAX_PERIOD
@@ -136,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_quota_is_a_number_and_a_period() {
-        for (text, limit, seconds) in [("5/h", 5, 3600), ("3/10m", 3, 600), ("9/d", 9, 86_400)] {
+        for (text, limit, seconds) in [("5/h", 5, 3600), ("3/10m", 3, 600), ("9/day", 9, 86_400)] {
             let period = Duration::from_secs(seconds);
             assert_eq!(parse_quota(text), Some(Quota { limit, period }));
         }

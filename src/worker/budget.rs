@@ -39,7 +39,7 @@ impl Lane {
     }
 
     /// Whether the hold is on.
-    pub(super) fn is_over_budget(&self) -> bool {
+    pub(crate) fn is_over_budget(&self) -> bool {
         self.over_budget.load(Ordering::Relaxed)
     }
 

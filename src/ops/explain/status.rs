@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::domain::outcome::{Doubt, describe_doubt};
+use crate::domain::outcome::{Doubt, NotSent, describe_doubt};
 use crate::domain::phase::Phase;
 use crate::ledger::query::row::Row;
 use crate::ops::operator;
@@ -67,6 +67,17 @@ pub(crate) fn status_lines(row: &Row) -> Vec<RichText> {
         )]);
     }
     lines
+}
+
+/// Whether something other than the suppression list made it `suppressed`.
+fn is_blocked_by_setting(row: &Row) -> bool {
+    let settings = [
+        NotSent::NotInOnlyTo,
+        NotSent::SameText,
+        NotSent::OutsideRegions,
+        NotSent::OverRecipientLimit,
+    ];
+    (settings.iter()).any(|cause| row.reason.as_deref() == Some(cause.as_str()))
 }
 
 fn queued(row: &Row) -> Vec<RichText> {
@@ -281,7 +292,14 @@ pub(crate) fn actions(row: &Row, has_channel: bool) -> Vec<OperatorAction> {
                 "It was not sent, but the application may have resent it under another key. To send it again:",
             )]
         }
+        Phase::Sent if row.content_erased && row.not_delivered() => vec![advice(
+            "It did not arrive, and its content is erased. To send it again, publish it under a new key.",
+        )],
         Phase::Sent => vec![advice("Nothing: it was sent.")],
+        Phase::Suppressed if is_blocked_by_setting(row) => vec![advice(
+            "It is closed because a setting of its channel blocked it: the history names the setting. To send it after \
+             all, publish it under a new key once that no longer applies.",
+        )],
         Phase::Suppressed => vec![advice(
             "It is closed because its recipient must not be contacted: the history says why. If that has changed \
              (`nuncio suppress remove`), publish it under a new key.",
