@@ -36,7 +36,8 @@ fn send<'l>(
     let trace = trace_of(&job.notification);
     async move {
         let provider = &lane.channel.providers[job.provider];
-        let mut gate = Gate {
+        // Boxed, so that idle send tasks stay small.
+        let mut gate = Box::new(Gate {
             ledger: &lane.ledger,
             breakers: &lane.breakers,
             metrics: &lane.metrics,
@@ -48,7 +49,7 @@ fn send<'l>(
             lease_ends: job.claimed_at + lane.channel.lease,
             expires: job.expires,
             snapshot: Snapshot::of_claim(job.claimed_at),
-        };
+        });
         let admitted = admit(lane, job.provider, job.slot.reservation, &mut gate).await;
         let tried = match admitted {
             Err(outcome) => outcome.into(),
