@@ -164,7 +164,7 @@ async fn an_erased_notification_is_resent_neither_by_an_operator_nor_by_an_older
         "--yes",
     ];
     let ended = world.nuncio(&config, &resend).await;
-    assert_eq!(ended.code, Some(1), "{ended:?}");
+    assert_eq!(ended.code, Some(3), "{ended:?}");
     assert!((ended.stdout + &ended.stderr).contains("`keep_content`"));
     let requeue = "update entry set phase = 'queued', due_at = now(), settled_at = null";
     let error = execute(&world, requeue).await.expect_err("refused");

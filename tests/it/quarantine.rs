@@ -6,7 +6,7 @@ mod take;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::ledger::Ledger;
-use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
+use nuncio::ledger::quarantine::{BodyDigest, Quarantined, StoredMessage};
 use serde_json::{Value, json};
 
 use crate::harness::wording::{last_line, lines_with, stable, stdout_json};
@@ -273,7 +273,7 @@ async fn a_message_without_a_stored_body_cannot_be_released() {
     let world = World::new().await;
     let config = sms(&world);
     let large = StoredMessage {
-        body: vec![b'x'; 300 * 1024],
+        large: Some(BodyDigest::of(&[b'x'; 300 * 1024])),
         ..StoredMessage::default()
     };
     kept(&world, &config, vec![large]).await;

@@ -162,7 +162,7 @@ async fn settling_goes_through_the_key_and_due_rows_through_the_index_of_open_ro
             .expect("set");
         for rows in [1, 20, 200] {
             let moves = vec![format!(r#"{{"id":"{}"}}"#, Uuid::new_v4()); rows].join(",");
-            let plan = plan_for(&mut session, &settle, |_| format!("'[{moves}]'")).await;
+            let plan = plan_for(&mut session, &settle, |_| format!("'[{moves}]', null")).await;
             let mut found = BTreeSet::new();
             collect(&plan, &mut found);
             assert_eq!(found, by_key_record_or_line, "settling {rows} rows, {mode}");
@@ -234,10 +234,10 @@ async fn what_waits_for_its_time_is_in_nobodys_way() {
         (
             "where phase = any($1::phase[]) and ($2::bool or attempt > 0)",
             format!(
-                "'{{parked,sending}}', false, true, {}, 51, {}, '{{}}', {}",
+                "'{{parked,sending}}', false, true, {}, 51, {}, '{{}}', {}, false",
                 nothing(7),
                 nothing(3),
-                nothing(5)
+                nothing(9)
             ),
         ),
         (

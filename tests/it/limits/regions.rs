@@ -59,7 +59,10 @@ async fn a_channel_routes_by_country_and_never_fails_over_to_a_provider_of_anoth
             "[providers.de]\n",
             "[providers.de]\nregions = \"DE\"\nfrom = \"Laden\"\n",
         );
-    config.whole = Some(toml);
+    // The harness adds fields only to the first provider's request.
+    let (first, second) = toml.split_once("[providers.de]").expect("two providers");
+    let second = second.replacen("text = ", "from = \"{{ from }}\", text = ", 1);
+    config.whole = Some(format!("{first}[providers.de]{second}"));
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     let send = async |key: &str, to: &str| {
@@ -93,6 +96,7 @@ async fn a_channel_routes_by_country_and_never_fails_over_to_a_provider_of_anoth
         "de",
         "--reason",
         "test",
+        "--yes",
         "--by",
         "ann",
     ];

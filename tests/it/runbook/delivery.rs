@@ -107,11 +107,11 @@ pub async fn codes_wait_on_a_paused_channel(system: &System) {
 }
 
 pub async fn the_budget_is_nearly_used(system: &mut System) {
-    let section = "[channels.sms-otp]\n";
+    let section = "[channels.sms]\n";
     edit_config(system, section, &format!("{section}budget = \"100/d\"\n"));
     Sent::new(80, None).insert(&system.ledger).await;
     // Dated ahead, so that midnight cannot reset it.
-    let used = "insert into budget_usage values ('sms-otp', 86400, now() + interval '1 hour', 80)";
+    let used = "insert into budget_usage values ('sms', 86400, now() + interval '1 hour', 80)";
     change(&system.ledger, used).await;
     collect(&system.ledger).await;
 }
