@@ -16,11 +16,12 @@ use super::upload::{self, UploadedFile};
 use crate::section::values::unknown_name;
 
 /// The allowed form fields. Others are rejected, since a misspelled field would look like an omitted one.
-const FIELDS: [&str; 44] = [
+const FIELDS: [&str; 45] = [
     "after",
     "again",
     "as_new",
     "attempt",
+    "category",
     "cause",
     "channel",
     "country",
@@ -177,4 +178,26 @@ fn json_fields(body: &[u8]) -> Result<Vec<(String, String)>, ConsoleError> {
         }
     }
     Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::FIELDS;
+    use crate::console::templates::SOURCES;
+
+    #[test]
+    fn every_field_of_a_posted_form_is_allowed() {
+        let forms = SOURCES
+            .iter()
+            .flat_map(|(_, html)| html.split(" method=\"post\"").skip(1));
+        let forms = forms.filter_map(|rest| rest.split("</form>").next());
+        let inputs = forms.flat_map(|form| form.split(" name=\"").skip(1));
+        let names = inputs.filter_map(|rest| rest.split('"').next());
+        // Some names are template variables.
+        let names: Vec<&str> = names.filter(|name| !name.contains('{')).collect();
+        assert!(names.len() > 20, "{names:?}");
+        for name in names {
+            assert!(FIELDS.contains(&name), "{name}");
+        }
+    }
 }

@@ -13,7 +13,7 @@ macro_rules! templates {
 }
 
 /// Names and sources.
-const SOURCES: &[(&str, &str)] = templates! {
+pub(super) const SOURCES: &[(&str, &str)] = templates! {
     "pages": [
         "audit", "channel", "decision", "found", "frame", "list", "login", "notification", "person", "plan",
         "quarantine", "quarantined", "reconciliation", "reconciliations", "refusal", "start", "stats", "suppression", "workers",
