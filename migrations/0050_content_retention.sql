@@ -11,6 +11,8 @@ create table if not exists content_cursor (
 )
 with (fillfactor = 50);
 comment on table content_cursor is 'How far workers have searched each channel with keep_content for content to erase.';
+-- This runs again after an older backup is restored, whose rows are behind the cursors.
+delete from content_cursor;
 
 create table if not exists content_expiry (
     notification_id uuid primary key,

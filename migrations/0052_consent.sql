@@ -98,6 +98,10 @@ $$;
 create or replace function backfill_suppression_causes(of_kind text, of_category text, hashes bytea[]) returns void
     language sql
 as $$
+    -- They also leave causes behind when they remove an entry, which must not date a later one.
+    delete from suppression_cause c using suppression_past p
+    where of_category = '' and c.recipient = any(hashes) and (c.kind, c.category) = (of_kind, of_category)
+        and (p.kind, p.recipient) = (c.kind, c.recipient) and p.by_opt_in is null and p.until > c.happened_at;
     insert into suppression_cause
     select of_kind, of_category, e.recipient, e.reason, e.told_by, e.detail, e.since
     from suppression_entries(of_kind, of_category, hashes) e where e.reason <> 'by_hand'

@@ -146,6 +146,11 @@ impl ConsentRules {
     /// The scopes in which an opt-in lifts the provider's opt-outs.
     #[must_use]
     pub fn opt_in_scopes(&self, origin: ReportOrigin<'_>) -> BTreeSet<Option<&str>> {
+        // START to one category's number must not lift a STOP that was sent to another number.
+        let of_stop = self.opt_out_scopes(origin, SuppressionReason::OptedOut);
+        if origin.kind == Kind::Sms && !of_stop.contains(&None) {
+            return of_stop;
+        }
         let channels = self.candidates(origin).into_iter();
         let categories = channels.map(|one| one.consent.category.as_deref());
         categories.chain([None]).collect()
@@ -291,6 +296,8 @@ mod tests {
                 [expected].into(),
                 "{origin:?}"
             );
+            let lifts_everything = rules.opt_in_scopes(origin).contains(&None);
+            assert_eq!(lifts_everything, expected.is_none(), "{origin:?}");
         }
     }
 

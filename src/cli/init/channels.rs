@@ -39,7 +39,7 @@ per_recipient = "20/h"
         purpose: "marketing",
         comment: "Campaigns. A rare loss is better than a duplicate.",
         settings: r#"policy = "at-most-once"
-category = "marketing"          # an opt-out from it does not block the other channels
+category = "marketing"          # an unsubscribe applies only to it; STOP applies to all SMS
 per_recipient = "3/d"
 "#,
         sms: r#"budget = "5000/d"
