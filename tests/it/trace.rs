@@ -36,7 +36,7 @@ async fn the_lines_about_a_message_have_its_trace_whichever_way_it_came() {
     message["traceparent"] = trace(1).into();
     publisher.json("sms", &message).await;
     let mut message = body("sms", "none");
-    message["traceparent"] = "Your code is 1234".into();
+    message["traceparent"] = "Your code is QXZW".into();
     publisher.json("sms", &message).await;
 
     let (_connection, amqp) = world.broker.channel().await;
@@ -88,7 +88,7 @@ async fn the_lines_about_a_message_have_its_trace_whichever_way_it_came() {
         2,
         "{log}"
     );
-    assert!(!log.contains("1234"), "a producer's text is in the log");
+    assert!(!log.contains("QXZW"), "a producer's text is in the log");
 
     // What becomes of that is a resolver's line, here for programs.
     world.let_pass(Duration::from_secs(3600)).await;
