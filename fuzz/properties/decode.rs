@@ -271,6 +271,8 @@ const SENTENCES: &[(&str, &str)] = &[
     ),
     ("wrong_shape", "unknown field NAME"),
     ("wrong_shape", "NAME must be a string"),
+    ("wrong_shape", "NAME must be a string, number or boolean"),
+    ("wrong_shape", "NAME must be an array"),
     ("wrong_shape", "NAME must be an object"),
     ("wrong_shape", "NAME must be an integer"),
     ("wrong_shape", "NAME must be true or false"),
