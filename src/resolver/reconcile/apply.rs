@@ -36,6 +36,10 @@ impl Run<'_> {
         let assignment = assign(scope, &page);
         let rows = assignment.rows.into_iter();
         let mut judgements: Vec<Judgement<'_>> = rows.map(|row| judge(scope, row)).collect();
+        if self.purpose == Purpose::Settle {
+            // The listing replaces this provider's lookups. Others that share its account have their own rules.
+            judgements.retain(|it| it.row.provider == scope.provider);
+        }
         if self.purpose != Purpose::DryRun {
             for batch in judgements.chunks_mut(WRITE_BATCH) {
                 self.write(batch, recorder).await?;

@@ -46,7 +46,8 @@ async fn answers_without_end_cost_neither_memory_nor_a_second_send() {
         .sandbox
         .script(scripts.map(|(reference, n)| (reference, of(n))))
         .await;
-    for channel in ["logged", "blind"] {
+    // Both use one sandbox, so a listing for `logged` also returns the messages of `blind`, and must not settle them.
+    for channel in ["blind", "logged"] {
         publisher
             .send_all(keys().map(|key| (channel.to_owned(), key)))
             .await;
