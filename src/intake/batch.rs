@@ -162,9 +162,22 @@ impl Ingester {
             }
         }
         let mut claimed = Vec::new();
-        for ((is_queued, provider), readable) in groups {
-            let slots = slots.as_mut().filter(|_| !is_queued);
-            claimed.push(self.claim_for(lane, provider, readable, slots, stop).await);
+        for ((is_queued, provider), mut readable) in groups {
+            let mut slots = slots.as_mut().filter(|_| !is_queued);
+            let mut surplus = Vec::new();
+            if let Some(slots) = &mut slots {
+                slots.unreserved = lane.unreserved.for_new(provider, readable.len());
+                if let Some(permits) = &slots.unreserved {
+                    surplus = readable.split_off(permits.num_permits());
+                }
+            }
+            if !readable.is_empty() {
+                claimed.push(self.claim_for(lane, provider, readable, slots, stop).await);
+            }
+            if !surplus.is_empty() {
+                claimed.push(self.claim_for(lane, provider, surplus, None, stop).await);
+                lane.due.notify_one();
+            }
         }
         for claimed in claimed {
             results.extend(claimed?);

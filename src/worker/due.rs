@@ -153,9 +153,14 @@ async fn pass(
     if max == 0 {
         return Ok(false);
     }
-    let Some(mut slots) = lane.take_slots(max, stop).await else {
+    let Some(unreserved) = stop.run_until_cancelled(lane.unreserved.for_due(max)).await else {
         return Ok(false);
     };
+    let allowed = unreserved.as_ref().map_or(max, |it| it.num_permits());
+    let Some(mut slots) = lane.take_slots(allowed, stop).await else {
+        return Ok(false);
+    };
+    slots.unreserved = unreserved;
     // The wait for slots may have outlasted a pause.
     if awaits_queue(lane).await? {
         return Ok(false);

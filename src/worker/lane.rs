@@ -14,6 +14,7 @@ use super::limiter::{Limiter, Limiters};
 use super::settler::Settler;
 use super::slots::{Slot, Slots};
 use super::streams::{StreamGuard, Streams};
+use super::unreserved::Unreserved;
 use super::watermark::Watermark;
 use crate::config::{Channel, Retention};
 use crate::domain::breaker::Availability;
@@ -81,6 +82,8 @@ pub struct Lane {
     pub slots: Arc<Semaphore>,
     /// The limiter of each of the channel's providers.
     pub limiters: Vec<Arc<Limiter>>,
+    /// Bounds the claims that wait for a limiter without a reservation.
+    pub unreserved: Unreserved,
     /// Claimed work on its way to the send tasks.
     pub work: async_channel::Sender<Job>,
     /// The receiving end of `work`.
@@ -120,7 +123,7 @@ impl Lane {
             limiters,
         } = shared;
         let providers = channel.providers.iter();
-        let limiters = providers
+        let limiters: Vec<_> = providers
             .filter_map(|provider| limiters.send(&provider.name).cloned())
             .collect();
         let (work, jobs) = async_channel::bounded(channel.concurrency);
@@ -134,6 +137,7 @@ impl Lane {
                 retention: retention.keep,
                 queued: false,
             },
+            unreserved: Unreserved::new(&limiters, channel.routes_by_region()),
             channel,
             limiters,
             work,
@@ -201,7 +205,7 @@ impl Lane {
     }
 
     /// The limiter of the provider that a new notification would go to, if it has a limit. `None` if the provider
-    /// depends on the recipient, so that one provider's limit does not pace the others.
+    /// depends on the recipient, in which case [`Unreserved`] applies.
     #[must_use]
     pub fn limiter(&self) -> Option<&Arc<Limiter>> {
         if self.channel.routes_by_region() {

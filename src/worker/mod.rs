@@ -15,6 +15,7 @@ pub mod slots;
 pub mod streams;
 pub mod strict_order;
 pub mod templates;
+pub mod unreserved;
 pub mod watermark;
 
 use std::time::Duration;

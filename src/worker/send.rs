@@ -51,6 +51,7 @@ fn send<'l>(
             snapshot: Snapshot::of_claim(job.claimed_at),
         });
         let admitted = admit(lane, job.provider, job.slot.reservation, &mut gate).await;
+        drop(job.slot.unreserved);
         let tried = match admitted {
             Err(outcome) => outcome.into(),
             Ok((capacity, permit)) => {

@@ -12,12 +12,16 @@ pub struct Slot {
     pub permit: OwnedSemaphorePermit,
     /// Released if no request is made.
     pub reservation: Option<Reservation>,
+    /// Released when the limiter admits the request. See [`super::unreserved`].
+    pub unreserved: Option<OwnedSemaphorePermit>,
 }
 
 /// Some slots of one channel.
 pub struct Slots {
     pub(super) permits: OwnedSemaphorePermit,
     reservations: Option<VecDeque<Reservation>>,
+    /// One for each slot that will be taken next. See [`super::unreserved`].
+    pub unreserved: Option<OwnedSemaphorePermit>,
 }
 
 impl Slots {
@@ -34,6 +38,7 @@ impl Slots {
         Self {
             permits,
             reservations,
+            unreserved: None,
         }
     }
 
@@ -53,6 +58,7 @@ impl Slots {
         Some(Slot {
             permit: self.permits.split(1)?,
             reservation: self.reservations.as_mut().and_then(VecDeque::pop_front),
+            unreserved: self.unreserved.as_mut().and_then(|all| all.split(1)),
         })
     }
 }

@@ -60,6 +60,8 @@ pub struct Channel {
     pub more: String,
     /// More lines for `[providers.NAME]`.
     pub more_of_provider: String,
+    /// More lines for the first provider alone.
+    pub more_of_first_provider: String,
     /// More lines for `[providers.NAME.lookup]`.
     pub more_of_lookup: String,
     /// Whether the provider has a `listing` and error codes, which the released programs do not know.
@@ -96,6 +98,7 @@ impl Channel {
             queue_type: "quorum",
             more: String::new(),
             more_of_provider: String::new(),
+            more_of_first_provider: String::new(),
             more_of_lookup: String::new(),
             is_listed: true,
             page_size: 1000,
@@ -389,10 +392,10 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
     } else {
         ""
     };
-    let fields = if name == channel.name {
-        &*channel.fields
+    let (fields, own) = if name == channel.name {
+        (&*channel.fields, &*channel.more_of_first_provider)
     } else {
-        ""
+        ("", "")
     };
     let already = if channel.gives == Gives::Tombstone {
         ALREADY
@@ -406,7 +409,7 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
     };
     writeln!(
         toml,
-        "[{provider}]\nkind = \"http\"\nrequest_timeout = \"{}\"\n{dedupe}\n{}\n\
+        "[{provider}]\nkind = \"http\"\nrequest_timeout = \"{}\"\n{dedupe}\n{}\n{own}\n\
          [{provider}.send]\nmethod = \"POST\"\nurl = \"{}://{address}/send\"\n{key}\n{}{}",
         channel.request_timeout,
         channel.more_of_provider,

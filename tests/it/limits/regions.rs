@@ -1,12 +1,12 @@
 //! The `regions` of channels and providers.
 
-use nuncio::domain::phase::Phase::{Sent, Suppressed};
+use nuncio::domain::phase::Phase::{Queued, Sending, Sent, Suppressed};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::sandbox::{Fault, Settings};
 use serde_json::json;
 
-use super::{ANN, config, delivered, message};
-use crate::harness::{Channel, Gives, Sandbox, World};
+use super::{ANN, config, count, delivered, message};
+use crate::harness::{Channel, Gives, Sandbox, World, wait_until};
 
 const GERMAN: &str = "+4915123456789";
 
@@ -123,5 +123,45 @@ async fn a_channel_routes_by_country_and_never_fails_over_to_a_provider_of_anoth
     world.rest(6).await;
     assert_eq!(delivered(&world).await, 2);
     assert_eq!(german.counts().await.values().sum::<u64>(), 3);
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backlog_of_a_rate_limited_region_stays_unclaimed_and_delays_no_other_region() {
+    const BACKLOG: usize = 60;
+    let world = World::new().await;
+    let config = |rate: &str| {
+        let mut channel = Channel::new("sms", AtMostOnce, Gives::Nothing)
+            .times("20s", "10m")
+            .concurrency(32)
+            .then("other", world.sandbox.address);
+        channel.more_of_first_provider = format!("regions = \"DE\"\nrate = \"{rate}\"");
+        world.config().channel(channel)
+    };
+    let slow = config("1/m");
+    let publisher = world.publisher(&slow).await;
+    for n in 0..BACKLOG {
+        let german = message(&format!("de-{n}"), json!({ "to": GERMAN }));
+        publisher.json("sms", &german).await;
+    }
+    let british = message("gb", json!({ "to": ANN }));
+    publisher.json("sms", &british).await;
+    let worker = world.start(&slow).await;
+    world
+        .row_when("sent", "sms", "gb", |row| row.phase == Sent)
+        .await;
+    let rows = wait_until("the poller has claimed from the backlog", async || {
+        let rows = world.rows().await;
+        (rows.len() == BACKLOG + 1 && count(&rows, Sending) > 10).then_some(rows)
+    })
+    .await;
+    // 16 wait for the limiter, and a few may have been admitted.
+    assert!(count(&rows, Queued) >= BACKLOG - 20, "{rows:#?}");
+    worker.stop().await;
+
+    world.let_pass(std::time::Duration::from_secs(600)).await;
+    let worker = world.start(&config("100/s")).await;
+    assert_eq!(count(&world.rest(BACKLOG + 1).await, Sent), BACKLOG + 1);
+    assert_eq!(delivered(&world).await, BACKLOG as u64 + 1);
     worker.stop().await;
 }
