@@ -4,21 +4,31 @@ use secrecy::SecretString;
 use url::Url;
 
 use super::process::amqp_name;
-use crate::domain::event::Destination;
+use crate::domain::event::{CONTENT_TYPE, Destination};
 use crate::provider::standard_webhooks::SigningSecret;
 use crate::section::Section;
-use crate::section::values::{boolean, string};
+use crate::section::values::{boolean, choice, integer, string};
+
+/// Enough for 2,000 events per second if responses take 50 ms and 1 % of them take seconds.
+const DEFAULT_CONCURRENCY: usize = 200;
+
+const CONTENT_TYPES: &[(&str, &str)] = &[
+    (CONTENT_TYPE, CONTENT_TYPE),
+    ("application/json", "application/json"),
+];
 
 /// Event destinations and options.
 #[derive(Clone)]
 pub struct EventsConfig {
     /// The topic exchange.
     pub exchange: String,
+    /// Whether events are published to the exchange.
+    pub publishes: bool,
     /// Whether events include the recipient.
     pub recipient: bool,
-    /// The optional topics: `suppression` and `reply`.
+    /// The optional topics: `suppression`, `reply` and `quarantine`.
     pub topics: Vec<&'static str>,
-    /// An additional HTTP destination.
+    /// The HTTP destination.
     pub webhook: Option<WebhookConfig>,
 }
 
@@ -29,6 +39,10 @@ pub struct WebhookConfig {
     pub url: Url,
     /// The signing secret.
     pub secret: SigningSecret,
+    /// The requests' media type.
+    pub content_type: &'static str,
+    /// The most concurrent requests.
+    pub concurrency: usize,
 }
 
 impl EventsConfig {
@@ -36,7 +50,7 @@ impl EventsConfig {
     #[must_use]
     pub fn destinations(&self) -> Vec<Destination> {
         let webhook = self.webhook.as_ref().map(|_| Destination::Webhook);
-        [Some(Destination::Exchange), webhook]
+        [self.publishes.then_some(Destination::Exchange), webhook]
             .into_iter()
             .flatten()
             .collect()
@@ -46,15 +60,33 @@ impl EventsConfig {
 /// `None` disables events.
 pub(super) fn events(file: &mut Section<'_, '_>) -> Option<EventsConfig> {
     let mut section = file.section("events")?;
-    let exchange = section.optional("exchange", amqp_name);
+    let exchange = section.optional("exchange", |value| match value.as_bool() {
+        Some(false) => Ok(None),
+        Some(true) => Err("expected the name of an exchange, or false".into()),
+        None => amqp_name(value).map(Some),
+    });
+    let publishes = exchange != Some(None);
+    if !publishes && !section.has("webhook") {
+        let message =
+            "false leaves events without a destination: add [events.webhook], or remove [events]";
+        section.error("exchange", message);
+    }
     let recipient = section.optional("recipient", boolean);
-    let topics = [("suppressions", "suppression"), ("replies", "reply")].into_iter();
-    let topics = topics.filter(|(key, _)| section.optional(key, boolean) == Some(true));
-    let topics = topics.map(|(_, topic)| topic).collect();
+    let topics = [
+        ("suppressions", "suppression", false),
+        ("replies", "reply", false),
+        ("quarantine", "quarantine", true),
+    ];
+    let topics = topics.into_iter().filter_map(|(key, topic, default)| {
+        let is_enabled = section.optional(key, boolean).unwrap_or(default);
+        is_enabled.then_some(topic)
+    });
+    let topics = topics.collect();
     let webhook = section.section("webhook").and_then(webhook);
     section.finish();
     Some(EventsConfig {
-        exchange: exchange.unwrap_or_else(|| "nuncio.events".into()),
+        exchange: exchange.flatten().unwrap_or_else(|| "nuncio.events".into()),
+        publishes,
         recipient: recipient.unwrap_or_default(),
         topics,
         webhook,
@@ -73,10 +105,14 @@ fn webhook(mut section: Section<'_, '_>) -> Option<WebhookConfig> {
         SigningSecret::new(secret.clone())
             .ok_or("expected a base64 secret after \"whsec_\": generate one with `echo whsec_$(openssl rand -base64 32)`")
     });
+    let content_type = section.optional("content_type", choice(CONTENT_TYPES));
+    let concurrency = section.optional("concurrency", integer(1..=1000));
     section.finish();
     Some(WebhookConfig {
         url: url?,
         secret: secret?,
+        content_type: content_type.unwrap_or(CONTENT_TYPE),
+        concurrency: concurrency.unwrap_or(DEFAULT_CONCURRENCY),
     })
 }
 
@@ -107,6 +143,16 @@ mod tests {
         assert_eq!(events.exchange, "nuncio.events");
         assert!(!events.recipient);
         assert_eq!(events.destinations(), [Destination::Exchange]);
+    }
+
+    #[test]
+    fn the_exchange_can_be_disabled_only_if_there_is_a_webhook() {
+        let section = "[events]\nexchange = false\n";
+        let error = read(section).err().expect("no destination");
+        assert!(error.contains("events.exchange"), "{error}");
+        let webhook = "[events.webhook]\nurl = \"http://localhost\"\nsecret = \"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\"";
+        let events = read(&format!("{section}{webhook}")).expect("valid");
+        assert_eq!(events.expect("set").destinations(), [Destination::Webhook]);
     }
 
     #[test]

@@ -101,7 +101,8 @@ fn destinations(file: &Section<'_, '_>) -> Vec<Destination> {
         return Vec::new();
     };
     let webhook = events.get("webhook").map(|_| Destination::Webhook);
-    [Some(Destination::Exchange), webhook]
+    let publishes = events.get("exchange").and_then(Value::as_bool) != Some(false);
+    [publishes.then_some(Destination::Exchange), webhook]
         .into_iter()
         .flatten()
         .collect()

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::phase::Phase;
@@ -28,6 +29,12 @@ impl Destination {
             Self::Webhook => "webhook",
         }
     }
+
+    /// The inverse of [`Destination::as_str`].
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|one| one.as_str() == name)
+    }
 }
 
 impl fmt::Display for Destination {
@@ -35,6 +42,24 @@ impl fmt::Display for Destination {
         f.write_str(self.as_str())
     }
 }
+
+/// An event that is ready to be sent.
+#[derive(Clone, Debug)]
+pub struct EncodedEvent {
+    /// The CloudEvent id, which is stable across retries.
+    pub id: String,
+    /// Events with the same key are sent in order: the notification's id, or a hash of the recipient.
+    pub ordering_key: Uuid,
+    /// When it happened.
+    pub at: DateTime<Utc>,
+    /// `CHANNEL.TYPE`, or the type of an event about a recipient.
+    pub routing_key: String,
+    /// The whole event, as JSON.
+    pub body: String,
+}
+
+/// The media type of a CloudEvent in structured mode.
+pub const CONTENT_TYPE: &str = "application/cloudevents+json";
 
 /// What has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
