@@ -217,7 +217,7 @@ pub fn stream_key(stream: &str, seq: i64) -> String {
     format!("{stream}#{seq}")
 }
 
-fn is_structured_event(envelope: &Envelope) -> bool {
+pub(super) fn is_structured_event(envelope: &Envelope) -> bool {
     let given = envelope.content_type.as_deref().unwrap_or_default();
     let media_type = given.split(';').next().unwrap_or_default().trim();
     media_type.eq_ignore_ascii_case("application/cloudevents+json")
@@ -225,7 +225,7 @@ fn is_structured_event(envelope: &Envelope) -> bool {
 
 /// Source and id identify a CloudEvent. A source is a URI and has no spaces; with a space or an empty part, two
 /// events could share a key.
-fn event_key(source: &str, id: &str) -> Option<String> {
+pub(super) fn event_key(source: &str, id: &str) -> Option<String> {
     let names_one = !source.is_empty() && !id.is_empty() && !source.contains(' ');
     names_one.then(|| format!("{source} {id}"))
 }
