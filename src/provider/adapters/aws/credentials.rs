@@ -12,7 +12,7 @@
 //! <https://docs.aws.amazon.com/sdkref/latest/guide/standardized-credentials.html>.
 
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,11 +32,12 @@ use crate::provider::token::{Grant, no_token, refusal, unreachable};
 use crate::provider::{Credentials, Request, Response};
 use crate::section::Env;
 
-/// The link-local addresses of the ECS agent and the EKS Pod Identity agent.
-const AGENTS: [Ipv4Addr; 2] = [
-    Ipv4Addr::new(169, 254, 170, 2),
-    Ipv4Addr::new(169, 254, 170, 23),
-];
+/// The address of the ECS agent.
+const ECS_AGENT: Ipv4Addr = Ipv4Addr::new(169, 254, 170, 2);
+
+/// The addresses of the EKS Pod Identity agent. IPv6 clusters use the second.
+const EKS_AGENT_V4: Ipv4Addr = Ipv4Addr::new(169, 254, 170, 23);
+const EKS_AGENT_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23);
 
 /// The lifetime of an IMDSv2 session token, in seconds. It is used for two requests.
 const IMDS_TOKEN_TTL: HeaderValue = HeaderValue::from_static("60");
@@ -106,16 +107,14 @@ impl IamRole {
                 file,
             }
         } else if let Some(path) = set("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
-            let [agent, _] = AGENTS;
             let url = url(
                 "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-                &format!("http://{agent}{path}"),
+                &format!("http://{ECS_AGENT}{path}"),
             )?;
             CredentialSource::Container { url, proof: None }
         } else if let Some(text) = set("AWS_CONTAINER_CREDENTIALS_FULL_URI") {
             let url = url("AWS_CONTAINER_CREDENTIALS_FULL_URI", &text)?;
-            let is_agent = matches!(url.host(), Some(Host::Ipv4(ip)) if AGENTS.contains(&ip));
-            if url.scheme() != "https" && !is_agent && !is_loopback(&url) {
+            if !is_safe_endpoint(&url) {
                 return Err(
                     "AWS_CONTAINER_CREDENTIALS_FULL_URI would fetch credentials over plain HTTP: use https://, a \
                         loopback address, or the ECS or EKS agent"
@@ -266,6 +265,15 @@ impl fmt::Display for IamRole {
     }
 }
 
+/// Whether credentials from this container endpoint are encrypted in transit or stay on this host.
+fn is_safe_endpoint(url: &Url) -> bool {
+    let is_agent = matches!(
+        url.host(),
+        Some(Host::Ipv4(ECS_AGENT | EKS_AGENT_V4) | Host::Ipv6(EKS_AGENT_V6))
+    );
+    url.scheme() == "https" || is_agent || is_loopback(url)
+}
+
 async fn read(file: &str) -> Result<String, RequestFailure> {
     let read = tokio::fs::read_to_string(file).await;
     let read = read.map_err(|error| no_credentials(&format!("{file} cannot be read: {error}")))?;
@@ -290,4 +298,27 @@ fn parse_sts_response(response: &Response) -> Option<RoleCredentials> {
 
 fn no_credentials(why: &str) -> RequestFailure {
     no_token(NotSent::Account, None, why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_http_is_accepted_only_for_loopback_and_the_agents() {
+        for (origin, expected) in [
+            ("http://169.254.170.2", true),
+            ("http://169.254.170.23", true),
+            ("http://[fd00:ec2::23]", true),
+            ("http://[FD00:0EC2:0::23]:80", true),
+            ("http://[::1]", true),
+            ("https://example.org", true),
+            ("http://[fd00:ec2::24]", false),
+            ("http://169.254.170.24", false),
+            ("http://example.org", false),
+        ] {
+            let url = Url::parse(&format!("{origin}/v1/credentials")).unwrap();
+            assert_eq!(is_safe_endpoint(&url), expected, "{origin}");
+        }
+    }
 }
