@@ -1,5 +1,6 @@
-//! Reads request bodies within a memory budget that all requests share.
+//! Reads and unpacks request bodies within a memory budget that all requests share.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -9,12 +10,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::problem::Problem;
 use crate::http::limits::{BodyError, BodyReader};
-use crate::intake::decode::MAX_BODY_BYTES;
+use crate::intake::decode::{MAX_BODY_BYTES, body};
 
 /// Room for 500 messages of 16 kB. A channel with attachments may raise it.
 const MAX_REQUEST_BYTES: usize = 8 << 20;
 
-/// The total size of the bodies of all requests in flight. More than the largest message with attachments.
+/// The total unpacked size of the bodies of all requests in flight. More than the largest message with attachments.
 const BUDGET_KIB: usize = 64 << 10;
 
 /// With attachments, this much more is kept for small requests, so that uploads cannot starve other channels.
@@ -25,7 +26,7 @@ pub(super) struct BodyBudget {
     permits: Arc<Semaphore>,
     reserved_kib: usize,
     /// The limit of one request.
-    pub(super) max_body_bytes: usize,
+    max_body_bytes: usize,
 }
 
 impl BodyBudget {
@@ -54,13 +55,36 @@ impl BodyBudget {
         Ok((reader.into_bytes(), permit))
     }
 
-    /// Extends a request's permit to cover this many bytes.
-    pub(super) fn grow(
+    /// Decompresses a body, and makes its permit cover the result. The size is unknown until then, so each attempt
+    /// reserves four times as much as the last.
+    pub(super) fn unpack(
         &self,
         permit: &mut OwnedSemaphorePermit,
-        bytes: usize,
-    ) -> Result<(), Problem> {
-        let missing = (1 + bytes / 1024).saturating_sub(permit.num_permits());
+        packed: Bytes,
+        encoding: Option<&str>,
+    ) -> Result<Bytes, Problem> {
+        let mut limit = packed.len().max(MAX_BODY_BYTES);
+        let text = loop {
+            match body::text(limit, &packed, encoding) {
+                Ok(Cow::Borrowed(text)) => return Ok(packed.slice_ref(text)),
+                Ok(Cow::Owned(text)) => break text,
+                Err(rejection)
+                    if rejection.reason == "too_large" && limit < self.max_body_bytes =>
+                {
+                    limit = self.max_body_bytes.min(4 * limit);
+                    self.grow(permit, limit)?;
+                }
+                Err(rejection) => return Err(rejection.into()),
+            }
+        };
+        self.grow(permit, text.len())?;
+        drop(permit.split(permit.num_permits() - permits_for(text.len())));
+        Ok(text.into())
+    }
+
+    /// Extends a request's permit to cover this many bytes.
+    fn grow(&self, permit: &mut OwnedSemaphorePermit, bytes: usize) -> Result<(), Problem> {
+        let missing = permits_for(bytes).saturating_sub(permit.num_permits());
         if missing == 0 {
             return Ok(());
         }
@@ -92,10 +116,55 @@ impl BodyBudget {
     }
 }
 
+fn permits_for(bytes: usize) -> usize {
+    1 + bytes / 1024
+}
+
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
+
+    use axum::response::IntoResponse as _;
+    use flate2::Compression;
+    use flate2::write::GzEncoder;
+
     use super::*;
     use crate::domain::attachment::{MAX_TOTAL_BYTES, max_body_bytes};
+
+    fn gzip(text: &[u8]) -> Bytes {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(text).unwrap();
+        encoder.finish().unwrap().into()
+    }
+
+    #[test]
+    fn a_compressed_body_holds_its_unpacked_size() {
+        let budget = BodyBudget::new([MAX_BODY_BYTES].into_iter());
+        for kib in [3, 300] {
+            let text = vec![b' '; kib << 10];
+            let mut permit = budget.acquire(1).unwrap();
+            assert_eq!(budget.unpack(&mut permit, gzip(&text), None).unwrap(), text);
+            assert_eq!(permit.num_permits(), kib + 1);
+        }
+    }
+
+    #[test]
+    fn a_body_is_not_unpacked_beyond_the_free_budget() {
+        let budget = BodyBudget::new([MAX_BODY_BYTES].into_iter());
+        // Only unpacking all of it would find that it is truncated.
+        let packed = gzip(&vec![b' '; 600 << 10]);
+        let truncated = packed.slice(..packed.len() - 1);
+        let status = || {
+            let mut permit = budget.acquire(1).unwrap();
+            let problem = budget
+                .unpack(&mut permit, truncated.clone(), None)
+                .unwrap_err();
+            problem.into_response().status()
+        };
+        assert_eq!(status(), StatusCode::UNPROCESSABLE_ENTITY);
+        let _others = budget.acquire(BUDGET_KIB - 500).unwrap();
+        assert_eq!(status(), StatusCode::SERVICE_UNAVAILABLE);
+    }
 
     #[test]
     fn uploads_that_exhaust_the_budget_leave_room_for_small_requests() {

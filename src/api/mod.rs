@@ -3,10 +3,13 @@
 
 mod body_budget;
 mod callers;
+mod headers;
 mod in_flight;
+mod key_query;
 mod post;
 mod problem;
 mod request_body;
+mod request_metrics;
 mod status;
 mod suppressions;
 
@@ -14,17 +17,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Router;
+use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
-use axum::routing::get;
+use axum::routing::{any, get};
 
 use self::body_budget::BodyBudget;
 use self::callers::Callers;
 use self::in_flight::InFlightKeys;
+use self::request_metrics::measured;
 use crate::config::intake::IntakeConfig;
 use crate::intake::submit::Submissions;
 use crate::ledger::Ledger;
+use crate::telemetry::metrics::http::{ByOperation, HttpMetrics};
 
 const OPENAPI: &str = include_str!("../../docs/openapi.json");
+
+const NOTIFICATIONS: &str = "/v1/notifications";
 
 /// The state that all requests share.
 pub struct Api {
@@ -33,6 +41,7 @@ pub struct Api {
     channels: BTreeMap<Arc<str>, Submissions>,
     in_flight: Arc<InFlightKeys>,
     body_budget: BodyBudget,
+    decode_ce_headers: bool,
 }
 
 impl Api {
@@ -49,22 +58,37 @@ impl Api {
             channels,
             in_flight: Arc::default(),
             body_budget,
+            decode_ce_headers: config.decode_ce_headers,
         }
     }
 
     /// The listener's routes.
-    pub fn routes(self) -> Router {
+    pub fn routes(self, metrics: &HttpMetrics) -> Router {
         let by_key = get(status::get_by_key).delete(status::cancel_by_key);
         let by_id = get(status::get_by_id).delete(status::cancel_by_id);
         let openapi = get(|| async { ([(CONTENT_TYPE, "application/json")], OPENAPI) });
-        Router::new()
-            .route("/v1/notifications", by_key.post(post::post))
-            .route("/v1/notifications/{id}", by_id)
-            .route(
+        let routes = [
+            (NOTIFICATIONS, by_key.post(post::post)),
+            ("/v1/notifications/{id}", by_id),
+            (
                 "/v1/suppressions/{action}",
                 axum::routing::post(suppressions::post),
-            )
-            .route("/v1/openapi.json", openapi)
-            .with_state(Arc::new(self))
+            ),
+            ("/v1/openapi.json", openapi),
+        ];
+        // Prometheus sees no increase in a series that starts at its first event.
+        for status in [202, 503] {
+            let operation = ByOperation {
+                route: NOTIFICATIONS,
+                method: "POST",
+            };
+            drop(metrics.request(operation, status));
+        }
+        let not_found = measured::<()>("other", any(async || StatusCode::NOT_FOUND), metrics);
+        let mut router = Router::new().fallback_service(not_found);
+        for (route, handlers) in routes {
+            router = router.route(route, measured(route, handlers, metrics));
+        }
+        router.with_state(Arc::new(self))
     }
 }

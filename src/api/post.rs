@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::Api;
 use super::in_flight::MAX_WAIT;
 use super::problem::Problem;
 use super::request_body::{self, ParsedBody, PostedMessage};
+use super::{Api, headers};
 use crate::intake::batch::{IngestResult, Ingested};
 use crate::intake::submit::SubmitError;
 use crate::ledger::claim::Claim;
@@ -71,12 +71,12 @@ pub(super) async fn post(
         let detail = format!("the body did not arrive within {} s", TIMEOUT.as_secs());
         Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
     })??;
+    let envelope = headers::envelope(&headers, api.decode_ce_headers)?;
+    let encoding = headers::content_encoding(&headers);
+    let text = api.body_budget.unpack(&mut permit, body, encoding)?;
     let ParsedBody { items, is_array } =
-        request_body::parse(&api, &caller, query.channel.as_deref(), &headers, &body)?;
-    drop(body);
-    // A compressed body has grown.
-    let sizes = items.iter().flatten().map(|item| item.message.body.len());
-    api.body_budget.grow(&mut permit, sizes.sum())?;
+        request_body::parse(&api, &caller, query.channel.as_deref(), &envelope, &text)?;
+    drop(text);
     caller.check_rate(items.len())?;
     // A task survives a disconnect or timeout: whatever is claimed has to be sent.
     let task = tokio::spawn(async move {

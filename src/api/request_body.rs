@@ -1,9 +1,10 @@
 //! Parses a request body: one message, or an array of messages.
 
+use std::fmt;
 use std::sync::Arc;
 
-use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
+use serde::de::{Deserialize, Deserializer, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
@@ -11,15 +12,10 @@ use super::Api;
 use super::callers::ApiCaller;
 use super::problem::Problem;
 use crate::domain::identity::notification_id;
-use crate::domain::trace::TRACEPARENT;
-use crate::intake::decode::body;
-use crate::intake::decode::times::instant;
 use crate::intake::envelope::Envelope;
 use crate::intake::peek::PeekedFields;
 use crate::intake::raw::RawMessage;
 use crate::intake::submit::MAX_BATCH;
-
-const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 pub(super) struct ParsedBody {
     pub(super) items: Vec<Result<PostedMessage, Problem>>,
@@ -33,81 +29,75 @@ pub(super) struct PostedMessage {
     pub(super) message: RawMessage,
 }
 
-/// Splits a body into messages. `channel` is the default for messages without one.
+/// Splits an unpacked body into messages. `channel` is the default for messages without one.
 pub(super) fn parse(
     api: &Api,
     caller: &ApiCaller,
     channel: Option<&str>,
-    headers: &HeaderMap,
-    bytes: &[u8],
+    envelope: &Envelope,
+    text: &[u8],
 ) -> Result<ParsedBody, Problem> {
-    let header = |name: &str| {
-        let value = headers.get(name)?.to_str().ok()?;
-        Some(value.trim().to_owned())
-    };
-    let content_type = header(CONTENT_TYPE.as_str()).unwrap_or_default();
-    let media_type = content_type
-        .split(';')
-        .next()
-        .unwrap_or_default()
-        .trim()
-        .to_ascii_lowercase();
-    if !["application/json", "application/cloudevents+json"].contains(&&*media_type) {
-        let detail = "send JSON, with the header Content-Type: application/json";
-        return Err(Problem::new(
-            StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "not_json",
-            detail,
-        ));
-    }
-    let encoding = header(CONTENT_ENCODING.as_str());
-    let text = body::text(api.body_budget.max_body_bytes, bytes, encoding.as_deref())?;
-    let named = header(IDEMPOTENCY_KEY).map(|key| unquote(&key));
-    let envelope = Envelope {
-        message_id: named.clone(),
-        content_type: Some(media_type),
-        cloud_event: header("ce-source").zip(header("ce-id")),
-        traceparent: header(TRACEPARENT),
-        time: header("ce-time").and_then(|time| instant(&time)),
-        ..Envelope::default()
-    };
+    let item = |text: &[u8]| item(api, caller, channel, envelope, text);
     let is_array = text.trim_ascii_start().starts_with(b"[");
-    let each: Vec<&RawValue> = match is_array {
-        true => serde_json::from_slice(&text).map_err(|_| {
-            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "not_json", "invalid JSON")
-        })?,
-        false => Vec::new(),
-    };
-    if is_array && (named.is_some() || envelope.cloud_event.is_some()) {
+    if !is_array {
+        let items = vec![item(text)];
+        return Ok(ParsedBody { items, is_array });
+    }
+    let array: Array<'_> = serde_json::from_slice(text)
+        .map_err(|_| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "not_json", "invalid JSON"))?;
+    if envelope.message_id.is_some() || envelope.cloud_event.is_some() {
         let detail = "Idempotency-Key and ce-id cannot be used with an array: give each message its own \"key\"";
         return Err(Problem::bad_key(detail));
     }
-    if is_array && !(1..=MAX_BATCH).contains(&each.len()) {
-        let detail = format!(
-            "an array must have 1 to {MAX_BATCH} messages, found {}",
-            each.len()
-        );
+    if !(1..=MAX_BATCH).contains(&array.length) {
+        let found = array.length;
+        let detail = format!("an array must have 1 to {MAX_BATCH} messages, found {found}");
         return Err(Problem::new(StatusCode::BAD_REQUEST, "wrong_shape", detail));
     }
-    let item = |text: &[u8]| item(api, caller, channel, named.as_deref(), &envelope, text);
-    let items = match is_array {
-        true => each
-            .into_iter()
-            .map(|one| item(one.get().as_bytes()))
-            .collect(),
-        false => vec![item(&text)],
-    };
+    let items = array.elements.iter().map(|one| item(one.get().as_bytes()));
+    let items = items.collect();
     Ok(ParsedBody { items, is_array })
+}
+
+/// A JSON array. Elements beyond [`MAX_BATCH`] are only counted: a list of them could take eight times the body's size.
+#[derive(Default)]
+struct Array<'a> {
+    elements: Vec<&'a RawValue>,
+    length: usize,
+}
+
+impl<'a> Deserialize<'a> for Array<'a> {
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Self::default())
+    }
+}
+
+impl<'a> Visitor<'a> for Array<'a> {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(mut self, mut array: A) -> Result<Self, A::Error> {
+        while let Some(element) = array.next_element()? {
+            self.length += 1;
+            if self.length <= MAX_BATCH {
+                self.elements.push(element);
+            }
+        }
+        Ok(self)
+    }
 }
 
 fn item(
     api: &Api,
     caller: &ApiCaller,
     channel: Option<&str>,
-    named: Option<&str>,
     envelope: &Envelope,
     text: &[u8],
 ) -> Result<PostedMessage, Problem> {
+    let named = envelope.message_id.as_deref();
     let outer = PeekedFields::read(text)?;
     let is_event = envelope.content_type.as_deref() == Some("application/cloudevents+json");
     let inner = outer.data.filter(|_| is_event);
@@ -159,15 +149,4 @@ pub(super) fn resolve_channel(
         let status = StatusCode::UNPROCESSABLE_ENTITY;
         Problem::new(status, "unknown_channel", detail).with("field", "channel")
     })
-}
-
-/// Accepts a bare key or an RFC 8941 quoted string.
-fn unquote(value: &str) -> String {
-    match value
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'))
-    {
-        Some(text) => text.replace("\\\"", "\"").replace("\\\\", "\\"),
-        None => value.to_owned(),
-    }
 }

@@ -6,25 +6,17 @@ use axum::Json;
 use axum::extract::{Path, Query, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use serde::Deserialize;
 use uuid::Uuid;
 
 use super::Api;
 use super::callers::ApiCaller;
+use super::key_query::KeyQuery;
 use super::problem::Problem;
-use super::request_body::resolve_channel;
 use crate::domain::identity::{notification_id, notification_of};
 use crate::domain::phase::Phase;
-use crate::intake::decode::MAX_NAME_BYTES;
 use crate::ledger::LedgerError;
 use crate::ledger::query::row::Row;
 use crate::ops::applications;
-
-#[derive(Deserialize)]
-pub(super) struct KeyQuery {
-    channel: Option<String>,
-    key: Option<String>,
-}
 
 impl From<LedgerError> for Problem {
     fn from(error: LedgerError) -> Self {
@@ -50,7 +42,7 @@ pub(super) async fn get_by_key(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let caller = api.callers.authenticate(&headers)?;
-    let (channel, key) = params.validate(&caller, query.as_deref())?;
+    let (channel, key) = params.resolve(&api, &caller, query.as_deref()).await?;
     let row = find(&api, &caller, notification_id(&channel, &key)).await?;
     Ok(Json(applications::status(&api.ledger, &row).await?).into_response())
 }
@@ -75,7 +67,7 @@ pub(super) async fn cancel_by_key(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let caller = api.callers.authenticate(&headers)?;
-    let (channel, key) = params.validate(&caller, query.as_deref())?;
+    let (channel, key) = params.resolve(&api, &caller, query.as_deref()).await?;
     caller.check_rate(1)?;
     let may_be_lost = api.ledger.may_lack_rows().await?;
     let id = notification_id(&channel, &key);
@@ -125,28 +117,4 @@ async fn find(api: &Api, caller: &ApiCaller, id: Uuid) -> Result<Row, Problem> {
 fn parse_id(id: &str) -> Result<Uuid, Problem> {
     let id = Uuid::try_parse(id).map_err(|_| Problem::not_found())?;
     Ok(notification_of(id))
-}
-
-impl KeyQuery {
-    fn validate(
-        self,
-        caller: &ApiCaller,
-        query: Option<&str>,
-    ) -> Result<(Arc<str>, String), Problem> {
-        let channel = resolve_channel(caller, self.channel.as_deref())?;
-        if query.is_some_and(|query| query.contains('+')) {
-            let detail = "+ is ambiguous in a query: use %2B for a plus sign or %20 for a space";
-            return Err(Problem::bad_key(detail).with("field", "key"));
-        }
-        match self.key {
-            Some(key) if (1..=MAX_NAME_BYTES).contains(&key.len()) && !key.contains('\0') => {
-                Ok((channel, key))
-            }
-            Some(_) | None => {
-                let detail =
-                    format!("?key= is required: 1 to {MAX_NAME_BYTES} bytes without U+0000");
-                Err(Problem::bad_key(detail).with("field", "key"))
-            }
-        }
-    }
 }

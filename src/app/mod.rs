@@ -113,7 +113,8 @@ pub async fn run(
     roles: &[Role],
     stop: CancellationToken,
 ) -> Result<ShutdownReport, StartError> {
-    let listeners = Listeners::bind(&config, roles)?;
+    let metrics = Arc::new(Metrics::new());
+    let listeners = Listeners::bind(&config, roles, &metrics)?;
     let database = &config.database;
     let process = RunningProcess {
         ledger: Ledger::open(&database.url, database.pool, database.pgbouncer)?
@@ -122,7 +123,7 @@ pub async fn run(
             .with_switchovers(database.synchronous_replication)
             .with_longest_lease(longest_lease(&config)),
         client: Client::new()?,
-        metrics: Arc::new(Metrics::new()),
+        metrics,
         queues: watch::Sender::default(),
         supervisor: Supervisor::new(stop.clone()),
         background: TaskTracker::new(),

@@ -14,6 +14,7 @@ use crate::api::Api;
 use crate::config::Config;
 use crate::console::Console;
 use crate::events::EventDispatcher;
+use crate::http::capacity::ListenerKind;
 use crate::http::probes::{self, ConsumerState, Health};
 use crate::http::server::{BoundSocket, HttpListener};
 use crate::ledger::query::notifications::Filter;
@@ -25,6 +26,7 @@ use crate::receipts::ReceiptService;
 use crate::reconnect::Reconnect;
 use crate::resolver::Resolver;
 use crate::resolver::reconcile::Reconciler;
+use crate::telemetry::metrics::Metrics;
 use crate::worker::breakers::Breakers;
 use crate::worker::limiter::Limiters;
 use crate::worker::templates;
@@ -45,7 +47,11 @@ pub(super) struct StartedWorkers {
 }
 
 impl Listeners {
-    pub(super) fn bind(config: &Config, roles: &[Role]) -> Result<Self, StartError> {
+    pub(super) fn bind(
+        config: &Config,
+        roles: &[Role],
+        metrics: &Metrics,
+    ) -> Result<Self, StartError> {
         let receipts = config.receipts.as_ref();
         let receipts = receipts.filter(|_| roles.contains(&Role::Receipts));
         let intake = config.intake.as_ref();
@@ -60,12 +66,15 @@ impl Listeners {
         if !has_a_section && !roles.iter().any(needs_no_section) {
             return Err(StartError::NothingToDo);
         }
-        let intake = intake.map(|intake| BoundSocket::bind(intake.listen));
-        let receipts = receipts.map(|receipts| HttpListener::bind(receipts.listen));
-        let console = console.map(|console| HttpListener::bind(console.listen));
+        let intake =
+            intake.map(|intake| BoundSocket::bind(intake.listen, ListenerKind::Intake, metrics));
+        let receipts = receipts
+            .map(|receipts| HttpListener::bind(receipts.listen, ListenerKind::Receipts, metrics));
+        let console = console
+            .map(|console| HttpListener::bind(console.listen, ListenerKind::Console, metrics));
         Ok(Self {
             intake: intake.transpose()?,
-            probes: HttpListener::bind(config.http.listen)?,
+            probes: HttpListener::bind(config.http.listen, ListenerKind::Probes, metrics)?,
             receipts: receipts.transpose()?,
             console: console.transpose()?,
         })
@@ -225,7 +234,8 @@ impl RunningProcess {
                 .spawn(&workers.intake, relay.run(self.stop.clone()));
         }
         if let Some((listener, intake)) = intake {
-            let routes = Api::new(intake, self.ledger.clone(), submissions).routes();
+            let routes =
+                Api::new(intake, self.ledger.clone(), submissions).routes(&self.metrics.http);
             tracing::info!(address = %listener.address, "listening for notifications");
             self.spawn_background(listener.serve(routes, self.stop.clone()));
         }

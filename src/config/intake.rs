@@ -18,6 +18,8 @@ pub struct IntakeConfig {
     pub listen: SocketAddr,
     /// If empty, there is no authentication, and the listener is on a loopback address.
     pub callers: Vec<Caller>,
+    /// Percent-decode the headers of a CloudEvent in binary mode. This changes the keys of some events.
+    pub decode_ce_headers: bool,
 }
 
 /// An application that may submit notifications.
@@ -40,6 +42,8 @@ pub(super) fn intake(
     file: &mut Section<'_, '_>,
     channels: &[Arc<Channel>],
 ) -> Option<IntakeConfig> {
+    // A top-level key, so that `nuncio init` can set it without enabling the listener.
+    let decode_ce_headers = file.optional("decode_ce_headers", boolean);
     let mut section = file.section("intake")?;
     let listen = section.optional("listen", address);
     let listen = listen.unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, 8082)));
@@ -62,6 +66,7 @@ pub(super) fn intake(
     Some(IntakeConfig {
         listen,
         callers: callers?,
+        decode_ce_headers: decode_ce_headers.unwrap_or_default(),
     })
 }
 

@@ -3,11 +3,15 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`server`] | binding, and serving with graceful shutdown |
+//! | `connections` | timeouts for headers and idle connections, and eviction at the connection limit |
+//! | [`capacity`] | each listener's share of the file descriptors |
 //! | [`auth`] | bearer tokens, trusted proxies, DNS rebinding protection |
 //! | [`limits`] | body size, time and rate limits; each listener sets its own values |
 //! | [`probes`] | the liveness, readiness and metrics listener |
 
 pub mod auth;
+pub mod capacity;
+mod connections;
 pub mod limits;
 pub mod probes;
 pub mod server;

@@ -3,13 +3,19 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
-use axum::ServiceExt;
 use axum::extract::Request;
 use axum::response::Response;
+use axum::serve::Listener;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tower::Service;
+
+use super::capacity::{ListenerKind, raise_open_file_limit};
+use super::connections::Connections;
+use crate::telemetry::metrics::Metrics;
 
 /// Connections that the kernel queues until they are accepted.
 const BACKLOG: u32 = 1024;
@@ -30,11 +36,18 @@ fn hint(error: &io::Error) -> &'static str {
 pub struct BoundSocket {
     socket: TcpSocket,
     address: SocketAddr,
+    connections: Arc<Connections>,
 }
 
 impl BoundSocket {
     /// Binds `address`. Port 0 selects a free port.
-    pub fn bind(address: SocketAddr) -> Result<Self, BindError> {
+    pub fn bind(
+        address: SocketAddr,
+        kind: ListenerKind,
+        metrics: &Metrics,
+    ) -> Result<Self, BindError> {
+        let capacity = kind.capacity(raise_open_file_limit());
+        let connections = Connections::new(capacity, metrics.http.listener(kind.as_str()));
         let bind = || {
             let socket = match address {
                 SocketAddr::V4(_) => TcpSocket::new_v4()?,
@@ -43,16 +56,28 @@ impl BoundSocket {
             socket.set_reuseaddr(true)?;
             socket.bind(address)?;
             let address = socket.local_addr()?;
-            Ok(Self { socket, address })
+            Ok(Self {
+                socket,
+                address,
+                connections,
+            })
         };
         bind().map_err(|error| BindError(address, error))
     }
 
     /// Starts to queue connections.
     pub fn listen(self) -> Result<HttpListener, BindError> {
-        let Self { socket, address } = self;
+        let Self {
+            socket,
+            address,
+            connections,
+        } = self;
         match socket.listen(BACKLOG) {
-            Ok(socket) => Ok(HttpListener { socket, address }),
+            Ok(socket) => Ok(HttpListener {
+                socket,
+                address,
+                connections,
+            }),
             Err(error) => Err(BindError(address, error)),
         }
     }
@@ -63,12 +88,17 @@ pub struct HttpListener {
     socket: TcpListener,
     /// The local address, with the actual port.
     pub address: SocketAddr,
+    connections: Arc<Connections>,
 }
 
 impl HttpListener {
     /// Binds `address` and listens.
-    pub fn bind(address: SocketAddr) -> Result<Self, BindError> {
-        BoundSocket::bind(address)?.listen()
+    pub fn bind(
+        address: SocketAddr,
+        kind: ListenerKind,
+        metrics: &Metrics,
+    ) -> Result<Self, BindError> {
+        BoundSocket::bind(address, kind, metrics)?.listen()
     }
 
     /// Serves until `stop`, then completes the requests in flight. Handlers get the client's address as
@@ -78,9 +108,29 @@ impl HttpListener {
         S: Service<Request, Response = Response, Error = Infallible> + Clone + Send + 'static,
         S::Future: Send,
     {
-        let service = service.into_make_service_with_connect_info::<SocketAddr>();
-        axum::serve(self.socket, service)
-            .with_graceful_shutdown(stop.cancelled_owned())
+        let Self {
+            mut socket,
+            connections,
+            ..
+        } = self;
+        let tasks = TaskTracker::new();
+        // Unlike the socket's own `accept`, this one retries after an error.
+        while let Some((stream, peer)) = stop
+            .run_until_cancelled(Listener::accept(&mut socket))
             .await
+            && let Some(Some(permit)) = stop.run_until_cancelled(connections.admit()).await
+        {
+            let serving = connections
+                .clone()
+                .serve(stream, peer, service.clone(), stop.clone());
+            tasks.spawn(async move {
+                serving.await;
+                drop(permit);
+            });
+        }
+        drop((socket, service));
+        tasks.close();
+        tasks.wait().await;
+        Ok(())
     }
 }

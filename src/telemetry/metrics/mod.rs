@@ -3,6 +3,7 @@
 
 pub mod events;
 pub mod health;
+pub mod http;
 mod labels;
 mod observed;
 
@@ -44,6 +45,8 @@ macro_rules! metrics {
             pub events: events::EventMetrics,
             /// The delivery health metrics.
             pub health: health::HealthMetrics,
+            /// The metrics of the HTTP listeners.
+            pub http: http::HttpMetrics,
             $(#[doc = $help] $vis $field: $type,)*
         }
 
@@ -54,11 +57,12 @@ macro_rules! metrics {
                 events.register(&mut registry);
                 let health = health::HealthMetrics::default();
                 health.register(&mut registry);
+                let http = http::HttpMetrics::register(&mut registry);
                 $(
                     let $field: $type = metrics!(@init $($init)?);
                     registry.register($name, $help, $field.clone());
                 )*
-                Self { registry, events, health, $($field,)* }
+                Self { registry, events, health, http, $($field,)* }
             }
         }
     };

@@ -1,0 +1,209 @@
+//! A listener's connections: their number is limited, and a client cannot hold one by stalling.
+//!
+//! A limit alone would let stalled clients lock out everyone else. So a new connection to a full listener requests an
+//! eviction, which closes the connection that has waited longest for its client, or else the next one to respond. A
+//! request that has arrived completely is never interrupted.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::net::SocketAddr;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Request};
+use axum::http::HeaderValue;
+use axum::http::header::CONNECTION;
+use axum::response::Response;
+use bytes::Bytes;
+use hyper::body::{Frame, Incoming, SizeHint};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tower::{Service, ServiceExt as _};
+
+use crate::telemetry::metrics::http::ConnectionMetrics;
+
+/// How long a new connection may take to send its request headers.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time from a response to the headers of the next request. Longer than the 60 to 90 s for which proxies keep idle
+/// connections: one that is closed just as a proxy reuses it causes a 502.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A connection is safe from eviction for this long per connection of capacity. A full listener thus admits 1,000
+/// connections per second, so a probe behind a full backlog of stalled clients waits about one second.
+const GRACE_PER_CONNECTION: Duration = Duration::from_millis(1);
+
+/// The read buffer, which must hold the request line and all headers. Larger ones get a 431.
+const MAX_BUFFER_BYTES: usize = 64 << 10;
+
+/// What a connection is waiting for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WaitingFor {
+    FirstRequest,
+    Handler,
+    /// For more of a body, for a response to be read, or for the next request.
+    Client,
+}
+
+/// The state that a listener's connections share.
+pub(super) struct Connections {
+    /// One permit per connection.
+    free: Arc<Semaphore>,
+    /// Has a permit while a new connection is waiting. The connection that takes it closes.
+    evictions: Semaphore,
+    grace: Duration,
+    metrics: ConnectionMetrics,
+}
+
+impl Connections {
+    pub(super) fn new(capacity: usize, metrics: ConnectionMetrics) -> Arc<Self> {
+        Arc::new(Self {
+            free: Arc::new(Semaphore::new(capacity)),
+            evictions: Semaphore::new(0),
+            grace: GRACE_PER_CONNECTION * u32::try_from(capacity).unwrap_or(u32::MAX),
+            metrics,
+        })
+    }
+
+    /// Waits for room for one more connection.
+    pub(super) async fn admit(&self) -> Option<OwnedSemaphorePermit> {
+        loop {
+            if let Ok(permit) = self.free.clone().try_acquire_owned() {
+                return Some(permit);
+            }
+            self.evictions.add_permits(1);
+            // Repeated, because the connection that takes the eviction may be slow to read its last response.
+            let permit = timeout(self.grace, self.free.clone().acquire_owned()).await;
+            self.evictions.forget_permits(1);
+            if let Ok(permit) = permit {
+                return permit.ok();
+            }
+        }
+    }
+
+    /// Serves one connection. After `stop` it completes the request in flight.
+    pub(super) async fn serve<S>(
+        self: Arc<Self>,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        peer: SocketAddr,
+        service: S,
+        stop: CancellationToken,
+    ) where
+        S: Service<Request, Response = Response, Error = Infallible> + Clone + Send + 'static,
+        S::Future: Send,
+    {
+        let (state, mut changes) = watch::channel(WaitingFor::FirstRequest);
+        let connections = self.clone();
+        let service = service_fn(move |request: Request<Incoming>| {
+            state.send_replace(WaitingFor::Handler);
+            let (state, connections) = (state.clone(), connections.clone());
+            let mut request = request.map(|body| {
+                let state = state.clone();
+                Body::new(WatchedBody { body, state })
+            });
+            request.extensions_mut().insert(ConnectInfo(peer));
+            let response = service.clone().oneshot(request);
+            async move {
+                let Ok(mut response) = response.await;
+                if let Ok(eviction) = connections.evictions.try_acquire() {
+                    connections.record_eviction(eviction);
+                    let close = HeaderValue::from_static("close");
+                    response.headers_mut().insert(CONNECTION, close);
+                }
+                state.send_replace(WaitingFor::Client);
+                Ok::<_, Infallible>(response)
+            }
+        });
+        let connection = http1::Builder::new()
+            .max_buf_size(MAX_BUFFER_BYTES)
+            .serve_connection(TokioIo::new(stream), service);
+        let mut connection = pin!(connection);
+        let mut stopped = pin!(stop.cancelled());
+        let mut is_stopping = false;
+        self.metrics.open.inc();
+        loop {
+            let waiting_for = *changes.borrow_and_update();
+            tokio::select! {
+                // In this order, so that a request that has arrived is read before the connection can expire.
+                biased;
+                _ = &mut connection => break,
+                Ok(()) = changes.changed() => {}
+                () = &mut stopped, if !is_stopping => {
+                    is_stopping = true;
+                    connection.as_mut().graceful_shutdown();
+                }
+                () = self.expire(waiting_for) => break,
+            }
+        }
+        self.metrics.open.dec();
+    }
+
+    /// Completes when a connection that stays in this state must be closed.
+    async fn expire(&self, waiting_for: WaitingFor) {
+        let limit = match waiting_for {
+            WaitingFor::FirstRequest => HEADER_TIMEOUT,
+            WaitingFor::Client => IDLE_TIMEOUT,
+            WaitingFor::Handler => return pending().await,
+        };
+        let eviction = async {
+            sleep(self.grace).await;
+            // The semaphore is fair, so the longest wait is evicted first.
+            self.evictions.acquire().await
+        };
+        if let Ok(Ok(eviction)) = timeout(limit, eviction).await {
+            self.record_eviction(eviction);
+        } else {
+            self.metrics.timed_out.inc();
+        }
+    }
+
+    fn record_eviction(&self, eviction: SemaphorePermit<'_>) {
+        eviction.forget();
+        self.metrics.evicted.inc();
+    }
+}
+
+/// A request body that reports when its handler is waiting for the client.
+struct WatchedBody {
+    body: Incoming,
+    state: watch::Sender<WaitingFor>,
+}
+
+impl hyper::body::Body for WatchedBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(context);
+        let now = match frame.is_pending() {
+            true => WaitingFor::Client,
+            false => WaitingFor::Handler,
+        };
+        self.state
+            .send_if_modified(|state| std::mem::replace(state, now) != now);
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+#[path = "connections_tests.rs"]
+mod tests;
