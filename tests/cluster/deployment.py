@@ -1,0 +1,77 @@
+"""All servers and workers of a run."""
+
+import contextlib
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from .host import Host
+from .postgres import Database
+from .provider import Provider
+from .rabbitmq import NODES, Broker, amqp_url
+from .verdict import Message, Row
+from .wait import WaitTimeoutError, wait_for
+from .workers import WORKERS, Worker
+
+
+@dataclass(frozen=True)
+class Binaries:
+    current: Path
+    # The release to upgrade from. With `None`, the workers start on the current version.
+    old: Path | None
+
+
+class Deployment:
+    def __init__(self, host: Host, binaries: Binaries, *, synchronous: bool) -> None:
+        self.binaries = binaries
+        self.database = Database(host, synchronous=synchronous)
+        self.broker = Broker(host)
+        self.provider = Provider(host, binaries.current)
+        self.workers = [Worker(host, f"worker{n}", self.database, self.provider) for n in range(1, WORKERS + 1)]
+
+    def start(self) -> None:
+        self.database.start()
+        self.broker.start()
+        self.database.wait_until_healthy()
+        for worker in self.workers:
+            if self.binaries.old:
+                self.start_with_old_settings(worker, self.binaries.old)
+            else:
+                self.start_with_cluster_settings(worker)
+        self.wait_until_healthy()
+
+    def start_with_old_settings(self, worker: Worker, nuncio: Path) -> None:
+        """The old release accepts only one broker host."""
+        node = self.broker.nodes[self.workers.index(worker) % NODES]
+        worker.start(nuncio, amqp_url([node]), synchronous_replication=False)
+
+    def start_with_cluster_settings(self, worker: Worker) -> None:
+        url = amqp_url(self.broker.nodes)
+        worker.start(self.binaries.current, url, synchronous_replication=self.database.synchronous)
+
+    def wait_until_healthy(self) -> None:
+        self.database.wait_until_healthy()
+        for worker in self.workers:
+            worker.wait_until_ready()
+        self.broker.wait_until_healthy(consumers=WORKERS)
+
+    def drain(self, messages: Sequence[Message]) -> None:
+        """Waits until nothing more will be sent. After a timeout, the verdict reports what is missing."""
+
+        def is_drained() -> bool:
+            settled = {key for key, row in self.rows().items() if row.phase not in {"queued", "sending"}}
+            # A redelivered or republished copy may still be in a queue.
+            return all(message.key in settled for message in messages) and not any(
+                queue.messages for queue in self.broker.queues()
+            )
+
+        with contextlib.suppress(WaitTimeoutError):
+            wait_for("the backlog to be sent", is_drained)
+
+    def rows(self) -> dict[str, Row]:
+        rows = self.database.query(
+            "select coalesce(json_object_agg(key, json_build_array(phase, possible_duplicates)), '{}')"
+            " from notification"
+        )
+        return {key: Row(*columns) for key, columns in json.loads(rows).items()}
