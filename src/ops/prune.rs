@@ -94,6 +94,7 @@ pub async fn run(
     ledger.prune_stats().await?;
     ledger.prune_reconciliations(retention.keep).await?;
     ledger.prune_recipient_quotas().await?;
+    while ledger.prune_inbound_texts(SCAN).await? {}
     ledger.prune_unused_providers().await?;
     while ledger.prune_refusals().await? {}
     ledger.prune_pauses(retention.keep).await?;

@@ -68,6 +68,11 @@ impl ReceiptRecorder {
         };
         let mut report = report(incoming, &from);
         report.origin.number = text.to.as_deref();
+        // A redelivery is applied again, in case the first attempt failed, but keeps its time.
+        let arrival = self
+            .ledger
+            .record_inbound_text(provider, &from, text, report.at);
+        report.at = report.at.or(Some(arrival.await?));
         match text.keyword {
             Some(Keyword::Stop) => {
                 report.detail = "texted STOP";
@@ -79,11 +84,7 @@ impl ReceiptRecorder {
                 report.detail = "texted START";
                 self.ledger.unsuppress_reported(report).await
             }
-            None => {
-                self.ledger
-                    .record_reply(provider, &from, text, report.at)
-                    .await
-            }
+            None => Ok(()),
         }
     }
 

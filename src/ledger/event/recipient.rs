@@ -4,7 +4,6 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::webhook::NewWebhookEvent;
-use crate::domain::consent::InboundText;
 use crate::domain::event::Destination;
 use crate::ledger::{Ledger, LedgerError};
 
@@ -45,47 +44,6 @@ impl Ledger {
                  where not exists (select from event_subscription where destination = $1 and topic = wanted)",
                 destination.as_str(),
                 topics as &[&str],
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
-        Ok(())
-    }
-
-    /// Records a reply from a canonical number. A redelivery has the same event id, if the provider gives an id.
-    pub async fn record_reply(
-        &self,
-        provider: &str,
-        from: &str,
-        reply: &InboundText,
-        at: Option<DateTime<Utc>>,
-    ) -> Result<(), LedgerError> {
-        let recipient = self.list_key().await?.hash(from);
-        // Postgres cannot store NUL.
-        let storable = |text: &str| text.replace('\0', "\u{fffd}");
-        let (id, to) = (
-            reply.id.as_deref().map(storable),
-            reply.to.as_deref().map(storable),
-        );
-        let text = storable(&reply.text);
-        self.run(async |connection| {
-            sqlx::query!(
-                "insert into recipient_event (destination, event_id, type, recipient, data)
-                 select destination,
-                    coalesce(encode(substr(sha256(convert_to($1::text || ' ' || $2::text, 'UTF8')), 1, 16), 'hex')::uuid, $3),
-                    'reply.received', $4, jsonb_strip_nulls(jsonb_build_object(
-                        'provider', $1::text, 'provider_id', $2::text, 'from', $5::text, 'number', $6::text,
-                        'text', $7::text, 'received_at', coalesce($8::timestamptz, now())))
-                 from subscribed_destinations('reply') destination",
-                provider,
-                id,
-                Uuid::new_v4(),
-                &recipient[..],
-                from,
-                to,
-                text,
-                at,
             )
             .execute(connection)
             .await

@@ -41,8 +41,9 @@ pub struct RecipientReport<'a> {
 impl Ledger {
     /// Adds the recipients of notifications, each to the list that its channel's settings select.
     ///
-    /// Receipts can be late or redelivered, so a recipient who was removed or opted in after the receipt's time (or else
-    /// after the notification's first delivery report) is not added again.
+    /// Receipts can be late or redelivered, so a recipient who was removed or opted in after the receipt's time is not
+    /// added again. A receipt without a time has that of the delivery state that it sets. An unsubscribe has no such
+    /// state and can happen again, so it counts from its arrival.
     /// Safe to retry after an error.
     pub async fn suppress_recipients(
         &self,
@@ -53,6 +54,7 @@ impl Ledger {
         let rows = self.run(async |connection| {
             sqlx::query!(
                 r#"select id, channel, recipient, delivery_at,
+                    delivery is not distinct from 'undelivered' as "is_undelivered!",
                     coalesce(mark->>'kind' = 'email', recipient like '%@%') as "is_email!",
                     decode(mark->>'erased', 'hex') as erased_hash
                  from entry, lateral (
@@ -78,13 +80,15 @@ impl Ledger {
                 kind: if row.is_email { Kind::Email } else { Kind::Sms },
                 category: self.consent.scope(&row.channel, report.reason),
             };
+            let is_delivery_state = report.reason != SuppressionReason::OptedOut
+                || (row.is_undelivered && !row.is_email);
             let group = groups.entry((list, report.reason, report.provider));
             group.or_default().push(NewEntry {
                 hash,
                 address: None,
                 notification: Some(report.notification),
                 at: report.at,
-                first_report: row.delivery_at,
+                first_report: row.delivery_at.filter(|_| is_delivery_state),
             });
         }
         for ((list, reason, told_by), entries) in groups {

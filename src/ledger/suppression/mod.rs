@@ -5,6 +5,7 @@
 //! The lists store keyed hashes, so only a known address can be looked up.
 
 pub(crate) mod from_receipts;
+mod inbound;
 pub(crate) mod key;
 pub(crate) mod unsubscribe;
 
@@ -59,7 +60,7 @@ struct NewEntry<'a> {
     notification: Option<Uuid>,
     /// When the recipient opted out. `None`: now.
     at: Option<DateTime<Utc>>,
-    /// The time of the notification's first delivery report.
+    /// Without `at`: when the same report first arrived, if that is known.
     first_report: Option<DateTime<Utc>>,
 }
 
@@ -180,7 +181,8 @@ impl Ledger {
     }
 
     /// Removes canonical addresses from a list, and records who did so and why. Returns how many were on it. Suppressed
-    /// notifications stay suppressed; new ones are sent.
+    /// notifications stay suppressed; new ones are sent. Earlier opt-outs that arrive later are ignored, also for
+    /// addresses that were not on the list.
     /// Safe to retry after an error.
     pub async fn unsuppress(
         &self,
@@ -193,7 +195,7 @@ impl Ledger {
         let removed = self.run(async |connection| {
             sqlx::query_scalar!(
                 r#"select cardinality(ids)::bigint as "lines!"
-                 from remove_suppressions($1, $2, $3, $4, false, $5, $6) ids,
+                 from record_removals($1, $2, $3, $4, $5, $6) ids,
                     record_bulk_lines($7, 'suppression_past', ids)"#,
                 list.kind.as_str(),
                 list.category.unwrap_or_default(),
@@ -229,6 +231,30 @@ impl Ledger {
             .await
         });
         Ok(count.await?.unsigned_abs())
+    }
+
+    /// How many of these canonical addresses have opted out of each category.
+    pub async fn count_category_opt_outs(
+        &self,
+        kind: Kind,
+        addresses: &[String],
+    ) -> Result<Vec<(String, u64)>, LedgerError> {
+        let key = self.list_key().await?;
+        let hashes: Vec<Vec<u8>> = addresses.iter().map(|to| key.hash(to)).collect();
+        let rows = self.run(async |connection| {
+            sqlx::query!(
+                r#"select category, count(*) as "count!" from category_suppression
+                 where kind = $1 and recipient = any($2) group by category"#,
+                kind.as_str(),
+                &hashes,
+            )
+            .fetch_all(connection)
+            .await
+        });
+        let rows = rows.await?.into_iter();
+        Ok(rows
+            .map(|row| (row.category, row.count.unsigned_abs()))
+            .collect())
     }
 
     /// Whether the list's tables exist. The first worker or the first `suppress add` creates them.

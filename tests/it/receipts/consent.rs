@@ -4,11 +4,12 @@ use chrono::{TimeDelta, Utc};
 use nuncio::domain::consent::InboundText;
 use nuncio::domain::notification::Kind;
 use nuncio::domain::receipt::{Delivery, ReceiptScope};
+use nuncio::ledger::control::bulk_action::{BulkAction, BulkKind};
 use nuncio::ledger::receipt::IncomingReceipt;
-use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
+use nuncio::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 
 use super::phases::{hearing, receipt};
-use crate::ops::harness::{notification, on_a_fresh_ledger};
+use crate::ops::harness::{Harness, notification, on_a_fresh_ledger};
 
 fn text(provider: &str, from: &str, text: &str) -> IncomingReceipt {
     let mut incoming = receipt(None, None, Delivery::Accepted);
@@ -17,6 +18,11 @@ fn text(provider: &str, from: &str, text: &str) -> IncomingReceipt {
     incoming.receipt.beyond =
         ReceiptScope::Inbound(Box::new(InboundText::new(None, from, None, text)));
     incoming
+}
+
+async fn remove(h: &Harness, list: SuppressionList<'_>, addresses: &[String]) {
+    let action = BulkAction::new(BulkKind::SuppressRemove, "anna", "asked us");
+    h.ledger.unsuppress(list, addresses, &action).await.unwrap();
 }
 
 #[test]
@@ -119,6 +125,87 @@ fn an_opt_out_found_in_the_log_counts_only_if_it_is_newer_than_the_opt_in() {
                 h.ledger.count_suppressed(Kind::Sms, &number).await.unwrap(),
                 expected
             );
+        }
+    });
+}
+
+#[test]
+fn a_removal_of_an_unlisted_recipient_outranks_only_earlier_opt_outs_of_that_list() {
+    on_a_fresh_ledger(async |h| {
+        for (index, (category, minutes, expected)) in
+            [(None, -1, 0), (None, 1, 1), (Some("news"), -1, 1)]
+                .into_iter()
+                .enumerate()
+        {
+            let number = [format!("+44207946001{index}")];
+            let mut stop = text("a", &number[0], "STOP");
+            let list = SuppressionList {
+                kind: Kind::Sms,
+                category,
+            };
+            let before = h.ledger.now().await.unwrap();
+            remove(&h, list, &number).await;
+            let now = if minutes < 0 {
+                before
+            } else {
+                h.ledger.now().await.unwrap()
+            };
+            stop.receipt.at = Some(now + TimeDelta::minutes(minutes));
+            hearing(&h).receive(&[stop]).await.unwrap();
+            let count = h.ledger.count_suppressed(Kind::Sms, &number).await.unwrap();
+            assert_eq!(count, expected, "{category:?} {minutes}");
+        }
+    });
+}
+
+#[test]
+fn a_repeated_opt_out_without_a_time_is_a_redelivery_only_if_it_is_why_an_sms_was_undelivered() {
+    on_a_fresh_ledger(async |h| {
+        for (channel, to, earlier_state, expected) in [
+            ("sms", "+442079460010", Delivery::Forwarded, 0),
+            ("sms", "+442079460011", Delivery::Delivered, 1),
+            ("mail", "ann@example.org", Delivery::Forwarded, 1),
+        ] {
+            let (kind, address) = (Kind::of(to), [to.to_owned()]);
+            let mut message = notification(channel, to);
+            message.to = to.into();
+            let id = Some(h.accept(message).await);
+            let mut opt_out = receipt(id, None, Delivery::Undelivered);
+            opt_out.receipt.opted_out = true;
+            for report in [receipt(id, None, earlier_state), opt_out.clone()] {
+                hearing(&h).receive(&[report]).await.unwrap();
+            }
+            assert_eq!(h.ledger.count_suppressed(kind, &address).await.unwrap(), 1);
+            remove(&h, kind.into(), &address).await;
+            hearing(&h).receive(&[opt_out]).await.unwrap();
+            let count = h.ledger.count_suppressed(kind, &address).await.unwrap();
+            assert_eq!(count, expected, "{to}");
+        }
+    });
+}
+
+#[test]
+fn the_id_of_an_inbound_text_belongs_to_its_provider_and_is_pruned_after_thirty_days() {
+    on_a_fresh_ledger(async |h| {
+        let number = "+442079460018";
+        let inbound = InboundText::new(Some("1"), number, None, "START");
+        let first_arrival = async |provider| {
+            let recorded = h
+                .ledger
+                .record_inbound_text(provider, number, &inbound, None);
+            recorded.await.unwrap()
+        };
+        for (days, is_known) in [(29, true), (31, false)] {
+            first_arrival("a").await;
+            let age = sqlx::query("update inbound_text set received_at = now() - $1");
+            age.bind(TimeDelta::days(days))
+                .execute(&h.pool)
+                .await
+                .unwrap();
+            h.ledger.prune_inbound_texts(10).await.unwrap();
+            let yesterday = Utc::now() - TimeDelta::days(1);
+            assert_eq!(first_arrival("a").await < yesterday, is_known);
+            assert!(first_arrival("b").await > yesterday);
         }
     });
 }
