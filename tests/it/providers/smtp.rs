@@ -105,6 +105,31 @@ async fn a_relay_gets_a_mail_with_an_id_of_ours_over_a_connection_that_is_kept()
 }
 
 #[tokio::test]
+async fn addresses_keep_the_quotes_that_they_need() {
+    let mut relay = Relay::start(&["plain"]).await;
+    let mut account = account(&relay).await;
+    let (from, reply_to) = (r#"Shop <"the shop"@example.com>"#, r#"".help"@example.com"#);
+    account.notification().content.from = Some(from.into());
+    account.notification().content.reply_to = Some(reply_to.into());
+    for to in [
+        r#""ann..b"@example.org"#,
+        "ann@[192.0.2.1]",
+        r#""ann b"@example.org"#,
+    ] {
+        account.notification().to = to.into();
+        assert_eq!(label(&account.send().await), "accepted", "{to}");
+        let received = relay.mail().await;
+        let mail = received["mail"].as_str().expect("a text");
+        for (name, value) in [("From", from), ("To", to), ("Reply-To", reply_to)] {
+            assert!(mail.contains(&format!("\r\n{name}: {value}\r\n")), "{mail}");
+        }
+        // The relay's parser drops quotes that only protect dots.
+        assert_eq!(received["to"], to.replace(r#""ann..b""#, "ann..b"));
+        assert_eq!(received["from"], r#""the shop"@example.com"#);
+    }
+}
+
+#[tokio::test]
 async fn only_a_mail_whose_end_was_written_and_not_answered_is_in_doubt() {
     let relay = Relay::start(&["plain"]).await;
     let mut account = account(&relay).await;

@@ -2,15 +2,17 @@
 
 use email_encoding::headers::rfc2047;
 use email_encoding::headers::writer::EmailWriter;
-use lettre::message::Mailbox;
+use lettre::address::{Address, AddressError, Envelope};
 use lettre::message::header::{
-    Date, Header, HeaderName as Name, HeaderValue as Line, MessageId, Subject,
+    self, Date, Header, HeaderName as Name, HeaderValue as Line, MessageId, Subject,
 };
+use lettre::message::{Mailbox, Mailboxes};
 use reqwest::header::{HeaderName, HeaderValue};
 use thiserror::Error;
 use url::Url;
 
 use super::mime::{self, Part};
+use crate::domain::mailbox::split;
 use crate::provider::{Message, RenderError, Request};
 
 /// Pseudo-headers that carry the envelope's sender and recipient.
@@ -29,7 +31,7 @@ pub(super) enum EmailBuildError {
     #[error("{0}")]
     Unrenderable(#[from] RenderError),
     #[error("invalid email address")]
-    Address(#[from] lettre::address::AddressError),
+    Address(#[from] AddressError),
     #[error("the email cannot be built: {0}")]
     Mail(#[from] lettre::error::Error),
     #[error("a name or an address is too long for an email header")]
@@ -38,24 +40,27 @@ pub(super) enum EmailBuildError {
 
 pub(super) fn request(relay: &Url, message: &Message<'_>) -> Result<Request, EmailBuildError> {
     let content = message.content;
-    let from: Mailbox = message.sender()?.parse()?;
-    let to: Mailbox = message.to.parse()?;
+    let from = mailbox(message.sender()?)?;
+    let to = mailbox(message.to)?;
     let (sender, recipient) = (from.email.to_string(), to.email.to_string());
     // The same in every resend, so that the recipient can detect duplicates.
     let id = format!("<{}@{}>", message.send_key, from.email.domain());
+    // The builder parses From again, and To unless it has an envelope. The real sender is therefore set afterwards.
     let mut email = lettre::Message::builder()
-        .from(from)
+        .envelope(Envelope::new(None, vec![to.email.clone()])?)
+        .from(Address::new("nobody", "example.com")?.into())
         .to(to)
         .header(MessageId::from(id))
         .subject(content.subject.clone().unwrap_or_default());
     if let Some(reply_to) = &content.reply_to {
-        email = email.reply_to(reply_to.parse()?);
+        email = email.reply_to(mailbox(reply_to)?);
     }
     let mut email = match mime::body(message)? {
         Part::Single(part) => email.singlepart(part)?,
         Part::Multi(parts) => email.multipart(parts)?,
     };
     let headers = email.headers_mut();
+    headers.set(header::From::from(Mailboxes::from(from)));
     headers.remove::<Date>();
     if let Some(subject) = content.subject.as_deref().and_then(encode_long_subject) {
         headers.insert_raw(subject);
@@ -72,6 +77,14 @@ pub(super) fn request(relay: &Url, message: &Message<'_>) -> Result<Request, Ema
     Ok(request
         .header(FROM, envelope(&sender)?)
         .header(TO, envelope(&recipient)?))
+}
+
+/// Parses a canonical mailbox. lettre's parser alone rejects local parts that need their quotes, and address literals.
+fn mailbox(text: &str) -> Result<Mailbox, AddressError> {
+    text.parse().or_else(|_| {
+        let (name, address) = split(text);
+        Ok(Mailbox::new(name, address.parse()?))
+    })
 }
 
 /// Encodes a subject that has a word too long to fold. `None` for any other.
