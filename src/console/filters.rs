@@ -8,6 +8,7 @@ use crate::output::format;
 
 pub(super) fn add_to(environment: &mut Environment<'static>) {
     environment.add_filter("time", time);
+    environment.add_filter("period", period);
     environment.add_filter("since", since);
     environment.add_filter("markup", markup);
     environment.add_filter("number", number);
@@ -36,6 +37,15 @@ fn element(at: DateTime<Utc>, shown: &str) -> String {
 fn time(state: &State<'_, '_>, at: Value) -> Value {
     let shown = read(&at).map(|at| element(at, &format::time(at, now(state))));
     Value::from_safe_string(shown.unwrap_or_default())
+}
+
+/// Two times, both with their dates: without one, the end of a 24-hour period looks like its start.
+fn period(start: Value, end: Value) -> Value {
+    let [start, end] = [start, end].map(|at| {
+        let shown = read(&at).map(|at| element(at, &at.format("%Y-%m-%d %H:%M:%S").to_string()));
+        shown.unwrap_or_default()
+    });
+    Value::from_safe_string(format!("{start} to {end}"))
 }
 
 /// "12 min ago", with the time.
@@ -138,6 +148,16 @@ mod tests {
         assert_eq!(
             shown,
             "<time datetime=\"2026-02-11T05:00:00Z\">05:00:00</time><small>, 0 s ago</small>"
+        );
+    }
+
+    #[test]
+    fn a_period_that_ends_today_shows_both_dates() {
+        let times = json!({ "start": "2026-02-10T05:00:00Z", "now": "2026-02-11T05:00:00Z" });
+        assert_eq!(
+            rendered("{{ start|period(now) }}", times),
+            "<time datetime=\"2026-02-10T05:00:00Z\">2026-02-10 05:00:00</time> to \
+             <time datetime=\"2026-02-11T05:00:00Z\">2026-02-11 05:00:00</time>"
         );
     }
 

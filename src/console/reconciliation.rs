@@ -54,6 +54,9 @@ struct ReportView<'a> {
     /// An earlier run of the last day that found a broken guarantee, which this one may not cover.
     #[serde(skip_serializing_if = "is_json")]
     contradiction: Option<&'a Reconciliation>,
+    /// An earlier run of the last day with other discrepancies, which no run has covered since.
+    #[serde(skip_serializing_if = "is_json")]
+    unresolved: Option<&'a Reconciliation>,
 }
 
 #[derive(Serialize)]
@@ -67,12 +70,13 @@ pub(super) async fn list(State(console): State<Arc<Console>>) -> Result<ConsoleP
     let reports = console.ledger.last_reconciliations().await?;
     let now = console.ledger.now().await?;
     let contradictions = console.ledger.recent_contradictions().await?;
+    let unresolved = console.ledger.unresolved_reconciliations().await?;
     let has_none = |name: &&String| reports.iter().all(|report| report.provider != **name);
     let page = SummaryPage {
         now,
         providers: reports
             .iter()
-            .map(|one| view(one, &contradictions, now))
+            .map(|one| view(one, &contradictions, &unresolved, now))
             .collect(),
         not_reconciled: console.names.providers.iter().filter(has_none).collect(),
     };
@@ -98,7 +102,8 @@ pub(super) async fn show(
     let mut findings = findings.await?;
     let now = ledger.now().await?;
     let contradictions = ledger.recent_contradictions().await?;
-    let report = view(report, &contradictions, now);
+    let unresolved = ledger.unresolved_reconciliations().await?;
+    let report = view(report, &contradictions, &unresolved, now);
     let found = report.kinds.iter().filter(|one| one.count > 0).map(|one| {
         let params = [("kind", one.kind.as_str())];
         Tab::new(&one.label, &path, &params, kind == Some(one.kind))
@@ -125,6 +130,7 @@ fn parse_kind(name: &str) -> Result<FindingKind, ConsoleError> {
 fn view<'a>(
     report: &'a Reconciliation,
     contradictions: &'a [Reconciliation],
+    unresolved: &'a [Reconciliation],
     now: DateTime<Utc>,
 ) -> ReportView<'a> {
     let counts = &report.counts;
@@ -139,12 +145,13 @@ fn view<'a>(
             FindingKind::Settled => counts.settled,
         },
     });
+    let is_earlier = |one: &&Reconciliation| one.provider == report.provider && *one != report;
     ReportView {
         report,
         verdict: verdict(report, now),
         kinds,
-        contradiction: (contradictions.iter())
-            .find(|one| one.provider == report.provider && *one != report),
+        contradiction: contradictions.iter().find(is_earlier),
+        unresolved: unresolved.iter().find(is_earlier),
     }
 }
 

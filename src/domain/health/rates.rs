@@ -8,7 +8,7 @@ use super::FindingCode::{self, Bounces, Complaints, ReceiptsStopped, Refusals, U
 use super::Level::{self, Critical, Warning};
 
 /// The longest window of any rule.
-pub const LONGEST_WINDOW: TimeDelta = TimeDelta::hours(24);
+pub const MAX_WINDOW: TimeDelta = TimeDelta::hours(24);
 
 /// A receipt is missing after this long. Most arrive within seconds, and providers retry callbacks for minutes.
 pub const RECEIPT_GRACE: TimeDelta = TimeDelta::minutes(10);

@@ -1,6 +1,6 @@
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::rates::{Cohort, LONGEST_WINDOW, MAX_COUNTRIES, RULES, evaluate};
+use super::rates::{Cohort, MAX_COUNTRIES, MAX_WINDOW, RULES, evaluate};
 
 const NOW: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
@@ -148,7 +148,7 @@ fn receipts_are_missed_only_where_they_used_to_come() {
 fn the_manual_states_every_rule() {
     let manual = include_str!("../../../docs/operations/health.md");
     for rule in RULES {
-        assert!(rule.window <= LONGEST_WINDOW);
+        assert!(rule.window <= MAX_WINDOW);
         let row = format!(
             "| `{}` | {} | {} % | {} | {} h |",
             rule.code.as_str(),

@@ -3,9 +3,11 @@
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::{FindingCode, Level};
-use crate::domain::reconciliation::{Limitation, LimitationReason, Reconciliation};
+use crate::domain::reconciliation::{
+    Finding, FindingKind, Limitation, LimitationReason, Reconciliation,
+};
 
-/// How long a reconciliation's discrepancies are reported, unless a later run replaces them.
+/// How long a reconciliation's discrepancies are reported, unless a later run covers them.
 const DISCREPANCY_WINDOW: TimeDelta = TimeDelta::hours(24);
 
 /// A continuous reconciliation is stale after this many intervals without a result.
@@ -26,6 +28,8 @@ pub struct ReconciliationHistory<'a> {
     pub last: Option<&'a Reconciliation>,
     /// Its last result with a broken guarantee, if that is recent.
     pub contradicted: Option<&'a Reconciliation>,
+    /// Its last result with other discrepancies that no later run has covered.
+    pub unresolved: Option<&'a Reconciliation>,
 }
 
 impl<'a> ReconciliationHistory<'a> {
@@ -34,22 +38,42 @@ impl<'a> ReconciliationHistory<'a> {
         self,
         now: DateTime<Utc>,
     ) -> impl Iterator<Item = (FindingCode, Level, Option<&'a Reconciliation>)> {
-        let differs = self.last.is_some_and(|last| {
-            last.counts.discrepancies() > last.counts.contradicted
-                && now - last.finished_at < DISCREPANCY_WINDOW
+        let differing = self.last.into_iter().chain(self.unresolved).find(|run| {
+            run.counts.discrepancies() > run.counts.contradicted
+                && now - run.finished_at < DISCREPANCY_WINDOW
         });
         let is_stale = self.is_continuous && self.last.is_none_or(|last| is_overdue(last, now));
         let is_incomplete = self.is_continuous && self.last.and_then(limitation).is_some();
         let warnings = [
-            (FindingCode::LogDiscrepancies, differs),
             (FindingCode::ReconcileStale, is_stale),
             (FindingCode::ReconcileIncomplete, is_incomplete && !is_stale),
         ];
         let warnings = warnings.into_iter().filter(|(_, applies)| *applies);
         let broken = (self.contradicted)
             .map(|run| (FindingCode::BrokenGuarantee, Level::Critical, Some(run)));
-        (broken.into_iter()).chain(warnings.map(move |(code, _)| (code, Level::Warning, self.last)))
+        let differs =
+            differing.map(|run| (FindingCode::LogDiscrepancies, Level::Warning, Some(run)));
+        (broken.into_iter().chain(differs))
+            .chain(warnings.map(move |(code, _)| (code, Level::Warning, self.last)))
     }
+}
+
+/// The part of a run's period that a later run must cover to clear its discrepancies. `None` if it has none, apart from
+/// broken guarantees, which no run clears.
+#[must_use]
+pub fn discrepancy_period(
+    run: &Reconciliation,
+    findings: &[Finding],
+) -> Option<(DateTime<Utc>, DateTime<Utc>)> {
+    let periods = findings.iter().filter_map(|one| match one.kind {
+        FindingKind::Contradicted | FindingKind::Settled => None,
+        _ if run.findings_omitted > 0 => Some((run.since, run.until)),
+        FindingKind::OnlyInLog => Some((one.at, one.at + TimeDelta::hours(1))),
+        FindingKind::UncountedCopies | FindingKind::Missing => Some((one.at, one.at)),
+    });
+    let (from, until) = periods.reduce(|all, one| (all.0.min(one.0), all.1.max(one.1)))?;
+    let within_run = |at: DateTime<Utc>| at.max(run.since).min(run.until);
+    Some((within_run(from), within_run(until)))
 }
 
 /// Why a run is incomplete. Messages that are too recent for the log are routine: the next run compares them.
@@ -82,7 +106,7 @@ mod tests {
         let history = ReconciliationHistory {
             is_continuous,
             last,
-            contradicted: None,
+            ..ReconciliationHistory::default()
         };
         (history.evaluate(NOW).map(|(code, ..)| code.as_str())).collect()
     }

@@ -46,6 +46,21 @@ impl Ledger {
         .await
     }
 
+    /// Each provider's last result with other discrepancies that no later run has covered, if it is less than a day old.
+    pub async fn unresolved_reconciliations(&self) -> Result<Vec<Reconciliation>, LedgerError> {
+        self.run(async |connection| {
+            let reports = sqlx::query_scalar!(
+                r#"select distinct on (provider) report::text as "report!" from reconciliation
+                   where finished_at > now() - interval '1 day' and discrepancies_from is not null
+                   order by provider, finished_at desc"#
+            )
+            .fetch_all(connection)
+            .await?;
+            reports.iter().map(|report| decode(report)).collect()
+        })
+        .await
+    }
+
     /// A page of the findings of a provider's last result, sorted by kind and time.
     pub async fn reconciliation_findings(
         &self,

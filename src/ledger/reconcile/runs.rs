@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use sqlx::Connection as _;
 use uuid::Uuid;
 
+use crate::domain::health::runs::{discrepancy_period, limitation};
 use crate::domain::reconciliation::{Finding, Reconciliation};
 use crate::ledger::{Ledger, LedgerError, seconds};
 
@@ -144,28 +145,39 @@ impl Ledger {
         // Serializing strings and numbers cannot fail.
         let report = result.map(|it| serde_json::to_string(it.report).unwrap_or_default());
         let findings = result.map(|it| serde_json::to_string(it.findings).unwrap_or_default());
+        let discrepancies = result.and_then(|it| discrepancy_period(it.report, it.findings));
+        let complete = result.filter(|it| limitation(it.report).is_none());
         self.run(async |connection| {
             sqlx::query_scalar!(
                 r#"
                 with ended as (
                     update reconcile_run set name = '' where id = $1 and owner = $2 returning provider
                 ), stored as (
-                    insert into reconciliation (id, provider, is_continuous, scan_from, report)
-                    select $1, provider, $5, $6, $3::text::json from ended where $3 is not null
+                    insert into reconciliation (
+                        id, provider, is_continuous, scan_from, report, discrepancies_from, discrepancies_until)
+                    select $1, provider, $5, $6, $3::text::json, $7, $8 from ended where $3 is not null
                     returning provider
                 ), listed as (
                     insert into reconciliation_finding (reconciliation_id, number, kind, notification_id, finding)
                     select $1, number, finding->>'kind', (finding->>'notification_id')::uuid, (finding - 'key')::json
                     from stored, jsonb_array_elements($4::text::jsonb) with ordinality as f(finding, number)
                 ), earlier as (
-                    select r.*, (report->'counts'->>'contradicted')::bigint > 0 as is_contradicted
+                    select r.*, (report->'counts'->>'contradicted')::bigint > 0 as is_contradicted,
+                        -- A continuous run continues the previous one, although its window has moved on.
+                        discrepancies_from is not null and finished_at > now() - interval '1 day'
+                            and not (is_continuous and $5)
+                            and (discrepancies_from >= $9 and discrepancies_until <= $10) is not true as is_unresolved
                     from reconciliation r join stored using (provider)
                 ), outdated as (
                     delete from reconciliation_finding where reconciliation_id = any(array(select id from earlier))
                 ), replaced as (
                     delete from reconciliation where id = any(array(
-                        select id from earlier where is_continuous = $5 and id is distinct from (
+                        select id from earlier where is_continuous = $5 and not is_unresolved and id is distinct from (
                             select id from earlier where is_contradicted order by finished_at desc limit 1)))
+                    returning id
+                ), resolved as (
+                    update reconciliation set discrepancies_from = null, discrepancies_until = null
+                    where id = any(array(select id from earlier where not is_unresolved except select id from replaced))
                 )
                 select exists (select from ended) as "is_valid!"
                 "#,
@@ -175,6 +187,10 @@ impl Ledger {
                 findings.as_deref(),
                 result.is_some_and(|it| it.is_continuous),
                 result.and_then(|it| it.scan_from),
+                discrepancies.map(|(from, _)| from),
+                discrepancies.map(|(_, until)| until),
+                complete.map(|it| it.report.since),
+                complete.map(|it| it.report.until),
             )
             .fetch_one(connection)
             .await

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use crate::domain::health::rates::{Cohort, LONGEST_WINDOW, RECEIPT_GRACE};
+use crate::domain::health::rates::{Cohort, MAX_WINDOW, RECEIPT_GRACE};
 use crate::domain::stats::Totals;
 use crate::domain::stats::period::floor;
 use crate::ledger::stats::StatsQuery;
@@ -51,7 +51,7 @@ impl Ledger {
                  group by 1, 2, 3, 4"#,
                 channels,
                 providers,
-                now - LONGEST_WINDOW,
+                now - MAX_WINDOW,
                 floor(now - TimeDelta::hours(1), 3600),
                 floor(now - RECEIPT_GRACE - TimeDelta::minutes(5), 300),
             )

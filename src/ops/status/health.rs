@@ -25,6 +25,7 @@ pub(crate) struct HealthData {
     /// The last result of each provider.
     pub reconciliations: Vec<Reconciliation>,
     contradictions: Vec<Reconciliation>,
+    unresolved: Vec<Reconciliation>,
     pub budgets: Vec<(String, Quota, BudgetUsage)>,
 }
 
@@ -48,6 +49,7 @@ impl HealthData {
             counted_until: recent.counted_until,
             reconciliations,
             contradictions: ledger.recent_contradictions().await?,
+            unresolved: ledger.unresolved_reconciliations().await?,
         })
     }
 
@@ -67,6 +69,7 @@ impl HealthData {
             is_continuous: names.reconciled.iter().any(|name| name == provider),
             last: self.reconciliations.iter().find(is_its),
             contradicted: self.contradictions.iter().find(is_its),
+            unresolved: self.unresolved.iter().find(is_its),
         }
     }
 }

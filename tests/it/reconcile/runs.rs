@@ -145,3 +145,72 @@ async fn one_process_at_a_time_runs_and_a_preempted_one_is_fenced() {
     assert!(ledger.finish_run(second, Some(result)).await.unwrap());
     assert!(ledger.claim_run(new).await.unwrap().is_none(), "not due");
 }
+
+#[tokio::test]
+async fn a_discrepancy_is_reported_until_a_complete_run_covers_its_time() {
+    use chrono::{TimeDelta, Utc};
+    use nuncio::domain::reconciliation::{Finding, Limitation, LimitationReason, Reconciliation};
+    use nuncio::ledger::reconcile::runs::{NewRun, RunResult};
+
+    let world = World::new().await;
+    let config = world.config().channel(sms());
+    let ledger = crate::ledger::open(&world, 1);
+    ledger.migrate().await.unwrap();
+    let now = Utc::now();
+    let missing = json!([{
+        "kind": "missing", "at": now - TimeDelta::hours(5), "messages": 0, "expected": 1, "provider_ids": [],
+    }]);
+    let missing: Vec<Finding> = serde_json::from_value(missing).unwrap();
+    // Whether it is continuous, its period in hours, its result, and whether the warning is shown afterwards.
+    for step @ (is_continuous, hours, result, is_reported) in [
+        (false, 24, "missing", true),
+        (false, 1, "matches", true),
+        (true, 1, "matches", true),
+        (false, 24, "truncated", true),
+        (false, 6, "matches", false),
+        (true, 24, "missing", true),
+        (false, 1, "matches", true),
+        (false, 6, "matches", false),
+        (true, 24, "missing", true),
+        (true, 1, "matches", false),
+    ] {
+        let findings = &missing[..usize::from(result == "missing")];
+        let mut report = Reconciliation {
+            provider: "sms".into(),
+            since: now - TimeDelta::hours(hours),
+            until: now,
+            finished_at: Utc::now(),
+            ..Reconciliation::default()
+        };
+        report.counts.missing = findings.len() as u64;
+        report
+            .not_compared
+            .extend((result == "truncated").then(|| Limitation {
+                reason: LimitationReason::Truncated,
+                messages: 1,
+                detail: String::new(),
+            }));
+        let new = NewRun {
+            provider: "sms",
+            name: "test",
+            preempts: true,
+            resumes: false,
+            every: None,
+            checkpoint: "1",
+        };
+        let (claim, _) = ledger.claim_run(new).await.unwrap().unwrap();
+        let result = RunResult {
+            report: &report,
+            findings,
+            is_continuous,
+            scan_from: None,
+        };
+        assert!(ledger.finish_run(claim, Some(result)).await.unwrap());
+        let stuck = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
+        let stuck: Value = serde_json::from_str(&stuck.stdout).expect(&stuck.stderr);
+        let mut health = stuck["health"].as_array().unwrap().iter();
+        let is_shown = health.any(|one| one["code"] == "log_discrepancies");
+        assert_eq!(is_shown, is_reported, "{step:?}");
+    }
+    assert_eq!(count(&world, "reconciliation").await, 2);
+}
