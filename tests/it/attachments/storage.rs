@@ -88,3 +88,32 @@ async fn a_file_that_arrives_while_its_last_use_is_released_is_stored_again() {
     assert_eq!(service.files(), [b"terms"; 2]);
     worker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keep_content_also_erases_files_and_stored_responses() {
+    let (world, service) = (World::new().await, Service::serve().await);
+    let mut config = config(&world, "1MB", &[("resend", &service.url)]);
+    let setting = "keep_content = \"1h\"\nmax_attachments";
+    config.end = config.end.replace("max_attachments", setting);
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    for key in ["old", "recent"] {
+        publisher.json("mail", &invoice(key, key.as_bytes())).await;
+    }
+    world.rest(2).await;
+    execute(
+        &world,
+        "insert into unread_answer (notification_id, provider, sends, repeated, older_doubt, status, headers, body)
+         select id, 'resend', 1, false, false, 418, '', key from entry;
+         update entry set accepted_at = now() - interval '2 hours', phase = 'sent', due_at = null,
+            settled_by = 'answer', settled_at = now() - interval '2 hours'
+         where key = 'old'",
+    )
+    .await;
+    let is_erased = async || (stored_files(&world).await == [b"recent"]).then_some(());
+    wait_until("the old file is erased", is_erased).await;
+    worker.stop().await;
+    let responses = sqlx::query_scalar("select body from unread_answer");
+    let responses: Vec<String> = responses.fetch_all(&world.database.pool).await.unwrap();
+    assert_eq!(responses, ["recent"]);
+}
