@@ -131,7 +131,10 @@ pub async fn run(
     args: &SuppressArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
-    suppress::check_category(args.category(), names.categories.iter().map(String::as_str))?;
+    suppress::check_category(
+        args.category(),
+        names.categories.values().map(String::as_str),
+    )?;
     match &args.command {
         SuppressCommand::Add(args) => change(ledger, names, ListChange::Add, args, terminal).await,
         SuppressCommand::Remove(args) => {
@@ -174,6 +177,8 @@ struct ChangeReport {
     #[serde(flatten)]
     counts: BTreeMap<&'static str, u64>,
     unchanged: u64,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    remaining_categories: BTreeMap<String, u64>,
     skipped: u64,
     refused: Vec<RefusedInput>,
     columns: Vec<ColumnReport>,
@@ -225,7 +230,10 @@ async fn change(
         }
     };
     let ListUpdate {
-        parser, changed, ..
+        parser,
+        changed,
+        remaining_categories,
+        ..
     } = update;
     let unchanged = parser.recipients() - changed;
     if args.json {
@@ -247,6 +255,7 @@ async fn change(
                 false => [(done, changed)].into(),
             },
             unchanged,
+            remaining_categories,
             skipped: parser.skipped,
             refused: refused.collect(),
             columns,
@@ -263,6 +272,12 @@ async fn change(
         let changed = plural(changed, "recipient");
         let of_category = in_category(args.category.as_deref());
         text += &format!("{verb} {changed}; {unchanged} {state} on the list{of_category}.\n");
+        for (category, count) in remaining_categories {
+            let (category, count) = (format::name(&category), plural(count, "recipient"));
+            text += &format!(
+                "Still opted out of {category}: {count}. To lift that, add --category {category}.\n"
+            );
+        }
     }
     terminal.print(&text)?;
     let skipped_all = parser.skipped > 0 && parser.recipients() == 0;

@@ -150,9 +150,11 @@ fn read(
     let max_segments = section.optional("max_segments", integer(1..=255));
     let max_segments = max_segments.unwrap_or(MAX_SEGMENTS);
     let limits = super::limits::read(&mut section, kind, max_segments);
+    if let Some((regions, providers)) = limits.regions.as_ref().zip(providers.as_ref()) {
+        super::limits::check_served(&section, regions, providers);
+    }
     let consent = super::consent::read(&mut section, kind, receipts);
-    let max_attachments =
-        section.optional("max_attachments", |value| parse_max_total(&string(value)?));
+    let max_attachments = section.optional("max_attachments", attachment_limit);
     let only_to = only_to(&mut section, kind, default_region);
     let same_text_within = section.optional("same_text_within", duration);
     let keep_content = section.optional("keep_content", duration_or_zero);
@@ -240,6 +242,16 @@ fn names(value: ValueInner<'_>) -> Result<Vec<String>, String> {
         return Err("needs at least one name".into());
     }
     items.into_iter().map(|item| string(inner(item))).collect()
+}
+
+fn attachment_limit(value: ValueInner<'_>) -> Result<usize, String> {
+    let ValueInner::String(text) = &value else {
+        let found = type_name(&value);
+        return Err(format!(
+            "expected a size such as \"7MB\" or \"500KB\", found {found}"
+        ));
+    };
+    parse_max_total(text)
 }
 
 /// Validates `from`.

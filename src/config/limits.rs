@@ -11,8 +11,9 @@ use crate::domain::quota::Quota;
 use crate::domain::regions::Regions;
 use crate::domain::send_window::{SendWindow, parse_hours};
 use crate::duration;
+use crate::provider::Provider;
 use crate::section::Section;
-use crate::section::values::{nearest, one_or_more, regions, string};
+use crate::section::values::{nearest, one_or_more, regions, string, type_name};
 
 /// The ledger keeps one array element for each message that counts.
 const MAX_PER_RECIPIENT: u32 = 1000;
@@ -66,6 +67,33 @@ pub(super) fn read(
     }
 }
 
+/// Reports the regions of a channel that none of its providers sends to. It is only a warning while others are served,
+/// so that a provider can be taken out during an incident.
+pub(super) fn check_served(section: &Section<'_, '_>, regions: &Regions, providers: &[Provider]) {
+    let is_excluded = |region: &&String| {
+        let excludes = |only: &Regions| !only.0.contains(*region);
+        (providers.iter()).all(|provider| provider.regions.as_ref().is_some_and(excludes))
+    };
+    let unserved: Vec<&str> = regions
+        .0
+        .iter()
+        .filter(is_excluded)
+        .map(String::as_str)
+        .collect();
+    if unserved.is_empty() || providers.is_empty() {
+        return;
+    }
+    let message = format!(
+        "no provider of this channel sends to {}, so such messages end as suppressed: extend a provider's `regions`, \
+         or add a provider",
+        unserved.join(", ")
+    );
+    match unserved.len() == regions.0.len() {
+        true => section.error("regions", message),
+        false => section.warn("regions", message),
+    }
+}
+
 fn quota(value: ValueInner<'_>, max: u32, examples: &str) -> Result<Quota, String> {
     let expected = format!("expected 1 to {max} per period, such as {examples}");
     let text = string(value).map_err(|_| expected.clone())?;
@@ -89,6 +117,15 @@ pub(super) fn parse_quota(text: &str) -> Option<Quota> {
 }
 
 fn send_window(channel: &mut Section<'_, '_>) -> Option<SendWindow> {
+    if !channel.has_table("send_window") {
+        let example = r#"{ hours = "08:00-21:00", time_zone = "Europe/Berlin" }"#;
+        return channel.optional("send_window", |value| {
+            Err(format!(
+                "expected a table such as {example}, found {}",
+                type_name(&value)
+            ))
+        });
+    }
     let mut section = channel.section("send_window")?;
     let hours = section.required("hours", |value| {
         parsed(value, "hours such as \"08:00-21:00\"", parse_hours)

@@ -38,6 +38,9 @@ pub struct Guard {
 /// Why `only_to` blocks a notification.
 pub const NOT_IN_ONLY_TO: &str = "`only_to` of this channel does not name the recipient";
 
+/// Why `send_window` delays a notification.
+pub const WINDOW_CLOSED: &str = "`send_window` is closed";
+
 /// The first guard that blocks decides, so those that end a notification precede those that delay it.
 pub const GUARDS: &[Guard] = &[
     Guard {
@@ -96,7 +99,7 @@ pub const GUARDS: &[Guard] = &[
         cause: NotSent::OutsideWindow,
         paths: ALL,
         ends_as: None,
-        blocks: |facts| when(facts.window_wait.is_some(), "`send_window` is closed"),
+        blocks: |facts| when(facts.window_wait.is_some(), WINDOW_CLOSED),
     },
     Guard {
         cause: NotSent::ShuttingDown,

@@ -14,6 +14,7 @@ use super::decode::{DecodedMessage, Rejection, decode_message};
 use super::envelope::Envelope;
 use super::prepare::body_too_large;
 use crate::config::Channel;
+use crate::domain::notification::Kind;
 use crate::provider::attachments::Base64;
 use crate::section::values::unknown_name;
 
@@ -94,13 +95,23 @@ fn header(text: &str) -> Result<(String, String), &'static str> {
 }
 
 impl MessageArgs {
-    /// Finds the channel given with `--channel`.
+    /// Finds the channel given with `--channel`. Fails if it does not accept the files of `--attach`.
     pub fn channel<'c>(&self, channels: &'c [Arc<Channel>]) -> anyhow::Result<&'c Arc<Channel>> {
         let named = |channel: &&Arc<Channel>| *channel.name == self.channel;
-        channels.iter().find(named).with_context(|| {
+        let channel = channels.iter().find(named).with_context(|| {
             let known = channels.iter().map(|channel| &*channel.name);
             unknown_name("channel", &self.channel, known)
-        })
+        })?;
+        if self.fields.attach.is_empty() || channel.max_attachments.is_some() {
+            return Ok(channel);
+        }
+        let name = &channel.name;
+        match channel.kind {
+            Kind::Sms => bail!("--attach needs an email channel, and {name} sends SMS"),
+            Kind::Email => {
+                bail!("--attach needs `max_attachments` in [channels.{name}], such as \"7MB\"")
+            }
+        }
     }
 
     /// Whether a recipient or a whole message was given.

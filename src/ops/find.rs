@@ -133,8 +133,12 @@ impl RecipientReport {
         let mut lines = Vec::new();
         for same in labels.chunk_by(|a, b| a == b).filter(|same| same.len() > 1) {
             let (label, times) = (same[0], same.len());
+            let all = self.notifications.iter();
+            let published = all
+                .filter(|one| one.same_text.as_ref() == Some(label))
+                .count();
             lines.push(format!(
-                "Text {label} was sent under {times} keys: it was published {times} times. Check the producer; \
+                "Text {label} was sent under {times} keys: it was published {published} times. Check the producer; \
                  `same_text_within` (docs/reference/configuration.md) holds back such repeats."
             ));
         }

@@ -2,6 +2,8 @@
 //!
 //! The list stores keyed hashes, so an address can be looked up but never listed.
 
+use std::collections::BTreeMap;
+
 use rlibphonenumber::Region;
 use serde::Serialize;
 
@@ -49,6 +51,8 @@ pub(crate) struct ListUpdate<'a> {
     pub(crate) parser: AddressParser,
     /// Recipients that were added or removed, or would be.
     pub(crate) changed: u64,
+    /// After a removal from the list for all messages: how many of the recipients stay opted out of each category.
+    pub(crate) remaining_categories: BTreeMap<String, u64>,
 }
 
 impl<'a> ListUpdate<'a> {
@@ -66,6 +70,7 @@ impl<'a> ListUpdate<'a> {
             has_list: true,
             parser,
             changed: 0,
+            remaining_categories: BTreeMap::new(),
         }
     }
 
@@ -147,6 +152,11 @@ impl<'a> ListUpdate<'a> {
                 }
                 ListChange::Remove => ledger.unsuppress(list, &addresses, &self.action).await?,
             };
+            if change == ListChange::Remove && category.is_none() && self.has_list {
+                for (category, count) in ledger.count_category_opt_outs(kind, &addresses).await? {
+                    *self.remaining_categories.entry(category).or_default() += count;
+                }
+            }
         }
         Ok(())
     }
@@ -195,7 +205,8 @@ pub(crate) async fn is_suppressed(ledger: &Ledger, recipient: &str) -> Result<bo
     Ok(entries.await?.iter().any(|entry| blocks(entry, None)))
 }
 
-fn blocks(entry: &SuppressionEntry, category: Option<&str>) -> bool {
+/// Whether an entry currently blocks messages of a category, or of none.
+pub(crate) fn blocks(entry: &SuppressionEntry, category: Option<&str>) -> bool {
     entry.until.is_none() && (entry.category.is_none() || entry.category.as_deref() == category)
 }
 

@@ -82,6 +82,7 @@ to = "{{ to }}"
 subject = "{{ subject }}"
 text = "{{ text }}"
 html = "{{ html }}"
+headers = "{{ headers }}"
 attachments = "{{ attachments }}"
 
 [providers.sandbox.lookup]

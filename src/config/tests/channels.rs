@@ -197,3 +197,33 @@ fn a_classic_queue_has_no_delivery_limit() {
         "{text}"
     );
 }
+
+#[test]
+fn regions_that_no_provider_serves_are_reported() {
+    let with = |regions: &str| {
+        let channel = format!("kind = \"sms\"\nregions = {regions}");
+        let provider = "kind = \"http\"\nregions = [\"GB\", \"IE\"]";
+        let text = LEAST.replacen("kind = \"sms\"", &channel, 1);
+        text.replacen("kind = \"http\"", provider, 1)
+    };
+    assert!(right(&with(r#"["GB"]"#)).warnings.is_empty());
+    let warnings = right(&with(r#"["GB", "FR", "DE"]"#)).warnings.concat();
+    assert!(warnings.contains("sends to DE, FR, so"), "{warnings}");
+    let errors = errors_of(&with(r#"["DE"]"#));
+    assert!(errors.contains("channels.sms.regions"), "{errors}");
+}
+
+#[test]
+fn a_limit_of_the_wrong_type_is_rejected_with_an_example() {
+    for (line, example) in [
+        ("max_attachments = 7", r#"such as "7MB""#),
+        (
+            "send_window = \"8-21\"",
+            r#"such as { hours = "08:00-21:00""#,
+        ),
+    ] {
+        let channel = format!("kind = \"email\"\n{line}");
+        let errors = errors_of(&LEAST.replacen("kind = \"sms\"", &channel, 1));
+        assert!(errors.contains(example), "{errors}");
+    }
+}

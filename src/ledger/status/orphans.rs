@@ -27,8 +27,8 @@ pub const MAX_ORPHANS: i64 = 10_000;
 pub struct ConfiguredNames {
     /// Its channels.
     pub channels: Vec<String>,
-    /// The channels' categories.
-    pub categories: Vec<String>,
+    /// The category of each channel that has one.
+    pub categories: HashMap<String, String>,
     /// Its outboxes.
     pub outboxes: Vec<String>,
     /// Its providers.
@@ -52,7 +52,9 @@ impl From<&Outline> for ConfiguredNames {
         let channels = || outline.channels.iter();
         Self {
             channels: channels().map(|of| of.name.clone()).collect(),
-            categories: channels().filter_map(|of| of.category.clone()).collect(),
+            categories: channels()
+                .filter_map(|of| Some((of.name.clone(), of.category.clone()?)))
+                .collect(),
             outboxes: outline.outboxes.clone(),
             providers: outline.providers.clone(),
             channel_providers: channels()
@@ -96,7 +98,12 @@ impl ConfiguredNames {
         Self {
             channels: of_channel.keys().cloned().collect(),
             categories: (config.channels.iter())
-                .filter_map(|of| of.consent.category.as_deref().map(str::to_owned))
+                .filter_map(|of| {
+                    Some((
+                        of.name.to_string(),
+                        of.consent.category.as_deref()?.to_owned(),
+                    ))
+                })
                 .collect(),
             outboxes: config
                 .outboxes

@@ -4,6 +4,7 @@ pub(crate) mod elsewhere;
 pub(crate) mod status;
 pub(crate) mod timeline;
 
+use chrono::{DateTime, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -11,8 +12,9 @@ use super::json::{HistoryJson, RowJson};
 use super::lookup;
 use super::status::OVERDUE_AFTER;
 use super::status::outages::{Outages, describe_pause_with_command, describe_provider};
-use super::suppress::{SUPPRESSED, is_suppressed};
-use crate::domain::notification::Content;
+use super::suppress::{SUPPRESSED, blocks};
+use crate::domain::gate::WINDOW_CLOSED;
+use crate::domain::notification::{Content, Kind};
 use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
 use crate::domain::sanitize::{redact_message, sanitize};
@@ -21,7 +23,8 @@ use crate::ledger::query::notifications::Filter;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::{Ledger, LedgerError};
-use crate::output::rich_text::RichText;
+use crate::output::format;
+use crate::output::rich_text::{RichText, text};
 
 /// Finds a key or send key on one channel, or on all that are configured or have open notifications.
 pub(crate) async fn rows(
@@ -66,6 +69,12 @@ struct Circumstances {
     paused: Vec<RichText>,
     /// Whether the recipient is on the suppression list; `None` if the list cannot be read.
     suppressed: Option<bool>,
+    /// The channel's category, if the recipient has opted out of it.
+    opted_out_of: Option<String>,
+    /// When the channel's exhausted budget, which holds it back, is renewed.
+    over_budget_until: Option<DateTime<Utc>>,
+    /// It waits for the channel's send window.
+    outside_send_window: bool,
 }
 
 /// An unclassified response without the recipient and content that it may echo.
@@ -121,17 +130,25 @@ impl Explanation {
                 body: redact(&response.body),
             }
         });
+        let entries = ledger.suppression_of(Kind::of(&row.recipient), &row.recipient);
+        let entries = match entries.await {
+            // The rest is still useful without the list's secret.
+            Err(LedgerError::WrongSuppressionSecret) => None,
+            entries => Some(entries?),
+        };
+        let category = names.categories.get(&row.channel).map(String::as_str);
         let circumstances = Circumstances {
             unread_answer,
             orphaned: names.describe_missing(&row),
             resolver: resolver_delay(ledger, &names.channels, &row).await?,
             closed_provider: outages.provider(&row.provider).map(describe_provider),
             paused,
-            suppressed: match is_suppressed(ledger, &row.recipient).await {
-                // The rest is still useful without the list's secret.
-                Err(LedgerError::WrongSuppressionSecret) => None,
-                listed => Some(listed?),
-            },
+            suppressed: (entries.as_ref()).map(|all| all.iter().any(|entry| blocks(entry, None))),
+            opted_out_of: (entries.iter().flatten())
+                .filter(|entry| blocks(entry, category))
+                .find_map(|entry| entry.category.clone()),
+            over_budget_until: budget_delay(ledger, names, &row).await?,
+            outside_send_window: waits_for_window(&row),
         };
         Ok(Self {
             history: ledger.history(row.id).await?,
@@ -153,6 +170,23 @@ impl Explanation {
         let mut remarks: Vec<RichText> = plain.into_iter().flatten().map(Into::into).collect();
         remarks.extend(all.closed_provider.iter().chain(&all.paused).cloned());
         remarks.extend((all.suppressed == Some(true)).then(|| SUPPRESSED.into()));
+        remarks.extend(all.opted_out_of.as_deref().map(|category| {
+            let category = format::name(category);
+            text![format!(
+                "The recipient has opted out of the category {category}: see `nuncio suppress show TO --category {category}`."
+            )]
+        }));
+        remarks.extend(all.over_budget_until.map(|at| {
+            let at = RichText::ago(at, self.row.now);
+            text![
+                "The channel's `budget` is exhausted. Unless it is raised, nothing is sent until ",
+                at,
+                "."
+            ]
+        }));
+        if all.outside_send_window {
+            remarks.push("It is waiting for the channel's `send_window` to open.".into());
+        }
         remarks
     }
 
@@ -173,6 +207,26 @@ impl Explanation {
             content: self.content.as_ref(),
         }
     }
+}
+
+/// When the channel's budget is renewed, if it is exhausted and a queued row is due before then.
+async fn budget_delay(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    row: &Row,
+) -> Result<Option<DateTime<Utc>>, LedgerError> {
+    let budget = names.budgets.iter().find(|(name, _)| *name == row.channel);
+    let (Some((_, budget)), Phase::Queued, Some(due)) = (budget, row.phase, row.due_at) else {
+        return Ok(None);
+    };
+    let usage = ledger.budget_usage(&row.channel, *budget).await?;
+    Ok((usage.is_exhausted && due < usage.resets_at).then_some(usage.resets_at))
+}
+
+/// Whether the send gate has postponed the row because the window was closed.
+fn waits_for_window(row: &Row) -> bool {
+    let was_blocked = (row.last_text.as_ref()).is_some_and(|text| text.contains(WINDOW_CLOSED));
+    was_blocked && row.phase == Phase::Queued && row.due_at.is_some_and(|due| due > row.now)
 }
 
 /// Explains why a row that is due for a check has not had it: a backlog, or no resolver.

@@ -256,6 +256,22 @@ async fn the_api_the_command_line_and_a_refusal_change_the_list_of_one_category(
     };
     let groups: Value = serde_json::from_str(&run("suppress list --json".into()).await).unwrap();
     assert_eq!(groups[0]["category"], "marketing");
+    for (channel, key, category) in [
+        ("offers", 1, json!("marketing")),
+        ("orders", 2, Value::Null),
+    ] {
+        let explained = run(format!("explain --channel {channel} {key} --json")).await;
+        let explained: Value = serde_json::from_str(&explained).unwrap();
+        assert_eq!(
+            explained["notifications"][0]["opted_out_of"], category,
+            "{explained}"
+        );
+    }
+    let hint = run(format!("suppress remove {NUMBER} --reason asked --by anna")).await;
+    insta::assert_snapshot!(hint, @r"
+    Removed 0 recipients; 1 not on the list.
+    Still opted out of marketing: 1 recipient. To lift that, add --category marketing.
+    ");
     run(format!(
         "suppress remove {NUMBER} --category marketing --reason asked --by anna"
     ))
@@ -309,16 +325,22 @@ async fn signed_texts_stop_and_start_a_number_and_other_replies_reach_the_webhoo
         application.url
     );
     let shop = Shop::start(&world, vec![channel], &events).await;
-    for (secret, text, status, suppressed) in [
-        ("wrong", "STOP", 401, false),
-        ("SWORDFISH", "Stop.", 200, true),
-        ("SWORDFISH", "start", 200, false),
-        ("SWORDFISH", "Where is my parcel?", 200, false),
+    for (secret, id, text, status, suppressed) in [
+        ("wrong", "SM1", "STOP", 401, false),
+        ("SWORDFISH", "SM1", "Stop.", 200, true),
+        ("SWORDFISH", "SM2", "start", 200, false),
+        ("SWORDFISH", "SM3", "Where is my parcel?", 200, false),
+        // Redeliveries change nothing.
+        ("SWORDFISH", "SM1", "Stop.", 200, false),
+        ("SWORDFISH", "SM4", "STOP", 200, true),
+        ("SWORDFISH", "SM2", "start", 200, true),
+        ("SWORDFISH", "SM3", "Where is my parcel?", 200, true),
+        ("SWORDFISH", "SM5", "Found it", 200, true),
     ] {
         let fields = [
             ("Body", text),
             ("From", NUMBER),
-            ("MessageSid", "SM1"),
+            ("MessageSid", id),
             ("SmsStatus", "received"),
         ];
         let signed: String = fields
@@ -357,7 +379,9 @@ async fn signed_texts_stop_and_start_a_number_and_other_replies_reach_the_webhoo
         (&reply["from"], &reply["text"]),
         (&json!(NUMBER), &json!("Where is my parcel?"))
     );
-    let event = wait_until("the webhook has it", async || posted.lock().unwrap().pop()).await;
+    assert_eq!(shop.next_event("reply.received").await["text"], "Found it");
+    let first_event = async || posted.lock().unwrap().first().cloned();
+    let event = wait_until("the webhook has it", first_event).await;
     assert_eq!(event["data"], reply);
     shop.worker.stop().await;
 }

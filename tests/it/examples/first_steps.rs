@@ -128,6 +128,32 @@ async fn the_shop_tutorial_works_as_written() {
 }
 
 #[tokio::test]
+async fn the_generated_sandbox_passes_headers_on_and_only_email_channels_take_files() {
+    let world = World::new().await;
+    let directory = directory(&world);
+    let setup = "nuncio init --provider sandbox; head -c 300000 /dev/zero > large.pdf";
+    assert!(shell(&directory, setup, &[]).await.status.success());
+    let preview = "nuncio preview --channel email-marketing --to ann@example.org --subject Sale --text Sale \
+        --unsubscribe https://example.com/leave";
+    let output = shell(&directory, preview, &[]).await;
+    let request = String::from_utf8_lossy(&output.stdout);
+    assert!(request.contains(r#""List-Unsubscribe""#), "{output:?}");
+
+    let variables = [
+        ("NUNCIO_DATABASE_URL", world.database.url.to_string()),
+        ("NUNCIO_AMQP_URL", world.broker.url.to_string()),
+    ];
+    let publish =
+        "nuncio publish --channel sms-codes --key k --to +442079460018 --text a --attach large.pdf";
+    let output = shell(&directory, publish, &variables).await;
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && error.contains("--attach needs an email channel"),
+        "{output:?}"
+    );
+}
+
+#[tokio::test]
 async fn init_replaces_a_file_only_with_force() {
     let world = World::new().await;
     let directory = directory(&world);

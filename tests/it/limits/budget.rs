@@ -1,6 +1,6 @@
 //! A channel's `budget`.
 
-use nuncio::domain::phase::Phase::{Failed, Sent};
+use nuncio::domain::phase::Phase::{Failed, Queued, Sent};
 use nuncio::sandbox::Fault;
 use serde_json::json;
 
@@ -50,6 +50,14 @@ async fn messages_over_the_budget_wait_until_it_is_raised_or_the_period_ends() {
     assert_eq!(
         json!([finding["code"], finding["level"], finding["count"]]),
         json!(["budget", "critical", 10])
+    );
+
+    let rows = world.rows().await;
+    let waiting = rows.iter().find(|row| row.phase == Queued).expect("a row");
+    let explained = world.nuncio(&small, &["explain", &waiting.key]).await;
+    assert!(
+        explained.stdout.contains("`budget` is exhausted"),
+        "{explained:?}"
     );
 
     let raised = config(&world, "budget = \"20/d\"");

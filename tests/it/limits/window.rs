@@ -62,6 +62,14 @@ async fn outside_the_window_a_message_waits_for_the_opening_in_its_own_zone_or_e
         opens
     );
     assert_eq!(delivered(&world).await, 2);
+    for (key, is_waiting) in [("waits", true), ("expires", false)] {
+        let explained = world.nuncio(&config, &["explain", key]).await;
+        assert_eq!(
+            explained.stdout.contains("`send_window` to open"),
+            is_waiting,
+            "{explained:?}"
+        );
+    }
     worker.stop().await;
 
     let open = super::config(
