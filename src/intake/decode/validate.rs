@@ -1,0 +1,208 @@
+//! Validates the fields of a message against its channel.
+
+use super::times::TimeFields;
+use super::wire::{Wire, newer};
+use super::{MAX_NAME_BYTES, Rejection, VERSION, reject, reject_field, stream_key};
+use crate::config::Channel;
+use crate::domain::notification::{Content, Kind, Notification};
+use crate::domain::segments::segments;
+use crate::domain::{email_headers, identity, mailbox, recipient};
+
+/// The notification, without attachments. `fallback_key` applies if the message has no `key` field.
+pub(super) fn accept(
+    channel: &Channel,
+    mut wire: Wire,
+    fallback_key: Option<String>,
+) -> Result<Notification, Rejection> {
+    match wire.version {
+        None | Some(VERSION) => {}
+        Some(v) if v > VERSION => return newer(v),
+        Some(v) => return reject("unknown_version", format!("version {v} never existed")),
+    }
+    if let Some(named) = &wire.channel
+        && **named != *channel.name
+    {
+        return reject_field(
+            "unknown_channel",
+            "channel",
+            format!(
+                "names another channel than {}, which reads this queue",
+                channel.name
+            ),
+        );
+    }
+    let position = wire.stream.as_deref().zip(wire.seq);
+    let key = wire.key.clone().or(fallback_key);
+    let key = key.or_else(|| position.map(|(stream, seq)| stream_key(stream, seq)));
+    let key = key.unwrap_or_default();
+    if key.is_empty() {
+        return reject_field(
+            "missing_key",
+            "key",
+            "no key, no message id, no CloudEvent id, and no stream and seq: a redelivery would look like a \
+             new message",
+        );
+    }
+    if key.len() > MAX_NAME_BYTES {
+        return reject_field(
+            "bad_key",
+            "key",
+            format!("the key has {} bytes; at most {MAX_NAME_BYTES}", key.len()),
+        );
+    }
+    let mut content = wire.take_content();
+    if has_nul(&wire, &content) || key.contains('\0') {
+        return reject(
+            "nul_character",
+            "a string contains U+0000, which the ledger cannot store",
+        );
+    }
+    let smtputf8 = channel.smtputf8();
+    let to = match recipient::read(channel.kind, &wire.to, channel.default_region, smtputf8) {
+        Ok(to) => to,
+        Err(error) => return reject_field("bad_recipient", "to", format!("\"to\" {error}")),
+    };
+    let times = TimeFields {
+        send_at: wire.send_at.as_deref(),
+        expires_at: wire.expires_at.as_deref(),
+        occurred_at: wire.occurred_at.as_deref(),
+        time_zone: wire.time_zone.as_deref(),
+    }
+    .read(channel.limits.send_window.is_some())?;
+    content.time_zone = times.window_zone;
+    if let (Some(send_at), Some(end)) = (times.send_at, times.expires_at)
+        && end <= send_at
+        // A reschedule with an expiry in the past cancels a waiting notification.
+        && wire.reschedule != Some(true)
+    {
+        return reject_field(
+            "bad_time",
+            "expires_at",
+            "\"expires_at\" is not after \"send_at\": it would never be sent",
+        );
+    }
+    check_stream(&wire)?;
+    check_content(channel.kind, &content, wire.unsubscribe.is_some())?;
+    check_segments(channel, content.text.as_deref().unwrap_or_default())?;
+    if channel.kind == Kind::Email {
+        content.from = one_mailbox("from", content.from, smtputf8)?;
+        content.reply_to = one_mailbox("reply_to", content.reply_to, smtputf8)?;
+    }
+    content.headers = match email_headers::read(content.headers, wire.unsubscribe.as_deref()) {
+        Ok(headers) => headers,
+        Err(error) => return reject("bad_content", error),
+    };
+    Ok(Notification {
+        id: identity::notification_id(&channel.name, &key),
+        channel: channel.name.clone(),
+        key,
+        to,
+        content,
+        send_at: times.send_at,
+        expires_at: times.expires_at,
+        occurred_at: times.occurred_at,
+        stream: wire.stream,
+        seq: wire.seq,
+    })
+}
+
+fn has_nul(wire: &Wire, content: &Content) -> bool {
+    let pairs = content.metadata.iter().chain(&content.headers);
+    let others = pairs.flat_map(|(name, value)| [name, value]);
+    let others = others
+        .chain(&wire.unsubscribe)
+        .chain(&wire.stream)
+        .chain([&wire.to]);
+    let fields = content.fields().filter_map(|(_, value)| value);
+    fields
+        .chain(others.map(String::as_str))
+        .any(|text| text.contains('\0'))
+}
+
+fn check_stream(wire: &Wire) -> Result<(), Rejection> {
+    match (&wire.stream, wire.seq) {
+        (None, None) => Ok(()),
+        (Some(stream), Some(_)) if (1..=MAX_NAME_BYTES).contains(&stream.len()) => Ok(()),
+        (Some(stream), Some(_)) => reject_field(
+            "bad_stream",
+            "stream",
+            format!("stream has {} bytes; 1 to {MAX_NAME_BYTES}", stream.len()),
+        ),
+        (None, Some(_)) => reject_field(
+            "bad_stream",
+            "stream",
+            "stream and seq must be given together",
+        ),
+        (Some(_), None) => {
+            reject_field("bad_stream", "seq", "stream and seq must be given together")
+        }
+    }
+}
+
+fn check_content(kind: Kind, content: &Content, has_unsubscribe: bool) -> Result<(), Rejection> {
+    let Content {
+        text,
+        subject,
+        html,
+        from,
+        reply_to,
+        ..
+    } = content;
+    // Blank text is allowed: some providers hold the text themselves and take only its parameters from the metadata.
+    match kind {
+        Kind::Sms if text.is_none() => {
+            return reject_field("bad_content", "text", "an SMS needs a text");
+        }
+        Kind::Sms if subject.is_some() || html.is_some() || reply_to.is_some() => {
+            return reject("bad_content", "an SMS has no subject, html or reply_to");
+        }
+        Kind::Sms if has_unsubscribe || !content.headers.is_empty() => {
+            return reject("bad_content", "an SMS has no headers or unsubscribe link");
+        }
+        Kind::Email if subject.is_none() => {
+            return reject_field("bad_content", "subject", "an email needs a subject");
+        }
+        Kind::Email if text.is_none() && html.is_none() => {
+            return reject_field("bad_content", "text", "an email needs text or html");
+        }
+        Kind::Sms | Kind::Email => {}
+    }
+    // These become header lines, where a line break would inject a header.
+    let lines = [subject, from, reply_to];
+    if (lines.into_iter().flatten()).any(|line| mailbox::breaks_header(line)) {
+        return reject(
+            "bad_content",
+            "subject, from or reply_to has a control character, a line break or an encoded word (=?...?=)",
+        );
+    }
+    Ok(())
+}
+
+/// An overlong SMS is rejected, because truncation would change its meaning.
+fn check_segments(channel: &Channel, text: &str) -> Result<(), Rejection> {
+    let limit = channel.max_segments;
+    // A byte is at most one unit, and a segment holds at least 66, so there is no need to count.
+    if text.len() <= 66 * limit as usize {
+        return Ok(());
+    }
+    match channel.kind {
+        Kind::Sms if segments(text) > limit => reject_field(
+            "too_many_segments",
+            "text",
+            format!("the text needs {} SMS; at most {limit}", segments(text)),
+        ),
+        Kind::Sms | Kind::Email => Ok(()),
+    }
+}
+
+fn one_mailbox(
+    name: &str,
+    given: Option<String>,
+    smtputf8: bool,
+) -> Result<Option<String>, Rejection> {
+    match given.map(|text| mailbox::mailbox(&text, smtputf8)) {
+        None => Ok(None),
+        Some(Ok(canonical)) => Ok(Some(canonical)),
+        Some(Err(error)) => reject_field("bad_content", name, format!("\"{name}\" {error}")),
+    }
+}
