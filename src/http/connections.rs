@@ -60,17 +60,21 @@ pub(super) struct Connections {
     /// Has a permit while a new connection is waiting. The connection that takes it closes.
     evictions: Semaphore,
     grace: Duration,
+    header_timeout: Duration,
+    idle_timeout: Duration,
     metrics: ConnectionMetrics,
 }
 
 impl Connections {
-    pub(super) fn new(capacity: usize, metrics: ConnectionMetrics) -> Arc<Self> {
-        Arc::new(Self {
+    pub(super) fn new(capacity: usize, metrics: ConnectionMetrics) -> Self {
+        Self {
             free: Arc::new(Semaphore::new(capacity)),
             evictions: Semaphore::new(0),
             grace: GRACE_PER_CONNECTION * u32::try_from(capacity).unwrap_or(u32::MAX),
+            header_timeout: HEADER_TIMEOUT,
+            idle_timeout: IDLE_TIMEOUT,
             metrics,
-        })
+        }
     }
 
     /// Waits for room for one more connection.
@@ -149,8 +153,8 @@ impl Connections {
     /// Completes when a connection that stays in this state must be closed.
     async fn expire(&self, waiting_for: WaitingFor) {
         let limit = match waiting_for {
-            WaitingFor::FirstRequest => HEADER_TIMEOUT,
-            WaitingFor::Client => IDLE_TIMEOUT,
+            WaitingFor::FirstRequest => self.header_timeout,
+            WaitingFor::Client => self.idle_timeout,
             WaitingFor::Handler => return pending().await,
         };
         let eviction = async {

@@ -47,7 +47,10 @@ impl BoundSocket {
         metrics: &Metrics,
     ) -> Result<Self, BindError> {
         let capacity = kind.capacity(raise_open_file_limit());
-        let connections = Connections::new(capacity, metrics.http.listener(kind.as_str()));
+        let connections = Arc::new(Connections::new(
+            capacity,
+            metrics.http.listener(kind.as_str()),
+        ));
         let bind = || {
             let socket = match address {
                 SocketAddr::V4(_) => TcpSocket::new_v4()?,

@@ -1,5 +1,7 @@
 //! Notifications over HTTP, as applications post them.
 
+mod listener;
+
 use std::collections::BTreeSet;
 
 use nuncio::domain::phase::Phase::{Cancelled, Sent};
