@@ -140,9 +140,16 @@ fn pgbouncer_problem(error: &sqlx::Error) -> Option<&'static str> {
     )
 }
 
+/// sqlx reports the end of the stream as a zero byte, which reads like a TLS problem.
+fn is_closed_before_handshake(error: &sqlx::Error) -> bool {
+    matches!(error, sqlx::Error::Protocol(message) if message.contains("SSLRequest: 0x00"))
+}
+
 fn describe(error: &sqlx::Error) -> String {
     if matches!(error, sqlx::Error::PoolTimedOut) {
         "timed out waiting for a database connection".into()
+    } else if is_closed_before_handshake(error) {
+        "the database closed the connection without a response, as a proxy does while there is no primary".into()
     } else if let Some(problem) = pgbouncer_problem(error) {
         format!("{problem} ({error})")
     } else if lacks_schema(error) {
@@ -151,5 +158,29 @@ fn describe(error: &sqlx::Error) -> String {
         )
     } else {
         format!("database error: {error}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlx::{Connection as _, PgConnection};
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::TcpListener;
+
+    use super::LedgerError;
+
+    #[tokio::test]
+    async fn a_proxy_without_a_primary_is_not_reported_as_a_tls_problem() {
+        let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("postgres://{}?sslmode=prefer", proxy.local_addr().unwrap());
+        let close = async {
+            let (mut client, _) = proxy.accept().await.unwrap();
+            let mut ssl_request = [0; 8];
+            client.read_exact(&mut ssl_request).await.unwrap();
+        };
+        let (connection, ()) = tokio::join!(PgConnection::connect(&url), close);
+        let error = LedgerError::from(connection.unwrap_err());
+        assert!(error.is_transient());
+        insta::assert_snapshot!(error, @"the database closed the connection without a response, as a proxy does while there is no primary");
     }
 }
