@@ -1,6 +1,7 @@
 //! The programs in `examples/`, as they stand there, and the first steps of a new user.
 
 mod first_steps;
+mod ledgers;
 
 use std::path::Path;
 
