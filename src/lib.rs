@@ -62,6 +62,7 @@
 //! - decisions: [`domain`]
 //! - no dependencies: [`reconnect`], [`signals`], [`duration`]
 
+#![recursion_limit = "256"] // The futures of commands nest too deeply for the default.
 #![warn(clippy::print_stdout, clippy::print_stderr)] // They panic on a closed pipe: use `output::terminal`.
 
 pub mod api;
