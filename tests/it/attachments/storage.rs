@@ -95,7 +95,8 @@ async fn keep_content_also_erases_files_and_stored_responses() {
     let mut config = config(&world, "1MB", &[("resend", &service.url)]);
     let setting = "keep_content = \"1h\"\nmax_attachments";
     config.end = config.end.replace("max_attachments", setting);
-    let worker = world.start(&config).await;
+    // A resolver would delete the responses of all final notifications.
+    let worker = world.start_as(&config, "worker").await;
     let publisher = world.publisher(&config).await;
     for key in ["old", "recent"] {
         publisher.json("mail", &invoice(key, key.as_bytes())).await;
