@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 
+use chrono::{Timelike as _, Utc};
 use fastrand::Rng;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 
@@ -30,6 +32,9 @@ const FACTORS: &[&[&str]] = &[
     &["", "forget"],
     &["", "reschedule"],
     &["", "per-recipient", "budget"],
+    &["", "attachments", "regions"],
+    &["", "keep-content"],
+    &["", "send-window"],
 ];
 
 /// Combinations of more than two levels that have had bugs.
@@ -77,6 +82,13 @@ pub const PER_RECIPIENT: usize = 3;
 /// User and password of the receipts listener.
 pub const RECEIPTS_LOGIN: &str = "feature-rounds";
 
+/// The time zones in which it is about noon and about midnight.
+pub static ZONES: LazyLock<[String; 2]> = LazyLock::new(|| {
+    let hour = Utc::now().hour().cast_signed();
+    // These names have the opposite sign of their offset.
+    [hour, (hour + 12) % 24].map(|hour| format!("Etc/GMT{:+}", hour - 12))
+});
+
 /// Two factors with one level each, by index.
 type Pair = [(usize, usize); 2];
 
@@ -108,6 +120,11 @@ impl Case {
         self.has("latest") || self.has("strict")
     }
 
+    /// Regions need an SMS channel, and the provider with receipts sends only email.
+    pub fn is_sms(&self) -> bool {
+        self.has("regions") && !self.has("receipts")
+    }
+
     /// The channel's configuration. Replacement workers get the `redeployed` one.
     pub fn channel(&self, name: &str, providers: [SocketAddr; 2], redeployed: bool) -> Channel {
         let policy = if self.has("at-most-once") {
@@ -128,7 +145,6 @@ impl Case {
             .through(providers[0])
             .field("from", "{{ from }}")
             .line("resolve_within = \"1d\"");
-        channel.kind = "email";
         channel.window = "1d".into();
         channel.retention = "1d".into();
         let sender = if redeployed && self.has("new-sender") {
@@ -136,7 +152,24 @@ impl Case {
         } else {
             "old"
         };
-        channel = channel.line(&format!("from = \"{sender}@example.com\""));
+        if self.is_sms() {
+            channel = channel.line(&format!(
+                "from = \"{sender}\"\nmax_segments = 1\nregions = [\"DE\", \"GB\"]"
+            ));
+            if self.has("two-providers") {
+                channel.more_of_first_provider = "regions = \"DE\"".into();
+            }
+        } else {
+            channel.kind = "email";
+            channel = channel.line(&format!("from = \"{sender}@example.com\""));
+            if self.has("category-opt-out") {
+                channel = channel.line("complaint_scope = \"category\"");
+            }
+        }
+        let window = format!(
+            "send_window = {{ hours = \"06:00-18:00\", time_zone = \"{}\" }}",
+            ZONES[0]
+        );
         let strict = format!("ordering = \"strict\"\ngap_timeout = \"{GAP_TIMEOUT}ms\"");
         for (level, line) in [
             ("latest", "ordering = \"latest\""),
@@ -147,10 +180,10 @@ impl Case {
                 &format!("per_recipient = \"{PER_RECIPIENT}/d\""),
             ),
             ("budget", "budget = \"6/2s\""),
-            (
-                "category-opt-out",
-                "category = \"news\"\ncomplaint_scope = \"category\"",
-            ),
+            ("category-opt-out", "category = \"news\""),
+            ("attachments", "max_attachments = \"1MB\""),
+            ("keep-content", "keep_content = \"0s\""),
+            ("send-window", &window),
         ] {
             if self.has(level) {
                 channel = channel.line(line);
@@ -158,6 +191,10 @@ impl Case {
         }
         if self.has("two-providers") {
             channel = channel.then(&format!("{name}-fallback"), providers[1]);
+        }
+        if self.has("attachments") {
+            // Only the first provider's request has the field, so files must not fail over.
+            channel = channel.field("attachments", "{{ attachments }}");
         }
         if self.has("fuzzy-log") {
             channel.more_of_lookup = "text = \"$.request.text\"".into();

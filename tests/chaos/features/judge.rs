@@ -67,6 +67,15 @@ impl<'a> Judge<'a> {
             ),
             (self.repeats_text(), "same text sent twice"),
             (self.exceeds_quota(), "over per_recipient"),
+            (
+                message.is_at_night && !timeline.requests(None).is_empty(),
+                "request outside send_window",
+            ),
+            (
+                message.is_outside_regions && !timeline.requests(None).is_empty()
+                    || message.needs_fallback && !timeline.requests(Some(0)).is_empty(),
+                "request outside regions",
+            ),
             (self.is_out_of_order(), "sent after a newer message"),
             (
                 message.send_at.is_some_and(is_early),
@@ -274,7 +283,9 @@ impl<'a> Judge<'a> {
             Phase::Queued | Phase::Sending | Phase::Failed => false,
             Phase::Expired => self.own.message.expires_at.is_some(),
             Phase::Superseded => self.may_be_superseded(),
-            Phase::Suppressed => is_requested || self.may_be_over_quota(),
+            Phase::Suppressed => {
+                is_requested || self.own.message.is_outside_regions || self.may_be_over_quota()
+            }
             Phase::Cancelled => is_requested,
             Phase::Unconfirmed => {
                 is_requested

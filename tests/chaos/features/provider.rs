@@ -1,6 +1,6 @@
 //! A provider that journals every request by notification, whatever its send key.
 //!
-//! It speaks the sandbox's protocol, and Postmark's because `kind = "http"` has no receipts.
+//! It speaks the sandbox's protocol, and Postmark's for cases with receipts.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -125,7 +125,11 @@ impl Provider {
         let (index, generation) = self.identify(reference);
         let (message, journal) = (&self.workload.messages[index], &self.workload.journal);
         let to = self.workload.address(message.recipient);
-        if field(["/text", "/TextBody"]) != message.text || field(["/to", "/To"]) != to {
+        let file = field(["/attachments/0/content", "/Attachments/0/Content"]);
+        if field(["/text", "/TextBody"]) != message.text
+            || field(["/to", "/To"]) != to
+            || file != message.attachment.as_deref().unwrap_or_default()
+        {
             journal.record(index, Fact::WrongContent);
         }
         let mut log = self.log.lock().expect("not poisoned");

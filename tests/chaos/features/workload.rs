@@ -1,11 +1,13 @@
 //! The messages of one case, drawn from the seed.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use fastrand::Rng;
 use nuncio::domain::identity::notification_id;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::case::Case;
+use super::case::{Case, ZONES};
 use super::journal::{Journal, Millis};
 use super::provider::Behavior;
 
@@ -16,6 +18,12 @@ pub const LATE_STREAMS: usize = 2;
 
 /// Each recipient gets one stream of this length.
 const STREAM_LENGTH: usize = 4;
+
+/// The start of each recipient's number, on an SMS channel.
+const NUMBERS: [&str; RECIPIENTS] = [GERMAN, BRITISH, GERMAN, FRENCH, BRITISH, GERMAN];
+const GERMAN: &str = "+4915123456";
+const BRITISH: &str = "+447400123";
+const FRENCH: &str = "+33612345";
 
 /// When a late message is submitted: after most actions and `gap_timeout`.
 const LATE: Millis = 12_000;
@@ -30,6 +38,14 @@ pub struct Message {
     pub submit_at: Millis,
     pub send_at: Option<Millis>,
     pub expires_at: Option<Millis>,
+    /// In base64.
+    pub attachment: Option<String>,
+    /// Its time zone is outside the send window until it expires.
+    pub is_at_night: bool,
+    /// The channel does not allow its recipient's region.
+    pub is_outside_regions: bool,
+    /// Only the second provider serves its recipient's region.
+    pub needs_fallback: bool,
     /// What the providers do with its first requests. They accept all later ones.
     pub script: Vec<Behavior>,
 }
@@ -51,7 +67,7 @@ pub struct Workload {
 impl Workload {
     pub fn draw(channel: String, case: Case, rng: &mut Rng) -> Self {
         let mut messages = Vec::new();
-        for recipient in 0..RECIPIENTS {
+        for (recipient, number) in NUMBERS.into_iter().enumerate() {
             let mut at = rng.i64(0..3500);
             for seq in 1..=STREAM_LENGTH {
                 // The third repeats the second under a new key, at the same moment.
@@ -67,7 +83,12 @@ impl Workload {
                     at
                 };
                 let is_scheduled = seq == STREAM_LENGTH && recipient >= LATE_STREAMS;
-                let expires = case.has("expiry") && !is_scheduled && rng.u8(..4) == 0;
+                let is_at_night = case.has("send-window") && seq == 2 && recipient % 2 == 1;
+                let expires =
+                    is_at_night || case.has("expiry") && !is_scheduled && rng.u8(..4) == 0;
+                // Recipients share files, so that erasing one person's must not remove another's.
+                let attachment = (case.has("attachments") && text != 1)
+                    .then(|| STANDARD.encode(format!("file number {text}")));
                 let faults = if rng.bool() { 0 } else { rng.usize(1..=3) };
                 messages.push(Message {
                     key: format!("m{recipient}-{seq}"),
@@ -78,6 +99,10 @@ impl Workload {
                     submit_at,
                     send_at: is_scheduled.then(|| at + rng.i64(2000..7000)),
                     expires_at: expires.then(|| submit_at + rng.i64(1000..5000)),
+                    attachment,
+                    is_at_night,
+                    is_outside_regions: case.is_sms() && number == FRENCH,
+                    needs_fallback: case.is_sms() && case.has("two-providers") && number == BRITISH,
                     script: (0..faults)
                         .filter_map(|_| rng.choice(Behavior::FAULTS))
                         .collect(),
@@ -98,6 +123,13 @@ impl Workload {
 
     /// Unique to the channel, because opt-outs and erasure apply to all channels.
     pub fn address(&self, recipient: usize) -> String {
+        if self.case.is_sms() {
+            return format!(
+                "{}{:0>2}{recipient}",
+                NUMBERS[recipient],
+                &self.channel[1..]
+            );
+        }
         format!("{}-person{recipient}@example.org", self.channel)
     }
 
@@ -116,7 +148,9 @@ impl Workload {
             "channel": self.channel,
             "key": message.key,
             "to": to,
-            "subject": "News",
+            "subject": (!self.case.is_sms()).then_some("News"),
+            "attachments": message.attachment.as_ref().map(|content| json!([{ "filename": "a.txt", "content": content }])),
+            "time_zone": message.is_at_night.then(|| &ZONES[1]),
             "text": message.text,
             "stream": format!("news/{to}"),
             "seq": message.seq,

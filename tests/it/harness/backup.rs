@@ -32,6 +32,16 @@ impl Database {
 
     /// `pg_restore`, in the place of what is there.
     pub async fn restore(&self, backup: &Backup) {
+        // nuncio creates these on first use, which may be after the dump. They would block `--clean`.
+        let drop_guards = "select format('drop trigger %I on entry', tgname) from pg_trigger
+            where tgname in ('guard_attachments', 'guard_erased_content')";
+        let mut session = self.session().await;
+        let statements = sqlx::query_scalar::<_, String>(drop_guards).fetch_all(&mut session);
+        for statement in statements.await.expect("the catalog can be read") {
+            let dropped = sqlx::raw_sql(sqlx::AssertSqlSafe(statement)).execute(&mut session);
+            dropped.await.expect("the trigger can be dropped");
+        }
+        drop(session);
         let clean = ["--clean", "--if-exists", "--exit-on-error"];
         // Workers that write meanwhile can lock each other out with it. A person would repeat it, too.
         let mut output = self.restore_with(backup, &clean).await;
