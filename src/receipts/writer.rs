@@ -1,7 +1,10 @@
 //! The process's single receipt writer. Requests that arrive during a write form the next batch, so a burst takes only
 //! one database connection from the workers.
 
+use std::time::Duration;
+
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep_until};
 
 use super::record::ReceiptRecorder;
 use crate::ledger::LedgerError;
@@ -9,6 +12,10 @@ use crate::ledger::receipt::IncomingReceipt;
 
 /// Requests per statement.
 const MAX_BATCH: usize = 100;
+
+/// The time between writes while requests overlap. A write costs Postgres as much as ten more receipts in it. Longer
+/// would hold a provider's concurrent requests below the listener's rate limit.
+const WRITE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The write failed, and the provider has to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,9 +50,35 @@ impl ReceiptWriter {
     }
 }
 
-async fn write_batches(recorder: ReceiptRecorder, mut inbox: mpsc::Receiver<PendingWrite>) {
-    let mut posts = Vec::with_capacity(MAX_BATCH);
-    while inbox.recv_many(&mut posts, MAX_BATCH).await > 0 {
+/// Groups requests into batches.
+struct Batches<T> {
+    inbox: mpsc::Receiver<T>,
+    /// When the previous batch was taken, and its size.
+    previous: (Instant, usize),
+}
+
+impl<T> Batches<T> {
+    fn new(inbox: mpsc::Receiver<T>) -> Self {
+        let previous = (Instant::now(), 0);
+        Self { inbox, previous }
+    }
+
+    /// `None` once all senders are gone. A provider that posts one request at a time never waits.
+    async fn next(&mut self) -> Option<Vec<T>> {
+        let (taken_at, size) = self.previous;
+        if size > 1 || (size == 1 && !self.inbox.is_empty()) {
+            sleep_until(taken_at + WRITE_INTERVAL).await;
+        }
+        let mut batch = Vec::new();
+        self.inbox.recv_many(&mut batch, MAX_BATCH).await;
+        self.previous = (Instant::now(), batch.len());
+        (!batch.is_empty()).then_some(batch)
+    }
+}
+
+async fn write_batches(recorder: ReceiptRecorder, inbox: mpsc::Receiver<PendingWrite>) {
+    let mut batches = Batches::new(inbox);
+    while let Some(posts) = batches.next().await {
         let all: Vec<IncomingReceipt> = posts
             .iter()
             .flat_map(|post| post.receipts.clone())
@@ -55,7 +88,7 @@ async fn write_batches(recorder: ReceiptRecorder, mut inbox: mpsc::Receiver<Pend
         let retry_singly =
             posts.len() > 1 && matches!(&together, Err(error) if LedgerError::is_data_error(error));
         let together = report(&recorder, together);
-        for post in posts.drain(..) {
+        for post in posts {
             let done = match retry_singly {
                 true => report(&recorder, recorder.receive(&post.receipts).await),
                 false => together,
@@ -75,4 +108,29 @@ fn report(
         tracing::warn!(%error, "cannot write receipts");
         ReceiptWriteError
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn requests_wait_for_a_shared_write_only_if_they_overlap() {
+        // The size of the previous batch, and whether a request arrived while it was written.
+        for (size, overlapped, waits) in [(1, false, false), (1, true, true), (2, false, true)] {
+            let (requests, inbox) = mpsc::channel(MAX_BATCH);
+            let mut batches = Batches::new(inbox);
+            // The interval never ends in this test.
+            batches.previous = (Instant::now() + Duration::from_secs(3600), size);
+            if overlapped {
+                requests.try_send(()).expect("capacity");
+            }
+            let mut next = std::pin::pin!(batches.next());
+            assert_eq!(next.as_mut().now_or_never(), None);
+            requests.try_send(()).expect("capacity");
+            assert_eq!(next.now_or_never().is_none(), waits, "{size}, {overlapped}");
+        }
+    }
 }

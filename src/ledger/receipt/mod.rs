@@ -76,7 +76,7 @@ impl Ledger {
             let rows = sqlx::query!(
                 "select e.id, e.provider, m.provider_id
                  from provider_message m join entry e on e.id = m.notification_id
-                 where m.provider_id = any($1)",
+                 where m.provider_id = any((select $1::text[])::text[])",
                 provider_ids as &[&str],
             )
             .fetch_all(connection)
@@ -111,8 +111,10 @@ impl Ledger {
             let rows = sqlx::query!(
                 r#"
                 with u as (
+                    -- Subqueries keep the plan cached: see `schema::session`.
                     select * from unnest(
-                        $1::uuid[], $2::text[], $3::text[], $4::delivery[], $5::timestamptz[], $7::text[], $8::text[])
+                        (select $1::uuid[]), (select $2::text[]), (select $3::text[]), (select $4::delivery[]),
+                        (select $5::timestamptz[]), (select $7::text[]), (select $8::text[]))
                         as u(id, provider, provider_id, delivery, at, code, failure)
                 ), named as (
                     -- Should no answer come that says it: the record in the provider's log is taken.

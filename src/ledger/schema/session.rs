@@ -2,6 +2,13 @@
 //!
 //! PgBouncer gives a client a different server session for each transaction. Session state is lost with it: settings,
 //! locks and, before version 1.21, prepared statements.
+//!
+//! # Cached plans
+//!
+//! Postgres plans a statement again at every execution if the plan for its arguments looks cheaper than the generic one,
+//! which assumes ten elements per array. For one or two rows, planning then costs several times as much as executing.
+//! Frequent statements that are affected read their arrays as `(select $1)`, which hides the length.
+//! `plan_cache_mode` is no alternative: lists need a plan for their filters.
 
 use secrecy::{ExposeSecret, SecretString};
 use sqlx::postgres::PgConnectOptions;

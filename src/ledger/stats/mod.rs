@@ -271,10 +271,11 @@ impl Ledger {
                 "with renewed as (
                     update last_receipt set at = now() where ctid = any(array(
                         select ctid from last_receipt
-                        where provider = any($1) and at < now() - interval '5 seconds' for update skip locked))
+                        where provider = any((select $1::text[])::text[]) and at < now() - interval '5 seconds'
+                        for update skip locked))
                  )
                  insert into last_receipt (provider, at)
-                 select name, now() from unnest($1::text[]) name
+                 select name, now() from unnest((select $1)) name
                  where not exists (select from last_receipt where provider = name)",
                 providers as &[&str],
             )

@@ -99,7 +99,8 @@ impl Ledger {
     ) -> Result<HashMap<Uuid, u32>, LedgerError> {
         self.run(async |connection| {
             let rows = sqlx::query!(
-                "select notification_id, generation from sent_again where notification_id = any($1)",
+                "select notification_id, generation from sent_again
+                 where notification_id = any((select $1::uuid[])::uuid[])",
                 ids,
             )
             .fetch_all(connection)
