@@ -100,6 +100,7 @@ async fn bring_up_to_date(connection: &mut PgConnection) -> Result<(), LedgerErr
     build_if_small(&mut transaction).await?;
     set_replica_identity(&mut transaction).await?;
     use_row_rules(&mut transaction).await?;
+    use_lz4(&mut transaction).await?;
     transaction.commit().await?;
     Ok(())
 }
@@ -264,6 +265,22 @@ async fn use_row_rules(transaction: &mut PgConnection) -> Result<(), sqlx::Error
     );
     if has_old_ones.fetch_one(&mut *transaction).await? {
         try_ddl(transaction, ROW_RULES.into()).await?;
+    }
+    Ok(())
+}
+
+/// Compresses new content with lz4 if the server has it and no method was chosen: the default, pglz, is most of what a
+/// large email costs Postgres. Existing rows are not rewritten. This too can wait for another start.
+async fn use_lz4(transaction: &mut PgConnection) -> Result<(), sqlx::Error> {
+    let is_needed = sqlx::query_scalar!(
+        r#"select exists (select from pg_attribute
+                where attrelid = to_regclass('entry') and attname = 'content' and attcompression = '')
+            and exists (select from pg_settings
+                where name = 'default_toast_compression' and 'lz4' = any(enumvals)) as "needed!""#
+    );
+    if is_needed.fetch_one(&mut *transaction).await? {
+        let statement = "alter table entry alter content set compression lz4";
+        try_ddl(transaction, statement.into()).await?;
     }
     Ok(())
 }
