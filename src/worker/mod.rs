@@ -8,6 +8,7 @@ mod finish;
 pub mod gate;
 pub mod lane;
 pub mod limiter;
+pub mod linger;
 pub mod request;
 pub mod send;
 pub mod settler;

@@ -6,10 +6,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -22,7 +20,7 @@ use crate::ledger::{Ledger, LedgerError};
 use crate::receipts::record::ReceiptRecorder;
 use crate::reconnect::Reconnect;
 use crate::telemetry::metrics::{Metrics, result};
-use crate::worker::LINGER;
+use crate::worker::linger::{ExpectedOutcome, ExpectedOutcomes};
 use crate::worker::streams::StreamGuard;
 
 /// The maximum number of moves in one statement.
@@ -63,16 +61,7 @@ pub struct RefusedRecipient {
 #[derive(Clone)]
 pub struct Settler {
     inbox: mpsc::Sender<Settled>,
-    expected: Arc<AtomicUsize>,
-}
-
-/// Counts as an expected outcome until dropped.
-pub struct ExpectedOutcome(Arc<AtomicUsize>);
-
-impl Drop for ExpectedOutcome {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
+    expected: Arc<ExpectedOutcomes>,
 }
 
 impl Settler {
@@ -95,9 +84,8 @@ impl Settler {
 
     /// Announces the outcome of a request in flight.
     #[must_use]
-    pub fn expect(&self) -> ExpectedOutcome {
-        self.expected.fetch_add(1, Ordering::Relaxed);
-        ExpectedOutcome(self.expected.clone())
+    pub fn expect(&self) -> ExpectedOutcome<'_> {
+        self.expected.add()
     }
 
     /// Hands over one decision.
@@ -124,14 +112,16 @@ struct OutcomeWriter {
     ledger: Ledger,
     metrics: Arc<Metrics>,
     abort: CancellationToken,
-    expected: Arc<AtomicUsize>,
+    expected: Arc<ExpectedOutcomes>,
 }
 
 impl OutcomeWriter {
     async fn run(self, mut inbox: mpsc::Receiver<Settled>) {
         let mut batch = Vec::with_capacity(MAX_BATCH);
         while inbox.recv_many(&mut batch, MAX_BATCH).await > 0 {
-            self.linger(&mut inbox, &mut batch).await;
+            self.expected
+                .linger(&mut inbox, &mut batch, MAX_BATCH)
+                .await;
             // The few moves with history entries would slow the statement for all the others.
             let (plain, other): (Vec<Settled>, Vec<Settled>) = batch
                 .drain(..)
@@ -182,18 +172,6 @@ impl OutcomeWriter {
         }
         drop(streams);
         release_together(slots.into_iter());
-    }
-
-    /// Waits briefly while more outcomes are expected than are in the batch. This delays their slots, but no request.
-    async fn linger(&self, inbox: &mut mpsc::Receiver<Settled>, batch: &mut Vec<Settled>) {
-        let until = Instant::now() + LINGER;
-        while batch.len() < MAX_BATCH && self.expected.load(Ordering::Relaxed) > batch.len() {
-            let room = MAX_BATCH - batch.len();
-            match timeout_at(until, inbox.recv_many(batch, room)).await {
-                Ok(1..) => {}
-                Ok(0) | Err(_) => return,
-            }
-        }
     }
 
     /// Suppresses recipients, given with their channels, in one statement per list, provider and reason. Returns `false`

@@ -1,0 +1,142 @@
+//! How long the outcome writer waits for a larger batch.
+//!
+//! Waiting delays no request, but keeps slots occupied, so it is limited to a fraction of the provider's response time.
+//! Slots that are released together are claimed together, which makes claims larger too. Their responses then tend to
+//! arrive together, and need no wait.
+
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout_at};
+
+use super::LINGER;
+
+/// An outcome waits for at most its response time divided by this. A smaller divisor saves more statements, and lowers
+/// the throughput of a channel whose slots are all in use.
+const RESPONSE_TIME_DIVISOR: u32 = 8;
+
+/// Bounds the wait behind a slow provider, and so the extra time in which a crash leaves an accepted message in doubt.
+const MAX_LINGER: Duration = Duration::from_millis(25);
+
+/// With fewer requests in flight, a longer wait would rarely add an outcome.
+const MIN_IN_FLIGHT: usize = 16;
+
+/// The requests in flight of all channels.
+pub struct ExpectedOutcomes {
+    in_flight: AtomicUsize,
+    /// The shortest response time since the last batch, in microseconds. `u64::MAX` if there was no response.
+    fastest: AtomicU64,
+}
+
+/// Counts as a request in flight until dropped.
+pub struct ExpectedOutcome<'a> {
+    all: &'a ExpectedOutcomes,
+    began: Instant,
+}
+
+impl Default for ExpectedOutcomes {
+    fn default() -> Self {
+        Self {
+            in_flight: AtomicUsize::new(0),
+            fastest: AtomicU64::new(u64::MAX),
+        }
+    }
+}
+
+impl ExpectedOutcomes {
+    pub(super) fn add(&self) -> ExpectedOutcome<'_> {
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
+        ExpectedOutcome {
+            all: self,
+            began: Instant::now(),
+        }
+    }
+
+    /// Adds outcomes to `batch`, up to `max`, for as long as waiting for them pays.
+    pub(super) async fn linger<T>(
+        &self,
+        inbox: &mut mpsc::Receiver<T>,
+        batch: &mut Vec<T>,
+        max: usize,
+    ) {
+        let began = Instant::now();
+        while batch.len() < max {
+            let fastest = Some(self.fastest.load(Ordering::Relaxed));
+            let fastest = fastest.filter(|micros| *micros < u64::MAX);
+            let in_flight = self.in_flight.load(Ordering::Relaxed);
+            let Some(wait) = max_wait(batch.len(), in_flight, fastest.map(Duration::from_micros))
+            else {
+                break;
+            };
+            let capacity = max - batch.len();
+            let received = timeout_at(began + wait, inbox.recv_many(batch, capacity)).await;
+            if !matches!(received, Ok(1..)) {
+                break;
+            }
+        }
+        self.fastest.store(u64::MAX, Ordering::Relaxed);
+    }
+}
+
+impl Drop for ExpectedOutcome<'_> {
+    fn drop(&mut self) {
+        let micros = u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX);
+        self.all.fastest.fetch_min(micros, Ordering::Relaxed);
+        self.all.in_flight.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// How long a batch of `gathered` outcomes may wait for more. A quarter of all requests is large enough.
+fn max_wait(gathered: usize, in_flight: usize, fastest: Option<Duration>) -> Option<Duration> {
+    match fastest {
+        Some(fastest) if in_flight >= MIN_IN_FLIGHT && in_flight > 3 * gathered => {
+            Some((fastest / RESPONSE_TIME_DIVISOR).clamp(LINGER, MAX_LINGER))
+        }
+        Some(_) | None => (in_flight > gathered).then_some(LINGER),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn scattered_responses_of_a_slow_provider_share_a_batch() {
+        let expected = ExpectedOutcomes::default();
+        let _in_flight: Vec<_> = (0..63).map(|_| expected.add()).collect();
+        let mut slow = expected.add();
+        slow.began -= Duration::from_secs(1);
+        drop(slow);
+        let (outcomes, mut inbox) = mpsc::channel(1);
+        // Its timer starts first and is polled first, so the order does not depend on the machine's speed.
+        let later = async move {
+            sleep(5 * LINGER).await;
+            outcomes.try_send("second").expect("capacity");
+        };
+        let mut batch = vec!["first"];
+        join(later, expected.linger(&mut inbox, &mut batch, 64)).await;
+        assert_eq!(batch, ["first", "second"]);
+    }
+
+    #[test]
+    fn an_outcome_waits_long_only_for_a_small_batch_of_slow_responses() {
+        let millis = |count| Some(Duration::from_millis(count));
+        for (gathered, in_flight, fastest, wait) in [
+            (1, 63, millis(80), millis(10)),
+            (1, 63, millis(5000), Some(MAX_LINGER)),
+            (1, 4096, millis(2), Some(LINGER)),
+            (1, 63, None, Some(LINGER)),
+            (16, 48, millis(80), Some(LINGER)),
+            (1, 7, millis(80), Some(LINGER)),
+            (32, 32, millis(80), None),
+            (1, 0, millis(80), None),
+        ] {
+            let found = max_wait(gathered, in_flight, fastest);
+            assert_eq!(found, wait, "{gathered} of {in_flight}, {fastest:?}");
+        }
+    }
+}
