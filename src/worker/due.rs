@@ -7,20 +7,12 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::attachments::run_blocking;
-use super::finish::finish;
-use super::lane::{Job, Lane, Route};
-use super::slots::Slot;
-use crate::config::LEASE_MARGIN;
-use crate::domain::attachment::total_size;
+use super::dispatch::dispatch;
+use super::lane::{Lane, Route};
+use super::read_ahead::ReadAhead;
 use crate::domain::breaker::Availability;
-use crate::domain::gate::Path;
-use crate::domain::outcome::{NotSent, Outcome};
-use crate::domain::route;
-use crate::ledger::claim::batch::OwnClaim;
-use crate::ledger::transition::due::{DueQuery, DueRow};
+use crate::ledger::transition::due::DueQuery;
 use crate::ledger::{Ledger, LedgerError};
-use crate::provider::{RenderError, Request};
 use crate::reconnect::Reconnect;
 use crate::telemetry::metrics::result;
 
@@ -70,10 +62,21 @@ async fn claim_until(
 ) {
     let mut reconnect = Reconnect::default();
     let mut probe_since = None;
+    let mut backlog = ReadAhead::default();
     loop {
         let (max, is_probe) = claim_size(lane.route(), &lane.availabilities());
         probe_since = is_probe.then(|| probe_since.unwrap_or_else(Instant::now));
-        let pause = match pass(lane, ledger, max, probe_since, stop, unconfirmed).await {
+        let pause = match pass(
+            lane,
+            ledger,
+            max,
+            probe_since,
+            stop,
+            unconfirmed,
+            &mut backlog,
+        )
+        .await
+        {
             Ok(full) => {
                 reconnect.reset();
                 if full { Duration::ZERO } else { POLL_INTERVAL }
@@ -125,6 +128,7 @@ async fn pass(
     probe_since: Option<Instant>,
     stop: &CancellationToken,
     unconfirmed: &mut Vec<UnconfirmedClaim>,
+    backlog: &mut ReadAhead,
 ) -> Result<bool, LedgerError> {
     let channel = &lane.channel;
     release_unconfirmed(lane, ledger, unconfirmed).await?;
@@ -143,13 +147,24 @@ async fn pass(
         unavailable.map(|(provider, _)| &*provider.name).collect()
     };
     let only = match probe_since {
-        None => None,
+        // Their claims are sized by the oldest rows.
+        None if channel.max_attachments.is_some() => None,
+        None => {
+            backlog
+                .candidates(ledger, &channel.name, &unavailable())
+                .await?
+        }
         Some(since) => match ledger.least_tried(&channel.name, &unavailable()).await? {
-            Some((id, tries)) if may_probe(tries, since.elapsed()) => Some(id),
+            Some((id, tries)) if may_probe(tries, since.elapsed()) => Some(vec![id]),
             Some(_) | None => return Ok(false),
         },
     };
-    let (max, has_more) = claim_limit(lane, ledger, &unavailable(), max, stop).await?;
+    let is_probe = probe_since.is_some();
+    let is_read_ahead = only.is_some() && !is_probe;
+    let (max, has_more) = match is_read_ahead {
+        true => (max, true),
+        false => claim_limit(lane, ledger, &unavailable(), max, stop).await?,
+    };
     if max == 0 {
         return Ok(false);
     }
@@ -157,7 +172,7 @@ async fn pass(
         return Ok(false);
     };
     let allowed = unreserved.as_ref().map_or(max, |it| it.num_permits());
-    let Some(mut slots) = lane.take_slots(allowed, stop).await else {
+    let Some(mut slots) = lane.take_slots_for(allowed, stop).await else {
         return Ok(false);
     };
     slots.unreserved = unreserved;
@@ -173,7 +188,7 @@ async fn pass(
         lease: channel.lease,
         suppression: channel.suppression(),
         in_order: channel.ordering.is_some(),
-        only,
+        only: only.as_deref(),
         limit: slots.count(),
         token,
     };
@@ -181,8 +196,11 @@ async fn pass(
     let page = claimed.inspect_err(|_| unconfirmed.push(UnconfirmedClaim { token, started }))?;
     let wanted = slots.count();
     let full = (has_more || wanted < max) && page.claimed.len() + page.finalized.len() == wanted;
+    if !is_probe {
+        backlog.advance(&page, full);
+    }
     // An expired row made no request, so the probe is still due.
-    let no_probe = only.is_some() && page.claimed.is_empty() && !page.finalized.is_empty();
+    let no_probe = is_probe && page.claimed.is_empty() && !page.finalized.is_empty();
     let due = page.claimed.iter().map(|_| "due");
     let rested = page.finalized.iter().map(|row| row.phase.as_str());
     for what in due.chain(rested) {
@@ -196,12 +214,8 @@ async fn pass(
     {
         lane.streams.schedule_check(stream);
     }
-    for row in page.claimed {
-        if let Some(slot) = slots.take() {
-            dispatch(lane, ledger, row, started, slot).await;
-        }
-    }
-    Ok(full || no_probe)
+    dispatch(lane, ledger, page.claimed, started, slots).await;
+    Ok(full || no_probe || is_read_ahead)
 }
 
 /// How many of `max` rows to claim, and whether more may be due.
@@ -254,137 +268,6 @@ fn claim_size(way: Route, providers: &[Availability]) -> (usize, bool) {
 /// Whether a row with this many tries may be used for a probe that has been due for `due_for`.
 fn may_probe(tries: u32, due_for: Duration) -> bool {
     tries == 0 || due_for >= HEAD_START
-}
-
-/// Hands a claimed row to the send tasks, or settles it as not sent.
-async fn dispatch(lane: &Lane, ledger: &Ledger, mut row: DueRow, claimed_at: Instant, slot: Slot) {
-    let (provider, prepared) = prepare(lane, ledger, &mut row, claimed_at).await;
-    let request = match prepared {
-        Ok(Some(request)) => request,
-        Ok(None) => {
-            lane.metrics.moves_lost.inc();
-            return;
-        }
-        Err(not_sent) => {
-            let tried = not_sent.into();
-            finish(
-                lane,
-                &row.notification,
-                row.claim,
-                provider,
-                tried,
-                slot.permit,
-            )
-            .await;
-            return;
-        }
-    };
-    let job = Job {
-        path: if row.claim.in_doubt {
-            Path::Resend
-        } else {
-            Path::DueClaim
-        },
-        claim: row.claim,
-        provider,
-        notification: Arc::new(row.notification),
-        request,
-        claimed_at,
-        expires: row.expires,
-        slot,
-    };
-    // The receiver lives as long as the lane.
-    let _ = lane.work.send(job).await;
-}
-
-/// Chooses the provider and renders the request of a claimed row. If it differs from the ledger's record (another
-/// configuration, provider or send key), the ledger is updated first. `Ok(None)`: the claim was lost.
-/// A new provider gets a new send key, since its log says nothing about the previous provider.
-async fn prepare(
-    lane: &Lane,
-    ledger: &Ledger,
-    row: &mut DueRow,
-    claimed_at: Instant,
-) -> (usize, Result<Option<Request>, Outcome>) {
-    let not_sent = |cause, text| {
-        Err(Outcome::NotSent {
-            cause,
-            retry_after: None,
-            text,
-        })
-    };
-    let providers = &lane.channel.providers;
-    let OwnClaim {
-        id,
-        attempt,
-        in_doubt,
-        ..
-    } = row.claim;
-    // Before the first attempt the row is bound to no provider, whichever was available when it arrived.
-    let turn = providers
-        .iter()
-        .position(|provider| attempt > 1 && *provider.name == *row.provider);
-    let next = route::next(&lane.availabilities_for(&row.notification), turn, in_doubt);
-    let current = turn.filter(|turn| in_doubt || providers[*turn].serves(&row.notification));
-    let first = || lane.channel.first_provider_for(&row.notification);
-    let index = next.or(current).unwrap_or_else(first);
-    if in_doubt && turn.is_none() {
-        let left = format!("{} is no longer a provider of this channel", row.provider);
-        return (index, not_sent(NotSent::ProviderLeft, left));
-    }
-    if let Some(error) = &row.undecodable {
-        tracing::error!(%id, channel = %lane.channel.name, %error, "notification held: its stored content cannot be decoded");
-        return (index, not_sent(NotSent::Undecodable, error.to_string()));
-    }
-    let attachments = &mut row.notification.content.attachments;
-    let size = total_size(attachments);
-    let loaded = lane
-        .attachments
-        .load(ledger, attachments, claimed_at + LEASE_MARGIN);
-    let memory = match loaded.await {
-        Ok(memory) => memory,
-        Err(error) => return (index, Err(error.into())),
-    };
-    let (request, hash, new_key) = match run_blocking(size, || render(lane, index, row)) {
-        Ok(rendered) => rendered,
-        Err(error) => return (index, not_sent(NotSent::Unrenderable, error.to_string())),
-    };
-    let request = memory.transfer(&mut row.notification.content.attachments, request);
-    let provider = &*providers[index].name;
-    if row.request_hash.is_some() && !new_key {
-        return (index, Ok(Some(request)));
-    }
-    let stamped = ledger.record_request_hash(id, attempt, provider, hash, new_key);
-    let request = match stamped.await {
-        Ok(is_ours) => Ok(is_ours.then_some(request)),
-        Err(error) => {
-            lane.metrics.ledger_errors.inc();
-            let why = format!("cannot record the request in the ledger: {error}");
-            not_sent(NotSent::LeaseTooShort, why)
-        }
-    };
-    (index, request)
-}
-
-/// The request and its hash, and whether it needs a new send key because another request was recorded for this one.
-fn render(
-    lane: &Lane,
-    provider: usize,
-    row: &DueRow,
-) -> Result<(Request, [u8; 32], bool), RenderError> {
-    let request = lane.request(provider, &row.notification, row.generation)?;
-    let hash = request.hash();
-    let is_same_provider = *row.provider == *lane.channel.providers[provider].name;
-    if row
-        .request_hash
-        .as_ref()
-        .is_none_or(|known| is_same_provider && known[..] == hash)
-    {
-        return Ok((request, hash, false));
-    }
-    let request = lane.request(provider, &row.notification, row.generation + 1)?;
-    let hash = request.hash();
-    Ok((request, hash, true))
 }
 
 #[cfg(test)]

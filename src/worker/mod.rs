@@ -3,12 +3,14 @@
 pub mod attachments;
 pub mod breakers;
 mod budget;
+mod dispatch;
 pub mod due;
 mod finish;
 pub mod gate;
 pub mod lane;
 pub mod limiter;
 pub mod linger;
+mod read_ahead;
 pub mod request;
 pub mod send;
 pub mod settler;

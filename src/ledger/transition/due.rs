@@ -1,5 +1,6 @@
 //! Claiming queued rows that are due.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -63,12 +64,27 @@ pub struct DueQuery<'a> {
     /// Send only the newest of each stream. Older rows become `superseded`, or `unconfirmed` if in doubt. Scheduled
     /// rows advance their stream here.
     pub in_order: bool,
-    /// Claim only this row: see [`Ledger::least_tried`].
-    pub only: Option<Uuid>,
+    /// Claim only among these rows, in this order: see [`Ledger::least_tried`] and [`Ledger::due_ids`].
+    pub only: Option<&'a [Uuid]>,
     /// The maximum number of rows.
     pub limit: usize,
     /// Identifies this call: see [`Ledger::requeue_unconfirmed_claims`].
     pub token: Uuid,
+}
+
+/// The request that is about to be made under a claim.
+#[derive(Clone, Debug)]
+pub struct RequestRecord {
+    /// The row.
+    pub id: Uuid,
+    /// The fence.
+    pub attempt: u32,
+    /// The provider that it goes to.
+    pub provider: Arc<str>,
+    /// The hash of the request.
+    pub hash: [u8; 32],
+    /// Starts a new generation, because a different request was made under the current send key.
+    pub new_key: bool,
 }
 
 /// A result row of [`Ledger::claim_due`].
@@ -158,15 +174,28 @@ impl Ledger {
                 with due as (
                     select id, stream, seq, recipient, doubt_since is not null as in_doubt,
                         coalesce(expires_at <= now(), false) as expired
-                    from entry
-                    where due_at <= now() and phase = 'queued' and channel = $1
-                        and (doubt_since is null or provider <> all($4))
-                        -- A receipt proves it was sent; the receipt's writer settles it.
-                        and delivery is null
-                        and (select ledger_is($10))
-                        and coalesce(id = $11, true)
-                    order by due_at limit $2
-                    for update skip locked
+                    from (
+                        select * from (
+                            select id, stream, seq, recipient, doubt_since, expires_at from entry
+                            where (select $11::uuid[] is null)
+                                -- `is true` hides a condition from the planner, which leaves it one index.
+                                and due_at <= now() and (phase = 'queued') is true and channel = $1
+                                and (doubt_since is null or provider <> all($4))
+                                -- A receipt proves it was sent; the receipt's writer settles it.
+                                and delivery is null
+                            order by due_at limit $2
+                            for update skip locked) oldest
+                        union all
+                        (select listed.* from unnest((select $11)) as candidate(id) cross join lateral (
+                            select id, stream, seq, recipient, doubt_since, expires_at from entry
+                            where id = candidate.id
+                                and (due_at <= now() and phase = 'queued' and channel = $1) is true
+                                and (doubt_since is null or provider <> all($4))
+                                and delivery is null
+                            for update skip locked) listed
+                         limit $2)
+                    ) locked
+                    where (select ledger_is($10))
                 ), place as (
                     insert into stream as s (channel, name, seq, taken_by)
                     select distinct on (stream) $1, stream, seq, id
@@ -242,6 +271,29 @@ impl Ledger {
             Ok(DuePage::of(of.channel, records, started))
         });
         self.divert_gap_rows(page.await?).await
+    }
+
+    /// The first `limit` rows that [`Ledger::claim_due`] would find. Locks nothing.
+    pub async fn due_ids(
+        &self,
+        channel: &str,
+        unavailable: &[&str],
+        limit: usize,
+    ) -> Result<Vec<Uuid>, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query_scalar!(
+                "select id from entry
+                 where due_at <= now() and (phase = 'queued') is true and channel = $1
+                    and (doubt_since is null or provider <> all($3)) and delivery is null
+                 order by due_at limit $2",
+                channel,
+                i64::try_from(limit).unwrap_or(i64::MAX),
+                unavailable as &[&str],
+            )
+            .fetch_all(connection)
+            .await
+        })
+        .await
     }
 
     /// Counts the rows that [`Ledger::claim_due`] would find, up to `limit`.
@@ -352,36 +404,43 @@ impl Ledger {
         .await
     }
 
-    /// Stores a held claim's request hash and provider before the request is made. `new_key` starts a new generation,
-    /// for when a different request was made under the current send key.
+    /// Stores the hash and provider of each request before it is made, in one statement.
     ///
-    /// The request may be made only if this returns `Ok(true)`: the claim is still held.
-    pub async fn record_request_hash(
+    /// Returns the rows whose claims are still held. Only their requests may be made.
+    pub async fn record_requests(
         &self,
-        id: Uuid,
-        attempt: u32,
-        provider: &str,
-        hash: [u8; 32],
-        new_key: bool,
-    ) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let done = sqlx::query!(
-                "update entry set
-                    request_hash = $3,
-                    provider = $5,
-                    generation = generation + $4::bool::int,
-                    first_request_at = case when $4 then now() else first_request_at end
-                 where id = $1 and attempt = $2 and phase = 'sending'",
-                id,
-                i32::try_from(attempt).unwrap_or(i32::MAX),
-                &hash[..],
-                new_key,
-                provider,
+        requests: &[RequestRecord],
+    ) -> Result<HashSet<Uuid>, LedgerError> {
+        // Every batch locks rows in id order.
+        let mut sorted: Vec<&RequestRecord> = requests.iter().collect();
+        sorted.sort_by_key(|request| request.id);
+        let each = || sorted.iter();
+        let ids: Vec<Uuid> = each().map(|request| request.id).collect();
+        let attempts: Vec<i64> = each().map(|request| request.attempt.into()).collect();
+        let providers: Vec<&str> = each().map(|request| &*request.provider).collect();
+        let hashes: Vec<&[u8]> = each().map(|request| &request.hash[..]).collect();
+        let new_keys: Vec<bool> = each().map(|request| request.new_key).collect();
+        let held = self.run(async |connection| {
+            sqlx::query_scalar!(
+                "update entry n set
+                    request_hash = u.hash,
+                    provider = u.provider,
+                    generation = n.generation + u.new_key::int,
+                    first_request_at = case when u.new_key then now() else n.first_request_at end
+                 from unnest(
+                    (select $1::uuid[]), (select $2::bigint[]), (select $3::text[]), (select $4::bytea[]),
+                    (select $5::bool[])) as u(id, attempt, provider, hash, new_key)
+                 where n.id = u.id and n.attempt = u.attempt and n.phase = 'sending'
+                 returning n.id",
+                &ids,
+                &attempts,
+                &providers as &[&str],
+                &hashes as &[&[u8]],
+                &new_keys,
             )
-            .execute(connection)
-            .await?;
-            Ok(done.rows_affected() == 1)
-        })
-        .await
+            .fetch_all(connection)
+            .await
+        });
+        Ok(held.await?.into_iter().collect())
     }
 }

@@ -8,6 +8,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::settle::Source;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::Claim;
+use nuncio::ledger::transition::due::RequestRecord;
 use nuncio::ledger::transition::unclassified::NewUnclassified;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use uuid::Uuid;
@@ -181,12 +182,16 @@ async fn a_stale_attempt_or_another_phase_changes_nothing() {
         assert!(done.is_empty(), "{change:?}");
         assert_eq!(world.snapshot().await, before, "{change:?}");
     }
-    let stamped = ledger
-        .record_request_hash(id, 1, "another", [9; 32], true)
-        .await
-        .expect("answered");
+    let request = RequestRecord {
+        id,
+        attempt: 1,
+        provider: "another".into(),
+        hash: [9; 32],
+        new_key: true,
+    };
+    let stamped = ledger.record_requests(&[request]).await.expect("answered");
     assert!(
-        !stamped && world.snapshot().await == before,
+        stamped.is_empty() && world.snapshot().await == before,
         "a stale stamp"
     );
     let done = ledger.apply(&[sent(id, 2)]).await.expect("answered");

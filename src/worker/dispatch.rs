@@ -1,0 +1,185 @@
+//! Renders claimed due rows, records requests that have changed, and hands them to the send tasks.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::attachments::run_blocking;
+use super::finish::finish;
+use super::lane::{Job, Lane};
+use super::slots::Slots;
+use crate::config::LEASE_MARGIN;
+use crate::domain::attachment::total_size;
+use crate::domain::gate::Path;
+use crate::domain::outcome::{NotSent, Outcome};
+use crate::domain::route;
+use crate::ledger::Ledger;
+use crate::ledger::claim::batch::OwnClaim;
+use crate::ledger::transition::due::{DueRow, RequestRecord};
+use crate::provider::{RenderError, Request};
+
+/// Hands each row to the send tasks, or settles it as not sent.
+pub(super) async fn dispatch(
+    lane: &Lane,
+    ledger: &Ledger,
+    rows: Vec<DueRow>,
+    claimed_at: Instant,
+    mut slots: Slots,
+) {
+    let mut changed = Vec::new();
+    for mut row in rows {
+        let Some(slot) = slots.take() else { break };
+        // It may have to wait for the memory of the requests before it.
+        if !row.notification.content.attachments.is_empty() {
+            record_and_send(lane, ledger, std::mem::take(&mut changed)).await;
+        }
+        let (provider, prepared) = prepare(lane, ledger, &mut row, claimed_at).await;
+        let (request, record) = match prepared {
+            Ok(prepared) => prepared,
+            Err(outcome) => {
+                let (notification, tried) = (&row.notification, outcome.into());
+                finish(lane, notification, row.claim, provider, tried, slot.permit).await;
+                continue;
+            }
+        };
+        let job = Job {
+            path: if row.claim.in_doubt {
+                Path::Resend
+            } else {
+                Path::DueClaim
+            },
+            claim: row.claim,
+            provider,
+            notification: Arc::new(row.notification),
+            request,
+            claimed_at,
+            expires: row.expires,
+            slot,
+        };
+        match record {
+            Some(record) => changed.push((record, job)),
+            // The receiver lives as long as the lane.
+            None => drop(lane.work.send(job).await),
+        }
+    }
+    drop(slots);
+    record_and_send(lane, ledger, changed).await;
+}
+
+/// Writes the records in one statement, and then sends the jobs whose claims are still held.
+async fn record_and_send(lane: &Lane, ledger: &Ledger, changed: Vec<(RequestRecord, Job)>) {
+    if changed.is_empty() {
+        return;
+    }
+    let (records, jobs): (Vec<RequestRecord>, Vec<Job>) = changed.into_iter().unzip();
+    let held = ledger.record_requests(&records).await;
+    if held.is_err() {
+        lane.metrics.ledger_errors.inc();
+    }
+    for job in jobs {
+        match &held {
+            Ok(held) if held.contains(&job.claim.id) => drop(lane.work.send(job).await),
+            Ok(_) => {
+                lane.metrics.moves_lost.inc();
+            }
+            Err(error) => {
+                let why = format!("cannot record the request in the ledger: {error}");
+                let tried = not_sent(NotSent::LeaseTooShort, why).into();
+                let (notification, slot) = (&job.notification, job.slot.permit);
+                finish(lane, notification, job.claim, job.provider, tried, slot).await;
+            }
+        }
+    }
+}
+
+fn not_sent(cause: NotSent, text: String) -> Outcome {
+    Outcome::NotSent {
+        cause,
+        retry_after: None,
+        text,
+    }
+}
+
+/// Chooses the provider and renders the request of a claimed row. If it differs from the ledger's record (another
+/// configuration, provider or send key), it comes with a new record, which must be written first.
+/// A new provider gets a new send key, since its log says nothing about the previous provider.
+async fn prepare(
+    lane: &Lane,
+    ledger: &Ledger,
+    row: &mut DueRow,
+    claimed_at: Instant,
+) -> (usize, Result<(Request, Option<RequestRecord>), Outcome>) {
+    let providers = &lane.channel.providers;
+    let OwnClaim {
+        id,
+        attempt,
+        in_doubt,
+        ..
+    } = row.claim;
+    // Before the first attempt the row is bound to no provider, whichever was available when it arrived.
+    let turn = providers
+        .iter()
+        .position(|provider| attempt > 1 && *provider.name == *row.provider);
+    let next = route::next(&lane.availabilities_for(&row.notification), turn, in_doubt);
+    let current = turn.filter(|turn| in_doubt || providers[*turn].serves(&row.notification));
+    let first = || lane.channel.first_provider_for(&row.notification);
+    let index = next.or(current).unwrap_or_else(first);
+    if in_doubt && turn.is_none() {
+        let left = format!("{} is no longer a provider of this channel", row.provider);
+        return (index, Err(not_sent(NotSent::ProviderLeft, left)));
+    }
+    if let Some(error) = &row.undecodable {
+        tracing::error!(%id, channel = %lane.channel.name, %error, "notification held: its stored content cannot be decoded");
+        return (
+            index,
+            Err(not_sent(NotSent::Undecodable, error.to_string())),
+        );
+    }
+    let attachments = &mut row.notification.content.attachments;
+    let size = total_size(attachments);
+    let loaded = lane
+        .attachments
+        .load(ledger, attachments, claimed_at + LEASE_MARGIN);
+    let memory = match loaded.await {
+        Ok(memory) => memory,
+        Err(error) => return (index, Err(error.into())),
+    };
+    let (request, hash, new_key) = match run_blocking(size, || render(lane, index, row)) {
+        Ok(rendered) => rendered,
+        Err(error) => {
+            return (
+                index,
+                Err(not_sent(NotSent::Unrenderable, error.to_string())),
+            );
+        }
+    };
+    let request = memory.transfer(&mut row.notification.content.attachments, request);
+    let record = (row.request_hash.is_none() || new_key).then(|| RequestRecord {
+        id,
+        attempt,
+        provider: providers[index].name.clone(),
+        hash,
+        new_key,
+    });
+    (index, Ok((request, record)))
+}
+
+/// The request and its hash, and whether it needs a new send key because another request was recorded for this one.
+fn render(
+    lane: &Lane,
+    provider: usize,
+    row: &DueRow,
+) -> Result<(Request, [u8; 32], bool), RenderError> {
+    let request = lane.request(provider, &row.notification, row.generation)?;
+    let hash = request.hash();
+    let is_same_provider = *row.provider == *lane.channel.providers[provider].name;
+    if row
+        .request_hash
+        .as_ref()
+        .is_none_or(|known| is_same_provider && known[..] == hash)
+    {
+        return Ok((request, hash, false));
+    }
+    let request = lane.request(provider, &row.notification, row.generation + 1)?;
+    let hash = request.hash();
+    Ok((request, hash, true))
+}
