@@ -3,6 +3,7 @@
 mod clock;
 mod comments;
 mod constraints;
+mod costs;
 mod database;
 mod due;
 mod first_claims;

@@ -407,7 +407,7 @@ async fn a_claim_has_an_index_for_all_that_it_reads() {
 
 /// Waits until only so many sessions of the ledger are there. One tells the statistics what it did before
 /// it is gone, and that is a moment after its client has left.
-async fn sessions_left(world: &World, sessions: i64) {
+pub(super) async fn sessions_left(world: &World, sessions: i64) {
     wait_until(&format!("{sessions} sessions are left"), async || {
         let left: i64 = sqlx::query_scalar(
             "select count(*) from pg_stat_activity

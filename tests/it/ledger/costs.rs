@@ -1,0 +1,211 @@
+//! What the send path costs Postgres, counted in plans, commits and index entries.
+
+use std::sync::Arc;
+
+use nuncio::domain::phase::Phase;
+use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::ledger::claim::{ClaimTerms, NewClaim};
+use nuncio::ledger::receipt::IncomingReceipt;
+use nuncio::ledger::transition::due::DueQuery;
+use nuncio::receipts::record::ReceiptRecorder;
+use nuncio::telemetry::metrics::Metrics;
+use uuid::Uuid;
+
+use super::plans::sessions_left;
+use super::{claim, execute, open, terms};
+use crate::harness::{Channel, Gives, World, wait_until};
+use crate::ops::harness::due;
+
+async fn number(world: &World, query: &'static str) -> i64 {
+    let found = sqlx::query_scalar(query).fetch_one(&world.database.pool);
+    found.await.expect("the database responds")
+}
+
+/// Queues rows that are due now, and returns their ids.
+async fn queue(world: &World, terms: ClaimTerms, keys: impl Iterator<Item = u32>) -> Vec<Uuid> {
+    let claims: Vec<NewClaim> = keys.map(|key| claim(&key.to_string())).collect();
+    let terms = ClaimTerms {
+        queued: true,
+        ..terms
+    };
+    let ledger = open(world, 1);
+    let queued = ledger.claim(&terms, &claims, Uuid::new_v4()).await;
+    queued.expect("queued");
+    ledger.close().await;
+    claims.iter().map(|claim| claim.notification.id).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn single_receipts_reuse_the_plans_of_their_statements() {
+    let world = World::new().await;
+    let ledger = open(&world, 1);
+    let sent = claim("sent");
+    let reference = sent.notification.id;
+    let claimed = ledger.claim(&terms(), &[sent], Uuid::new_v4()).await;
+    claimed.expect("claimed");
+    // Only a session can see its own prepared statements.
+    execute(
+        &world,
+        "create table planned as select statement, custom_plans from pg_prepared_statements limit 0;
+         create function record_plans() returns trigger language plpgsql as $$ begin
+            insert into planned select statement, custom_plans from pg_prepared_statements;
+            return null;
+         end $$;
+         create trigger record_plans after update on entry execute function record_plans()",
+    )
+    .await;
+    let metrics = Arc::new(Metrics::new());
+    let recorder = ReceiptRecorder { ledger, metrics };
+    // By our reference, and by the provider's id.
+    for reference in [Some(reference), None].repeat(10) {
+        let receipt = Receipt {
+            reference,
+            provider_id: Some("m1".into()),
+            delivery: Delivery::Delivered,
+            opted_out: false,
+            at: None,
+            text: String::new(),
+            error_code: None,
+            beyond: ReceiptScope::Nothing,
+        };
+        let provider = "sms".into();
+        let batch = [IncomingReceipt { provider, receipt }];
+        recorder.receive(&batch).await.expect("recorded");
+    }
+    // Postgres plans the first five executions in any case.
+    let most = number(&world, "select max(custom_plans) from planned").await;
+    assert_eq!(most, 5);
+    recorder.ledger.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_are_claimed_together_change_their_provider_in_one_commit() {
+    let world = World::new().await;
+    let former = ClaimTerms {
+        provider: "former".into(),
+        ..terms()
+    };
+    queue(&world, former, 0..50).await;
+    execute(
+        &world,
+        "create table moved (transaction bigint default txid_current());
+         create function record_move() returns trigger language plpgsql as $$ begin
+            insert into moved default values;
+            return null;
+         end $$;
+         create trigger record_move after update on entry for each row
+            when (old.provider <> new.provider) execute function record_move()",
+    )
+    .await;
+    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).concurrency(64);
+    let worker = world.start(&world.config().channel(channel)).await;
+    let rows = world.rest(50).await;
+    worker.stop().await;
+    assert!(rows.iter().all(|row| row.phase == Phase::Sent));
+    let new_keys = "select count(*) from entry where generation = 2 and provider = 'sms'";
+    assert_eq!(number(&world, new_keys).await, 50);
+    let commits = "select count(distinct transaction) from moved";
+    assert_eq!(number(&world, commits).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_beside_a_long_transaction_is_not_searched_from_its_start_for_each_claim() {
+    let world = World::new().await;
+    // They have expired, so that no requests are needed.
+    execute(
+        &world,
+        "insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, due_at, expires_at)
+         select gen_random_uuid(), 'sms', n, '+447700900123', '{}', 'queued', 0, 0, 'sms', now(), now()
+         from generate_series(1, 6000) n",
+    )
+    .await;
+    let mut backup = world.database.session().await;
+    let snapshot = sqlx::raw_sql("begin isolation level repeatable read; select 1");
+    snapshot.execute(&mut backup).await.expect("begun");
+    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).concurrency(20);
+    let config = world.config().channel(channel);
+    let worker = world.start_as(&config, "worker").await;
+    wait_until("all have expired", async || {
+        let left = number(
+            &world,
+            "select count(*) from entry where settled_at is null",
+        )
+        .await;
+        (left == 0).then_some(())
+    })
+    .await;
+    worker.stop().await;
+    sessions_left(&world, 0).await;
+    // 300 claims that each pass the rows before them read 900,000. An idle poll or a gauge reads 6,000.
+    let read = "select idx_tup_read from pg_stat_user_indexes where indexrelname = 'entry_open'";
+    let read = number(&world, read).await;
+    assert!(read < 700_000, "{read} index entries");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_claim_among_listed_rows_takes_the_first_that_are_still_due() {
+    let world = World::new().await;
+    let (ledger, terms) = (open(&world, 1), terms());
+    let elsewhere = ClaimTerms {
+        channel: "email".into(),
+        ..terms.clone()
+    };
+    let mut listed = queue(&world, elsewhere, 0..1).await;
+    listed.extend(queue(&world, terms.clone(), 1..7).await);
+    queue(&world, terms.clone(), 7..8).await;
+    execute(
+        &world,
+        "update entry set due_at = now() + interval '1 hour' where key = '2'",
+    )
+    .await;
+    for expected in [&["1", "3"][..], &["4", "5"], &["6"], &[]] {
+        let query = DueQuery {
+            only: Some(&listed),
+            limit: 2,
+            ..due(&terms)
+        };
+        let page = ledger.claim_due(&query).await.expect("claimed");
+        let keys = page.claimed.iter().map(|row| &*row.notification.key);
+        assert_eq!(keys.collect::<Vec<_>>(), expected);
+    }
+    ledger.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn content_is_switched_to_lz4_without_a_rewrite_and_never_waits_for_a_backup() {
+    const USES_LZ4: &str = "select count(*) from pg_attribute
+        where attrelid = 'entry'::regclass and attname = 'content' and attcompression = 'l'";
+    const FILE: &str = "select pg_relation_filenode('entry')::bigint";
+    let world = World::new().await;
+    let ledger = open(&world, 1);
+    execute(
+        &world,
+        "alter table entry alter content set compression default",
+    )
+    .await;
+    let file = number(&world, FILE).await;
+    let mut backup = world.database.session().await;
+    let lock = sqlx::raw_sql("begin; lock table entry in access share mode");
+    lock.execute(&mut backup).await.expect("locked");
+    ledger.migrate().await.expect("starts");
+    assert_eq!(number(&world, USES_LZ4).await, 0);
+
+    let end = sqlx::raw_sql("commit");
+    end.execute(&mut backup).await.expect("ended");
+    wait_until("a start gets the lock", async || {
+        ledger.migrate().await.expect("starts");
+        (number(&world, USES_LZ4).await == 1).then_some(())
+    })
+    .await;
+    assert_eq!(number(&world, FILE).await, file);
+
+    execute(
+        &world,
+        "alter table entry alter content set compression pglz",
+    )
+    .await;
+    ledger.migrate().await.expect("starts");
+    assert_eq!(number(&world, USES_LZ4).await, 0, "the operator's choice");
+    ledger.close().await;
+}
