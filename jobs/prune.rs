@@ -7,7 +7,7 @@ use crate::cli::exit::{COULD_NOT, DONE};
 use crate::config::Outline;
 use crate::ledger::Ledger;
 use crate::ops::prune::{self, PruneRequest, SCAN};
-use crate::ops::time;
+use crate::ops::{events, time};
 use crate::output::terminal::{print_result, print_stderr};
 use crate::signals::stop_on_signal;
 use crate::{duration, telemetry};
@@ -67,6 +67,9 @@ pub async fn run(outline: &Outline, args: &PruneArgs) -> ExitCode {
     let stop = stop_on_signal();
     let pass = async || {
         ledger.migrate().await?;
+        if !args.dry_run {
+            events::expire_unconfigured(&ledger, &outline.events, outline.retention.keep).await?;
+        }
         prune::run(&ledger, outline.retention, &args.request()).await
     };
     loop {

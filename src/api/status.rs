@@ -106,11 +106,21 @@ async fn cancel(api: &Api, caller: &ApiCaller, row: Row) -> Result<Response, Pro
     Err(problem.with("phase", row.phase.as_str()))
 }
 
-/// The row, if it is on one of the caller's channels.
+/// The row, if it is on one of the caller's channels. A quarantined message is not a notification, so it stays a 404,
+/// with more fields.
 async fn find(api: &Api, caller: &ApiCaller, id: Uuid) -> Result<Row, Problem> {
     let row = applications::row(&api.ledger, id).await?;
-    let row = row.filter(|row| caller.channels.contains(&*row.channel));
-    row.ok_or_else(Problem::not_found)
+    if let Some(row) = row.filter(|row| caller.channels.contains(&*row.channel)) {
+        return Ok(row);
+    }
+    let message = api.ledger.quarantine_status(id).await?;
+    let message = message.filter(|message| caller.channels.contains(&*message.channel));
+    let message = message.ok_or_else(Problem::not_found)?;
+    let detail = format!("its message was quarantined: {}", message.detail);
+    Err(Problem::new(StatusCode::NOT_FOUND, "not_found", detail)
+        .with("quarantine_reason", message.reason)
+        .with("quarantine_state", message.state)
+        .with("quarantine_id", message.id.to_string()))
 }
 
 /// Accepts the notification's id or any of its send keys.

@@ -120,15 +120,15 @@ impl Publisher {
         }
     }
 
-    /// Publishes (routing key, body, properties) in order, without `mandatory`, and waits for all confirms. Returns the
-    /// index of the first nacked message.
+    /// Publishes (routing key, body, properties) in order, without `mandatory`, and waits for all confirms. Returns for
+    /// each message whether it was acked.
     ///
     /// # Errors
     /// If a confirm is missing. Any of the messages may have been published.
     pub async fn publish_batch<'m>(
         &self,
         messages: impl Iterator<Item = (&'m str, &'m [u8], BasicProperties)>,
-    ) -> Result<Option<usize>, PublishError> {
+    ) -> Result<Vec<bool>, PublishError> {
         let publish = async {
             let mut publishing = Vec::new();
             for (key, body, properties) in messages {
@@ -151,13 +151,11 @@ impl Publisher {
                     confirms.push(confirm?);
                 }
             }
-            let mut refused = None;
-            for (index, confirm) in confirms.into_iter().enumerate() {
-                if matches!(confirm.await?, Confirmation::Nack(_)) {
-                    refused = refused.or(Some(index));
-                }
+            let mut acks = Vec::with_capacity(confirms.len());
+            for confirm in confirms {
+                acks.push(!matches!(confirm.await?, Confirmation::Nack(_)));
             }
-            Ok(refused)
+            Ok(acks)
         };
         self.with_timeout(publish).await
     }

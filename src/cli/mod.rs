@@ -2,6 +2,7 @@
 
 mod check;
 pub mod decisions;
+mod events;
 pub mod exit;
 pub mod explain;
 pub mod filter;
@@ -123,6 +124,8 @@ enum Command {
     Suppress(suppress::SuppressArgs),
     #[command(display_order = CommandGroup::Decide as usize)]
     Redrive(redrive::RedriveArgs),
+    #[command(display_order = CommandGroup::Decide as usize)]
+    Events(events::EventsArgs),
     #[command(display_order = CommandGroup::Decide as usize)]
     Forget(forget::ForgetArgs),
     #[command(display_order = CommandGroup::Decide as usize)]
@@ -264,6 +267,12 @@ async fn command(cli: Cli) -> ExitCode {
                 let config = for_queues()?;
                 let stop = stop_on_signal();
                 redrive::run(ledger, &config, &args, terminal, &stop).await
+            })
+            .await
+        }
+        Command::Events(args) => {
+            with_ledger(outline(), async |ledger, _, terminal| {
+                events::run(ledger, &args, terminal).await
             })
             .await
         }

@@ -4,21 +4,13 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
+use crate::domain::event::EncodedEvent;
 use crate::ledger::event::PendingEvent;
-use crate::ledger::event::recipient::RecipientEvent;
-
-pub(super) const CONTENT_TYPE: &str = "application/cloudevents+json";
-
-pub(super) struct EncodedEvent {
-    /// Stable across retries.
-    pub id: String,
-    /// `CHANNEL.TYPE`, or the type of an event about a recipient.
-    pub routing_key: String,
-    pub body: String,
-}
+use crate::ledger::event::recipient::{RecipientEvent, ordering_key};
+use crate::ledger::quarantine::keys::QUARANTINE_EVENT;
 
 #[derive(Serialize)]
 struct CloudEvent<'e, D> {
@@ -99,21 +91,33 @@ pub(super) fn encode(event: &PendingEvent) -> Option<EncodedEvent> {
     let routing_key = format!("{}.{news}", about.channel);
     Some(EncodedEvent {
         id,
+        ordering_key: event.notification_id,
+        at: event.at,
         routing_key,
         body,
     })
 }
 
-/// The routing key has three words, so that no binding for `CHANNEL.TYPE` matches it.
-pub(super) fn encode_about_recipient(event: &RecipientEvent) -> EncodedEvent {
+/// Encodes an event of an optional topic.
+pub(super) fn encode_topical(event: &RecipientEvent) -> EncodedEvent {
     let (id, name) = (event.id.to_string(), format!("nuncio.{}", event.name));
     let mut data: Map<String, Value> = serde_json::from_str(&event.data).unwrap_or_default();
-    data.insert("recipient_id".into(), hex::encode(&event.recipient).into());
+    let routing_key = if event.name == QUARANTINE_EVENT {
+        // Consumers may rely on the fields that every final notification has.
+        data.insert("accepted_at".into(), json!(event.at));
+        data.insert("settled_at".into(), json!(event.at));
+        let channel = data.get("channel").and_then(Value::as_str);
+        format!("{}.quarantined", channel.unwrap_or_default())
+    } else {
+        data.insert("recipient_id".into(), hex::encode(&event.recipient).into());
+        // Three words, so that no binding for `CHANNEL.TYPE` matches it.
+        name.clone()
+    };
     let cloud_event = CloudEvent {
         specversion: "1.0",
         id: &id,
         source: "nuncio",
-        r#type: name.clone(),
+        r#type: name,
         time: event.at,
         datacontenttype: "application/json",
         data,
@@ -121,7 +125,9 @@ pub(super) fn encode_about_recipient(event: &RecipientEvent) -> EncodedEvent {
     let body = serde_json::to_string(&cloud_event).unwrap_or_default();
     EncodedEvent {
         id,
-        routing_key: name,
+        ordering_key: ordering_key(&event.recipient),
+        at: event.at,
+        routing_key,
         body,
     }
 }

@@ -1,19 +1,22 @@
 //! Publishes events to the topic exchange.
+//!
+//! The broker nacks an event if any bound queue refuses it, although the other queues receive it. Such an event is set
+//! aside, so that they get later events at once, and is retried sparingly, since each retry is a duplicate for them.
 
 use std::time::{Duration, Instant};
 
 use lapin::{BasicProperties, Connection};
 use tokio_util::sync::CancellationToken;
 
-use super::cloud_event::{CONTENT_TYPE, EncodedEvent};
-use super::lease::{EventSink, run_with_lease};
-use super::{EventDispatcher, EventSendError, label};
+use super::lease::{EventSink, WarnThrottle, run_with_lease};
+use super::{EventDispatcher, EventSendError};
 use crate::broker::connection::{BrokerError, connect};
 use crate::broker::pool::close_connection;
 use crate::broker::publisher::Publisher;
 use crate::broker::topology::declare_topic;
 use crate::config;
 use crate::domain::event::Destination::{self, Exchange};
+use crate::domain::event::{CONTENT_TYPE, EncodedEvent};
 
 /// The approximate number of events published and confirmed together.
 const BATCH_SIZE: u32 = 1000;
@@ -28,6 +31,12 @@ const MAX_DELAY: Duration = Duration::from_secs(30);
 /// No pause is needed with fewer events than this in the last half second.
 const BUSY_THRESHOLD: i64 = 500;
 
+/// How often refused events are polled.
+const RETRY_POLL: Duration = Duration::from_secs(1);
+
+/// After a refused retry, all retries pause. The pause doubles from `RETRY_POLL` up to this.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(300);
+
 /// Publishes until `stop`.
 pub(super) async fn publish(
     events: &EventDispatcher,
@@ -38,20 +47,18 @@ pub(super) async fn publish(
         events,
         settings,
         connection: None,
-        is_refused: false,
+        retries: RetryPacing::new(Instant::now()),
+        warning: WarnThrottle::default(),
     };
     run_with_lease(&events.ledger, &mut sink, stop).await;
-    if let Some((connection, _)) = sink.connection {
-        close_connection(&connection).await;
-    }
 }
 
 struct ExchangeSink<'e> {
     events: &'e EventDispatcher,
     settings: &'e config::EventsConfig,
     connection: Option<(Connection, Publisher)>,
-    /// A queue nacked the last event. Retry with one event only, since the other queues get a duplicate of each retry.
-    is_refused: bool,
+    retries: RetryPacing,
+    warning: WarnThrottle,
 }
 
 impl EventSink for ExchangeSink<'_> {
@@ -62,109 +69,163 @@ impl EventSink for ExchangeSink<'_> {
         let current = current.filter(|(connection, _)| connection.status().connected());
         let Some((connection, publisher)) = current else {
             // Connecting can be slow, so the lease is checked again before publishing.
-            self.connection = Some(open(self.events, self.settings).await?);
+            self.connection = Some(self.open().await?);
             return Ok(None);
         };
-        let limit = if self.is_refused { 1 } else { BATCH_SIZE };
-        let sent = pass(self.events, self.settings, &publisher, limit).await;
-        self.is_refused = matches!(sent, Err(EventSendError::Refused));
-        // After a missing confirm the connection's state is unknown.
+        let sent = self.publish_pending(&publisher).await;
         match sent {
-            Ok(_) | Err(EventSendError::Refused) => self.connection = Some((connection, publisher)),
+            Ok(_) => self.connection = Some((connection, publisher)),
+            // After a missing confirm the connection's state is unknown.
             Err(_) => close_connection(&connection).await,
         }
         sent
     }
+
+    async fn finish(&mut self) {
+        if let Some((connection, _)) = self.connection.take() {
+            close_connection(&connection).await;
+        }
+    }
 }
 
-async fn open(
-    events: &EventDispatcher,
-    settings: &config::EventsConfig,
-) -> Result<(Connection, Publisher), EventSendError> {
-    let connection = connect(&events.broker, "nuncio events").await?;
-    declare_topic(&connection, &settings.exchange).await?;
-    let publisher = Publisher::on_connection(&connection, &settings.exchange).await;
-    let publisher = publisher.map_err(BrokerError::from)?;
-    Ok((connection, publisher))
+impl ExchangeSink<'_> {
+    async fn open(&self) -> Result<(Connection, Publisher), EventSendError> {
+        let connection = connect(&self.events.broker, "nuncio events").await?;
+        declare_topic(&connection, &self.settings.exchange).await?;
+        let publisher = Publisher::on_connection(&connection, &self.settings.exchange).await;
+        let publisher = publisher.map_err(BrokerError::from)?;
+        Ok((connection, publisher))
+    }
+
+    /// Publishes the oldest events and deletes them. Returns the pause, or `None` if there were no events.
+    async fn publish_pending(
+        &mut self,
+        publisher: &Publisher,
+    ) -> Result<Option<Duration>, EventSendError> {
+        let (events, settings) = (self.events, self.settings);
+        let has_retried = self.retry_refused(publisher).await?;
+        let topical = events.read_topics(Exchange, settings, BATCH_SIZE).await?;
+        let (topical_rows, topical): (Vec<i64>, Vec<EncodedEvent>) = topical.into_iter().unzip();
+        if !topical.is_empty() {
+            self.publish_new(publisher, &topical).await?;
+            (events
+                .ledger
+                .delete_recipient_events(Exchange, &topical_rows))
+            .await?;
+        }
+        let began = Instant::now();
+        let (rows, encoded) = events.read(Exchange, settings, BATCH_SIZE).await?;
+        if rows.is_empty() {
+            return Ok((has_retried || !topical.is_empty()).then_some(Duration::ZERO));
+        }
+        let (pending, encoded): (Vec<_>, Vec<EncodedEvent>) = encoded.into_iter().unzip();
+        self.publish_new(publisher, &encoded).await?;
+        events.ledger.delete_events(Exchange, &rows).await?;
+        let busy = pending
+            .first()
+            .filter(|event| event.recent >= BUSY_THRESHOLD);
+        let pause = busy.map(|event| pause(began.elapsed(), event.age));
+        Ok(Some(pause.unwrap_or_default()))
+    }
+
+    /// Publishes events for the first time, and sets aside those that are refused.
+    async fn publish_new(
+        &mut self,
+        publisher: &Publisher,
+        batch: &[EncodedEvent],
+    ) -> Result<(), EventSendError> {
+        let (_, refused) = self.publish_batch(publisher, batch).await?;
+        if !refused.is_empty() {
+            self.events.ledger.store_refused_events(&refused).await?;
+        }
+        Ok(())
+    }
+
+    /// Retries refused events if it is time. Returns whether any were confirmed.
+    async fn retry_refused(&mut self, publisher: &Publisher) -> Result<bool, EventSendError> {
+        let (events, now) = (self.events, Instant::now());
+        if now < self.retries.poll_at {
+            return Ok(false);
+        }
+        let is_paused = now < self.retries.resume_at;
+        let due = (events.ledger).due_refused_events(self.retries.batch, is_paused);
+        let due = due.await?;
+        let (confirmed, refused) = self.publish_batch(publisher, &due).await?;
+        if !due.is_empty() {
+            (events.ledger.record_refused_retries(&confirmed, &refused)).await?;
+        }
+        self.retries.record(due.len(), refused.len(), now);
+        Ok(!confirmed.is_empty())
+    }
+
+    /// Returns the confirmed events and the refused ones.
+    async fn publish_batch<'b>(
+        &mut self,
+        publisher: &Publisher,
+        batch: &'b [EncodedEvent],
+    ) -> Result<(Vec<&'b EncodedEvent>, Vec<&'b EncodedEvent>), EventSendError> {
+        let messages = batch.iter().map(|event| {
+            let properties = BasicProperties::default()
+                .with_content_type(CONTENT_TYPE.into())
+                .with_message_id(event.id.as_str().into());
+            (&*event.routing_key, event.body.as_bytes(), properties)
+        });
+        let messages: Vec<_> = messages.collect();
+        let acks = publisher.publish_batch(messages.into_iter()).await?;
+        let (mut confirmed, mut refused) = (Vec::new(), Vec::new());
+        for (event, is_acked) in batch.iter().zip(acks) {
+            match is_acked {
+                true => confirmed.push(event),
+                false => refused.push(event),
+            }
+        }
+        self.events.count_sent(Exchange, confirmed.len());
+        if let Some(event) = refused.first()
+            && self.warning.is_due()
+        {
+            tracing::warn!(
+                routing_key = event.routing_key, destination = %Exchange,
+                "cannot send events to a queue bound to the exchange, which may be full; see `nuncio events list`"
+            );
+        }
+        Ok((confirmed, refused))
+    }
 }
 
-/// Publishes the oldest events and deletes them once confirmed. Returns the pause, or `None` if there were no events.
-async fn pass(
-    events: &EventDispatcher,
-    settings: &config::EventsConfig,
-    publisher: &Publisher,
-    limit: u32,
-) -> Result<Option<Duration>, EventSendError> {
-    let had_recipient_events = pass_about_recipients(events, settings, publisher, limit).await?;
-    let began = Instant::now();
-    let (mut rows, encoded) = events.read(Exchange, settings, limit).await?;
-    if rows.is_empty() {
-        return Ok(had_recipient_events.then_some(Duration::ZERO));
-    }
-    let refused = publisher
-        .publish_batch(messages(&encoded).into_iter())
-        .await?;
-    let refused = refused.and_then(|index| encoded.get(index));
-    if let Some((event, _)) = refused {
-        // Earlier events reached every queue.
-        let first = rows.iter().position(|row| *row == event.row);
-        rows.truncate(first.unwrap_or_default());
-    }
-    events.ledger.delete_events(Exchange, &rows).await?;
-    let sent = events
-        .metrics
-        .events
-        .sent
-        .get_or_create_owned(&label(Exchange));
-    if refused.is_some() {
-        return Err(EventSendError::Refused);
-    }
-    sent.inc_by(encoded.len() as u64);
-    let first = encoded.first().map(|(event, _)| event);
-    let busy = first.filter(|event| event.recent >= BUSY_THRESHOLD);
-    let pause = busy.map(|event| pause(began.elapsed(), event.age));
-    Ok(Some(pause.unwrap_or_default()))
+/// Retries start with one event, and double while the broker confirms them all.
+struct RetryPacing {
+    batch: u32,
+    poll_at: Instant,
+    /// Until then, only events that an operator has retried are published.
+    resume_at: Instant,
+    next_pause: Duration,
 }
 
-/// As [`pass`], for events about recipients. Returns whether there were any.
-async fn pass_about_recipients(
-    events: &EventDispatcher,
-    settings: &config::EventsConfig,
-    publisher: &Publisher,
-    limit: u32,
-) -> Result<bool, EventSendError> {
-    let encoded = events
-        .read_about_recipients(Exchange, settings, limit)
-        .await?;
-    if encoded.is_empty() {
-        return Ok(false);
+impl RetryPacing {
+    const fn new(now: Instant) -> Self {
+        Self {
+            batch: 1,
+            poll_at: now,
+            resume_at: now,
+            next_pause: RETRY_POLL,
+        }
     }
-    let refused = publisher
-        .publish_batch(messages(&encoded).into_iter())
-        .await?;
-    let mut rows: Vec<i64> = encoded.iter().map(|(event, _)| event.row).collect();
-    rows.truncate(refused.unwrap_or(encoded.len()));
-    events
-        .ledger
-        .delete_recipient_events(Exchange, &rows)
-        .await?;
-    let sent = events
-        .metrics
-        .events
-        .sent
-        .get_or_create_owned(&label(Exchange));
-    sent.inc_by(rows.len() as u64);
-    refused.map_or(Ok(true), |_| Err(EventSendError::Refused))
-}
 
-fn messages<E>(encoded: &[(E, EncodedEvent)]) -> Vec<(&str, &[u8], BasicProperties)> {
-    let messages = encoded.iter().map(|(_, event)| {
-        let properties = BasicProperties::default()
-            .with_content_type(CONTENT_TYPE.into())
-            .with_message_id(event.id.as_str().into());
-        (&*event.routing_key, event.body.as_bytes(), properties)
-    });
-    messages.collect()
+    fn record(&mut self, retried: usize, refused: usize, now: Instant) {
+        if retried > 0 && refused == 0 {
+            let batch = (2 * self.batch).min(BATCH_SIZE);
+            *self = Self {
+                batch,
+                ..Self::new(now)
+            };
+            return;
+        }
+        (self.batch, self.poll_at) = (1, now + RETRY_POLL);
+        if refused > 0 {
+            self.resume_at = now + self.next_pause;
+            self.next_pause = (2 * self.next_pause).min(MAX_RETRY_PAUSE);
+        }
+    }
 }
 
 /// The pause after a pass that `took` this long and whose first event was this `late`.
@@ -187,5 +248,20 @@ mod tests {
         // The broker may take long to confirm.
         let long = MAX_DELAY / 3;
         assert!(pause(long, Duration::ZERO) + long <= MAX_DELAY);
+    }
+
+    #[test]
+    fn retries_back_off_while_refused_and_speed_up_when_confirmed() {
+        let now = Instant::now();
+        let mut retries = RetryPacing::new(now);
+        (0..20).for_each(|_| retries.record(1, 1, now));
+        assert_eq!(
+            (retries.batch, retries.resume_at),
+            (1, now + MAX_RETRY_PAUSE)
+        );
+        (0..20).for_each(|_| retries.record(1, 0, now));
+        assert_eq!((retries.batch, retries.resume_at), (BATCH_SIZE, now));
+        retries.record(1000, 1, now);
+        assert_eq!((retries.batch, retries.resume_at), (1, now + RETRY_POLL));
     }
 }

@@ -13,7 +13,7 @@ use crate::reconnect::Reconnect;
 /// If the holder is killed, events are delayed by up to this long.
 const LEASE: Duration = Duration::from_secs(60);
 
-/// The lease time that a pass needs: up to 30 s for a publisher confirm or 15 s for a webhook, plus database time.
+/// The lease time that a pass needs: up to 30 s for a publisher confirm or 40 s for webhook requests, plus database time.
 const MIN_REMAINING: Duration = Duration::from_secs(45);
 
 /// How often the holder polls for events, and how often other processes try to acquire the lease.
@@ -28,6 +28,23 @@ pub(super) trait EventSink: Send {
 
     /// Sends the oldest events. Returns the pause before the next pass, or `None` if there were no events.
     fn pass(&mut self) -> impl Future<Output = Result<Option<Duration>, EventSendError>> + Send;
+
+    /// Ends what the last pass left in flight, before the lease is released.
+    fn finish(&mut self) -> impl Future<Output = ()> + Send;
+}
+
+/// Limits a recurring warning to one per `WARN_INTERVAL`.
+#[derive(Default)]
+pub(super) struct WarnThrottle(Option<Instant>);
+
+impl WarnThrottle {
+    pub(super) fn is_due(&mut self) -> bool {
+        let is_due = self.0.is_none_or(|last| last.elapsed() > WARN_INTERVAL);
+        if is_due {
+            self.0 = Some(Instant::now());
+        }
+        is_due
+    }
 }
 
 /// Sends until `stop`, whenever this process holds the lease.
@@ -46,7 +63,7 @@ pub(super) async fn run_with_lease<S: EventSink>(
         tried: None,
     };
     let mut reconnect = Reconnect::default();
-    let mut warned: Option<Instant> = None;
+    let mut warning = WarnThrottle::default();
     while !stop.is_cancelled() {
         let done = match lease.is_held().await {
             Ok(true) => sink.pass().await.map(Some),
@@ -61,9 +78,8 @@ pub(super) async fn run_with_lease<S: EventSink>(
             Ok(Some(None)) => POLL_INTERVAL,
             Ok(None) => ACQUIRE_INTERVAL,
             Err(error) => {
-                if warned.is_none_or(|warned| warned.elapsed() > WARN_INTERVAL) {
+                if warning.is_due() {
                     tracing::warn!(%error, %destination, "cannot send events");
-                    warned = Some(Instant::now());
                 }
                 reconnect.pause(stop).await;
                 continue;
@@ -73,6 +89,7 @@ pub(super) async fn run_with_lease<S: EventSink>(
             let _ = stop.run_until_cancelled(tokio::time::sleep(pause)).await;
         }
     }
+    sink.finish().await;
     if lease.expires.is_some() && ledger.release_event_lease(lease.owner).await.is_err() {
         tracing::info!(%destination, "cannot release the event lease; another process takes over when it expires");
     }

@@ -5,8 +5,10 @@
 //! | [`ledger::event::triggers`](crate::ledger::event::triggers) | database triggers record every change |
 //! | `lease` | one process at a time sends to a destination, which preserves order |
 //! | `cloud_event` | encodes a change as a CloudEvent |
-//! | `exchange` | publishes to the topic exchange; events are deleted after the publisher confirm |
+//! | `exchange` | publishes to the topic exchange; events are deleted after the publisher confirm, and refused ones are set aside |
 //! | `webhook` | posts signed events, with retries |
+//! | `window` | keeps requests to the webhook in flight, one per notification |
+//! | `pacing` | sizes the window, and only probes a webhook that is unavailable |
 //! | `backlog` | reports how many events are pending, and for how long |
 //!
 //! Each destination has its own queue in the ledger. No database resource is held during a send.
@@ -15,7 +17,9 @@ mod backlog;
 mod cloud_event;
 mod exchange;
 mod lease;
+mod pacing;
 mod webhook;
+mod window;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,9 +30,9 @@ use tokio_util::sync::CancellationToken;
 use crate::broker::connection::BrokerError;
 use crate::broker::publisher::PublishError;
 use crate::config::{self, Broker, Config};
-use crate::domain::event::Destination;
+use crate::domain::event::{Destination, EncodedEvent};
 use crate::ledger::event::PendingEvent;
-use crate::ledger::event::recipient::RecipientEvent;
+use crate::ledger::quarantine::keys::QUARANTINE_EVENT;
 use crate::ledger::{Ledger, LedgerError};
 use crate::provider::client::Client;
 use crate::telemetry::metrics::Metrics;
@@ -42,10 +46,6 @@ enum EventSendError {
     Open(#[from] BrokerError),
     #[error(transparent)]
     Publish(#[from] PublishError),
-    #[error("a queue bound to the exchange rejects events; it may be full")]
-    Refused,
-    #[error("the webhook {0}")]
-    Webhook(String),
 }
 
 /// The `events` role.
@@ -76,7 +76,7 @@ impl EventDispatcher {
     /// Installs the triggers if that is possible without waiting. Otherwise [`EventDispatcher::run`] retries.
     pub async fn enable(&self) {
         if let Err(error) = self.subscribe().await {
-            tracing::warn!(%error, "events about recipients are not recorded yet");
+            tracing::warn!(%error, "events about recipients and the quarantine are not recorded yet");
         }
         for destination in self.destinations() {
             drop(self.metrics.events.sent.get_or_create(&label(destination)));
@@ -91,7 +91,9 @@ impl EventDispatcher {
     /// Sends until `stop`. Without `[events]`, only reports events that the ledger still records.
     pub async fn run(self, stop: CancellationToken) {
         let publishing = async {
-            if let Some(settings) = &self.settings {
+            if let Some(settings) = &self.settings
+                && settings.destinations().contains(&Destination::Exchange)
+            {
                 exchange::publish(&self, settings, &stop).await;
             }
         };
@@ -125,22 +127,33 @@ impl EventDispatcher {
         Ok(())
     }
 
-    /// Reads and encodes the oldest events about recipients, if any topic is configured.
-    async fn read_about_recipients(
+    fn count_sent(&self, destination: Destination, events: usize) {
+        let sent = &self.metrics.events.sent;
+        sent.get_or_create(&label(destination))
+            .inc_by(events as u64);
+    }
+
+    /// Reads and encodes the oldest events of the optional topics, each with its row.
+    async fn read_topics(
         &self,
         destination: Destination,
         settings: &config::EventsConfig,
         limit: u32,
-    ) -> Result<Vec<(RecipientEvent, cloud_event::EncodedEvent)>, LedgerError> {
+    ) -> Result<Vec<(i64, EncodedEvent)>, LedgerError> {
         self.subscribe().await?;
         if settings.topics.is_empty() {
             return Ok(Vec::new());
         }
-        let events = self.ledger.recipient_events(destination, limit).await?;
-        let encoded = events.into_iter().map(|event| {
-            let encoded = cloud_event::encode_about_recipient(&event);
-            (event, encoded)
-        });
+        let ledger = &self.ledger;
+        let mut events = ledger.recipient_events(destination, limit).await?;
+        if events.iter().any(|event| event.name == QUARANTINE_EVENT) {
+            let rows: Vec<i64> = events.iter().map(|event| event.row).collect();
+            let outdated = ledger.discard_outdated_quarantine_events(destination, &rows);
+            let outdated = outdated.await?;
+            events.retain(|event| !outdated.contains(&event.row));
+        }
+        let events = events.iter();
+        let encoded = events.map(|event| (event.row, cloud_event::encode_topical(event)));
         Ok(encoded.collect())
     }
 
@@ -151,7 +164,7 @@ impl EventDispatcher {
         destination: Destination,
         settings: &config::EventsConfig,
         limit: u32,
-    ) -> Result<(Vec<i64>, Vec<(PendingEvent, cloud_event::EncodedEvent)>), LedgerError> {
+    ) -> Result<(Vec<i64>, Vec<(PendingEvent, EncodedEvent)>), LedgerError> {
         let events = self
             .ledger
             .events(destination, limit, settings.recipient)

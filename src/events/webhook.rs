@@ -1,31 +1,44 @@
 //! Posts events to the application's webhook, signed per Standard Webhooks (<https://www.standardwebhooks.com>).
+//!
+//! Each pass records results, tops up the webhook's queue and reads the next events, while the window keeps sliding.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use futures_util::future::join_all;
 use reqwest::header::{HeaderName, HeaderValue};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::cloud_event::CONTENT_TYPE;
-use super::lease::{EventSink, run_with_lease};
-use super::{EventDispatcher, EventSendError, label};
+use super::lease::{EventSink, WarnThrottle, run_with_lease};
+use super::pacing::PostOutcome;
+use super::window::Window;
+use super::{EventDispatcher, EventSendError};
 use crate::config;
 use crate::domain::event::Destination::{self, Webhook};
-use crate::ledger::event::recipient::ordering_key;
-use crate::ledger::event::webhook::{DueWebhookEvent, NewWebhookEvent};
+use crate::domain::event::EncodedEvent;
+use crate::ledger::LedgerError;
+use crate::ledger::event::MAX_ROWS;
+use crate::ledger::event::webhook::{NewWebhookEvent, WebhookAttempt};
 use crate::provider::Request;
-
-/// Concurrent requests are always for different notifications.
-const MAX_CONCURRENT: u32 = 32;
-
-/// The approximate number of events moved to the webhook's queue at once.
-const ENQUEUE_BATCH: u32 = 500;
+use crate::provider::client::Client;
 
 /// The specification recommends 15 to 30 s.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Logged because the webhook may accept other events but never this one.
-const WARN_AFTER_TRIES: u32 = 5;
+/// How long after a pass began its events may start. With `TIMEOUT`, less than the lease that a pass begins with.
+const START_WITHIN: Duration = Duration::from_secs(25);
+
+/// The queue is topped up to about this many new events. The rest stay in `event`, where they cost no further write.
+const QUEUE_TARGET: usize = 2000;
+
+/// The approximate number of events moved to the webhook's queue per statement.
+const ENQUEUE_BATCH: u32 = 1000;
+
+/// The pause between passes. The minimum batches the results, and the maximum is the delay of an event when idle.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_millis(250);
+
+/// How long a stopping process waits for responses. The next sender repeats the events that had none.
+const DRAIN_LIMIT: Duration = Duration::from_secs(5);
 
 /// Posts until `stop`.
 pub(super) async fn post(
@@ -34,11 +47,16 @@ pub(super) async fn post(
     webhook: &config::WebhookConfig,
     stop: &CancellationToken,
 ) {
+    let endpoint = Endpoint {
+        client: events.client.clone(),
+        webhook: webhook.clone(),
+    };
     let mut sink = WebhookSink {
         events,
         settings,
-        webhook,
-        is_failing: false,
+        window: Window::new(endpoint, webhook.concurrency),
+        has_more: false,
+        warning: WarnThrottle::default(),
     };
     run_with_lease(&events.ledger, &mut sink, stop).await;
 }
@@ -46,124 +64,153 @@ pub(super) async fn post(
 struct WebhookSink<'e> {
     events: &'e EventDispatcher,
     settings: &'e config::EventsConfig,
-    webhook: &'e config::WebhookConfig,
-    /// The last pass delivered nothing, so the next probes with a single request.
-    is_failing: bool,
+    window: Window,
+    /// The last read may have left new events in the queue.
+    has_more: bool,
+    warning: WarnThrottle,
 }
 
 impl EventSink for WebhookSink<'_> {
     const DESTINATION: Destination = Webhook;
 
     async fn pass(&mut self) -> Result<Option<Duration>, EventSendError> {
-        let ledger = &self.events.ledger;
-        let limit = if self.is_failing { 1 } else { MAX_CONCURRENT };
-        let due = ledger.due_webhook_events(limit).await?;
-        // Events that keep failing must not starve new ones.
-        let untried = due.iter().filter(|event| event.tries == 0).count();
-        let has_room = untried < (limit / 2).max(1) as usize;
-        let enqueued = has_room && enqueue(self.events, self.settings).await?;
-        if due.is_empty() {
-            return Ok(enqueued.then_some(Duration::ZERO));
+        let start_by = Instant::now() + START_WITHIN;
+        self.record_results().await?;
+        let first = self.window.pick(WebhookAttempt::First);
+        let retries = self.window.pick(WebhookAttempt::Retry);
+        if first.limit() > 0 {
+            let top_up = top_up(self.events, self.settings, self.has_more);
+            self.window.slide_during(top_up).await?;
         }
-        let mut sending = Vec::new();
-        for event in &due {
-            sending.push(send(self.events, self.webhook, event));
+        let (events, busy) = (self.events, Vec::from_iter(self.window.busy()));
+        let due = events.ledger.due_webhook_events(first, retries, &busy);
+        let due = self.window.slide_during(due).await?;
+        if first.limit() > 0 {
+            let new = due
+                .iter()
+                .filter(|due| due.attempt == WebhookAttempt::First);
+            self.has_more = new.count() == first.limit();
         }
-        let (mut delivered, mut failed, mut why) = (Vec::new(), Vec::new(), None);
-        for (event, response) in due.iter().zip(join_all(sending).await) {
-            let Err(error) = response else {
-                delivered.push(event);
-                continue;
-            };
-            if event.tries == WARN_AFTER_TRIES {
-                tracing::warn!(
-                    event = event.event_id,
-                    "event keeps failing: the webhook {error}"
-                );
-            }
-            failed.push(event);
-            why = Some(error);
-        }
-        ledger.record_webhook_results(&delivered, &failed).await?;
-        let sent = self
-            .events
-            .metrics
-            .events
-            .sent
-            .get_or_create_owned(&label(Webhook));
-        sent.inc_by(delivered.len() as u64);
-        self.is_failing = delivered.is_empty();
-        match why.filter(|_| self.is_failing) {
-            Some(why) => Err(EventSendError::Webhook(why)),
-            None => Ok(Some(Duration::ZERO)),
+        self.window.refill(due, start_by);
+        self.window.slide_during(sleep(MIN_PAUSE)).await;
+        let _ = timeout(MAX_PAUSE - MIN_PAUSE, self.window.slide_until_low()).await;
+        Ok(Some(Duration::ZERO))
+    }
+
+    async fn finish(&mut self) {
+        let _ = timeout(DRAIN_LIMIT, self.window.drain()).await;
+        if let Err(error) = self.record_results().await {
+            tracing::warn!(%error, "cannot record the webhook's last responses; their events will be repeated");
         }
     }
 }
 
-/// Moves new events to the webhook's queue. Returns whether there were any.
+impl WebhookSink<'_> {
+    async fn record_results(&mut self) -> Result<(), LedgerError> {
+        let (events, results) = (self.events, std::mem::take(&mut self.window.results));
+        if results.is_empty() {
+            return Ok(());
+        }
+        let recorded = events.ledger.record_webhook_results(&results);
+        if let Err(error) = self.window.slide_during(recorded).await {
+            self.window.results.extend(results);
+            return Err(error);
+        }
+        let accepted = results.iter().filter(|result| result.error.is_none());
+        events.count_sent(Webhook, accepted.count());
+        let mut results = results.iter();
+        let failure = results.find_map(|result| Some((&result.event_id, result.error.as_ref()?)));
+        if let Some((event, error)) = failure
+            && self.warning.is_due()
+        {
+            tracing::warn!(%error, %event, destination = %Webhook, "cannot send events; see `nuncio events list`");
+        }
+        Ok(())
+    }
+}
+
+/// Moves new events to the webhook's queue until it has enough.
+async fn top_up(
+    events: &EventDispatcher,
+    settings: &config::EventsConfig,
+    has_more: bool,
+) -> Result<(), LedgerError> {
+    let mut queued = match has_more {
+        true => events.ledger.count_new_webhook_events(QUEUE_TARGET).await?,
+        false => 0,
+    };
+    while queued < QUEUE_TARGET {
+        let moved = enqueue(events, settings).await?;
+        if moved < MAX_ROWS {
+            break;
+        }
+        queued += moved;
+    }
+    Ok(())
+}
+
+/// Moves one batch, and returns the number of its events.
 async fn enqueue(
     events: &EventDispatcher,
     settings: &config::EventsConfig,
-) -> Result<bool, EventSendError> {
-    let about_recipients = events
-        .read_about_recipients(Webhook, settings, ENQUEUE_BATCH)
-        .await?;
-    let about_recipients: Vec<NewWebhookEvent> = (about_recipients.into_iter())
-        .map(|(event, encoded)| NewWebhookEvent {
-            row: event.row,
-            notification_id: ordering_key(&event.recipient),
-            event_id: encoded.id,
-            at: event.at,
-            body: encoded.body,
-        })
-        .collect();
-    if !about_recipients.is_empty() {
-        events
-            .ledger
-            .enqueue_recipient_events(&about_recipients)
-            .await?;
+) -> Result<usize, LedgerError> {
+    let to_queue = |row, event: EncodedEvent| NewWebhookEvent {
+        row,
+        notification_id: event.ordering_key,
+        event_id: event.id,
+        at: event.at,
+        body: event.body,
+    };
+    let topical = events.read_topics(Webhook, settings, ENQUEUE_BATCH).await?;
+    let topical = topical.into_iter().map(|(row, event)| to_queue(row, event));
+    let topical: Vec<NewWebhookEvent> = topical.collect();
+    if !topical.is_empty() {
+        events.ledger.enqueue_recipient_events(&topical).await?;
     }
     let (rows, encoded) = events.read(Webhook, settings, ENQUEUE_BATCH).await?;
-    if rows.is_empty() {
-        return Ok(!about_recipients.is_empty());
-    }
-    let ready = encoded.into_iter().map(|(event, encoded)| NewWebhookEvent {
-        row: event.row,
-        notification_id: event.notification_id,
-        event_id: encoded.id,
-        at: event.at,
-        body: encoded.body,
-    });
+    let ready = encoded.into_iter();
+    let ready = ready.map(|(pending, event)| to_queue(pending.row, event));
     let ready: Vec<NewWebhookEvent> = ready.collect();
-    events.ledger.enqueue_webhook_events(&rows, &ready).await?;
-    Ok(true)
+    if !rows.is_empty() {
+        events.ledger.enqueue_webhook_events(&rows, &ready).await?;
+    }
+    Ok(topical.len() + ready.len())
 }
 
-/// Posts one event. The error completes the sentence "the webhook ..." and contains no URL.
-async fn send(
-    events: &EventDispatcher,
-    webhook: &config::WebhookConfig,
-    event: &DueWebhookEvent,
-) -> Result<(), String> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now = now.unwrap_or_default().as_secs().to_string();
-    let signature = webhook
-        .secret
-        .sign(&event.event_id, &now, event.body.as_bytes());
-    let mut request = Request::post(webhook.url.clone(), CONTENT_TYPE, event.body.clone());
-    for (name, value) in [
-        ("webhook-id", &event.event_id),
-        ("webhook-timestamp", &now),
-        ("webhook-signature", &signature),
-    ] {
-        // All three values are ASCII.
-        if let Ok(value) = HeaderValue::from_str(value) {
-            request = request.header(HeaderName::from_static(name), value);
+/// The webhook and the client for it.
+pub(super) struct Endpoint {
+    client: Client,
+    webhook: config::WebhookConfig,
+}
+
+impl Endpoint {
+    /// Posts one event. Returns the outcome and, unless it was accepted, an error that contains no URL.
+    pub(super) async fn post(&self, id: &str, body: String) -> (PostOutcome, Option<String>) {
+        let webhook = &self.webhook;
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = now.unwrap_or_default().as_secs().to_string();
+        let signature = webhook.secret.sign(id, &now, body.as_bytes());
+        let mut request = Request::post(webhook.url.clone(), webhook.content_type, body);
+        for (name, value) in [
+            ("webhook-id", id),
+            ("webhook-timestamp", now.as_str()),
+            ("webhook-signature", signature.as_str()),
+        ] {
+            // All three values are ASCII.
+            if let Ok(value) = HeaderValue::from_str(value) {
+                request = request.header(HeaderName::from_static(name), value);
+            }
         }
-    }
-    match events.client.exchange(request, TIMEOUT).await {
-        Ok(response) if (200..300).contains(&response.status) => Ok(()),
-        Ok(response) => Err(format!("responded with status {}", response.status)),
-        Err(failure) => Err(format!("did not respond: {failure}")),
+        match self.client.status(request, TIMEOUT).await {
+            Ok(status) => {
+                let outcome = PostOutcome::of_status(status);
+                let error = || format!("the webhook responded with status {status}");
+                (outcome, (outcome != PostOutcome::Accepted).then(error))
+            }
+            Err(failure) => {
+                let error = format!("the webhook did not respond: {failure}");
+                (PostOutcome::Unavailable, Some(error))
+            }
+        }
     }
 }

@@ -11,6 +11,7 @@ pub mod manual;
 pub mod peek;
 pub mod persist;
 pub mod prepare;
+pub mod quarantined_key;
 pub mod raw;
 pub mod submit;
 pub mod summary;

@@ -228,7 +228,10 @@ impl Ingester {
         rejected: &[Quarantined],
         stop: &CancellationToken,
     ) -> bool {
-        let keep = || self.ledger.quarantine(rejected);
+        let keep = || async {
+            self.ledger.quarantine(rejected).await?;
+            super::quarantined_key::link(&self.ledger, &lane.channel.name, rejected).await
+        };
         let kept = self.retry(
             lane,
             "quarantine write failed, retrying",

@@ -8,6 +8,7 @@ pub mod applications;
 pub(crate) mod bulk;
 pub(crate) mod cancel;
 pub(crate) mod decision;
+pub(crate) mod events;
 pub mod explain;
 pub mod filter;
 pub(crate) mod find;

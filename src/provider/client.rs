@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 use thiserror::Error;
 
@@ -31,6 +32,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Close idle connections before the provider does: a close that races with our write leaves a doubt. Most servers
 /// close after 60 to 75 s, some after 5 s. A shorter time costs more TLS handshakes.
 const POOL_IDLE: Duration = Duration::from_secs(4);
+
+/// How long a body that is not needed is read, so that its connection can be reused.
+const DISCARD_LIMIT: Duration = Duration::from_millis(500);
 
 /// Why there is no complete response.
 #[derive(Clone, Debug, Error)]
@@ -180,18 +184,40 @@ impl Client {
         limit: Duration,
     ) -> Result<Response, RequestFailure> {
         let max_bytes = request.max_response_bytes;
+        let mut response = self.execute(request, limit).await?;
+        let status = response.status().as_u16();
+        let headers = std::mem::take(response.headers_mut());
+        let body = read(response, limit, max_bytes).await?;
+        Ok(Response::new(status, headers, body))
+    }
+
+    /// Makes one request without fetching a token, and returns its status even if the body is large, truncated or
+    /// never ends.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub async fn status(&self, request: Request, limit: Duration) -> Result<u16, RequestFailure> {
+        let response = self.execute(request, limit).await?;
+        let status = response.status().as_u16();
+        let discard = read(response, limit, MAX_RESPONSE_BYTES);
+        let _ = tokio::time::timeout(DISCARD_LIMIT, discard).await;
+        Ok(status)
+    }
+
+    /// Not an `async fn`, whose future would also hold the request and enlarge every send task.
+    fn execute(
+        &self,
+        request: Request,
+        limit: Duration,
+    ) -> impl Future<Output = Result<reqwest::Response, RequestFailure>> {
         let mut request = request.into_reqwest();
         *request.timeout_mut() = Some(limit);
         let client = match is_loopback(request.url()) {
             true => &self.direct,
             false => &self.proxied,
         };
-        let sent = client.execute(request).await;
-        let mut response = sent.map_err(|error| failure(error, limit))?;
-        let status = response.status().as_u16();
-        let headers = std::mem::take(response.headers_mut());
-        let body = read(response, limit, max_bytes).await?;
-        Ok(Response::new(status, headers, body))
+        let sent = client.execute(request);
+        sent.map_err(move |error| failure(error, limit))
     }
 }
 

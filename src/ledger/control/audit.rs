@@ -208,6 +208,10 @@ impl Ledger {
 fn describe(kind: &str, subject: &str, total: Option<i64>, reason: &str) -> String {
     let total = total.unwrap_or_default();
     let items = |noun: &str| format!("{total} {noun}{}", if total == 1 { "" } else { "s" });
+    let events = || match subject {
+        "" => items("event"),
+        ids => format!("{} ({ids})", items("event")),
+    };
     let action = match serde_json::from_value(kind.into()) {
         Ok(BulkKind::Decision) => format!("{subject} ({total})"),
         Ok(BulkKind::QuarantineTake) => {
@@ -230,6 +234,8 @@ fn describe(kind: &str, subject: &str, total: Option<i64>, reason: &str) -> Stri
             )
         }
         Ok(BulkKind::GapRelease) => format!("released {} after a restore", items("notification")),
+        Ok(BulkKind::EventRetry) => format!("retried {}", events()),
+        Ok(BulkKind::EventDrop) => format!("dropped {}", events()),
         Err(_) => match kind {
             "notification" => return reason.to_owned(),
             "quarantine" => subject.to_owned(),

@@ -35,6 +35,10 @@ pub enum BulkKind {
     GapDeclare,
     /// Releases notifications that a gap did not affect.
     GapRelease,
+    /// Makes failed events due.
+    EventRetry,
+    /// Deletes failed events.
+    EventDrop,
 }
 
 /// One run of an operator's command. It is stored with its first change.
@@ -66,6 +70,13 @@ impl BulkAction {
     #[must_use]
     pub fn on_channel(mut self, channel: &str) -> Self {
         self.subject = channel.to_owned();
+        self
+    }
+
+    /// Names items that have no history of their own.
+    #[must_use]
+    pub fn on_items(mut self, ids: &[&str]) -> Self {
+        self.subject = ids.join(", ");
         self
     }
 

@@ -1,6 +1,8 @@
 //! The queue of pending events, in order of change. [`triggers`] write it.
 
+pub mod failed;
 pub mod recipient;
+pub mod refused;
 pub mod triggers;
 pub mod webhook;
 
@@ -17,7 +19,7 @@ use crate::domain::receipt::Delivery;
 use crate::domain::sanitize::redact;
 
 /// Rows per read. Each may cover hundreds of notifications.
-const MAX_ROWS: i64 = 200;
+pub const MAX_ROWS: usize = 200;
 
 /// How long receipts, which also cause events, may arrive for a final notification. Providers retry for up to three
 /// days.
@@ -174,7 +176,7 @@ impl Ledger {
                 "#,
                 destination.as_str(),
                 i64::from(limit),
-                MAX_ROWS,
+                MAX_ROWS as i64,
                 recipients,
             )
             .fetch_all(connection)
@@ -272,6 +274,8 @@ impl Ledger {
                     select destination, count(*), min(at) from recipient_event group by destination
                     union all
                     select 'webhook', count(*), min(at) from webhook_event having count(*) > 0
+                    union all
+                    select 'exchange', count(*), min(at) from refused_event having count(*) > 0
                  ) each group by destination"#
             )
             .fetch_all(connection)
@@ -279,9 +283,8 @@ impl Ledger {
         });
         let rows = rows.await?.into_iter();
         let waiting = rows.filter_map(|row| {
-            let mut known = Destination::ALL.into_iter();
             Some(EventBacklog {
-                destination: known.find(|one| one.as_str() == row.destination)?,
+                destination: Destination::from_name(&row.destination)?,
                 events: row.events,
                 oldest: age(row.oldest),
             })

@@ -133,7 +133,12 @@ impl Ledger {
         let recipient = self.list_key().await?.hash(address);
         self.run(async |connection| {
             sqlx::query!(
-                "with pending as (update recipient_event set data = data - '{to,from,text}'::text[] where recipient = $1)
+                "with pending as (
+                    update recipient_event set data = data - '{to,from,text}'::text[] where recipient = $1
+                 ), refused as (
+                    update refused_event set body = (body::jsonb #- '{data,to}' #- '{data,from}' #- '{data,text}')::text
+                    where notification_id = $2
+                 )
                  update webhook_event set body = (body::jsonb #- '{data,to}' #- '{data,from}' #- '{data,text}')::text
                  where notification_id = $2",
                 &recipient[..],

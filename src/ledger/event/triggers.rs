@@ -126,13 +126,16 @@ impl Ledger {
                 DELETE_BATCH,
             );
             let noted = noted + about_recipients.execute(&mut *connection).await?.rows_affected();
-            if destination != Destination::Webhook {
-                return Ok(noted);
-            }
-            let ready = sqlx::query!(
-                "delete from webhook_event where ctid = any(array(select ctid from webhook_event limit $1))",
-                DELETE_BATCH,
-            );
+            let ready = match destination {
+                Destination::Exchange => sqlx::query!(
+                    "delete from refused_event where ctid = any(array(select ctid from refused_event limit $1))",
+                    DELETE_BATCH,
+                ),
+                Destination::Webhook => sqlx::query!(
+                    "delete from webhook_event where ctid = any(array(select ctid from webhook_event limit $1))",
+                    DELETE_BATCH,
+                ),
+            };
             Ok(noted + ready.execute(connection).await?.rows_affected())
         })
         .await

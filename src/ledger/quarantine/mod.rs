@@ -1,6 +1,7 @@
 //! The quarantine: messages that could not be accepted as notifications.
 
 pub(crate) mod inspections;
+pub mod keys;
 pub mod locate;
 mod quota;
 pub mod review;

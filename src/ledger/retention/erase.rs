@@ -33,7 +33,7 @@ pub struct ErasureRequest<'r> {
 
 impl Ledger {
     /// Erases the recipient, content, and provider and operator texts of those notifications that are final, including in
-    /// pending webhook events. Returns how many.
+    /// pending events. Returns how many.
     ///
     /// # Errors
     /// When the database fails; the call may be repeated. Nothing changes if one of them is being resent concurrently.
@@ -90,11 +90,11 @@ impl Ledger {
                 ), received as (
                     update receipt r set said = '' from erased where r.notification_id = erased.id
                 ), waiting as (
-                    update webhook_event w set body = (jsonb_set(jsonb_set(jsonb_set(
-                        w.body::jsonb #- '{data,to}' #- '{data,reason_text}', '{data,metadata}', '{}', false),
-                        '{data,key}', to_jsonb(erased.key), false),
-                        '{data,stream}', coalesce(to_jsonb(erased.stream), 'null'), false))::text
+                    update webhook_event w set body = erase_event_body(w.body, erased.key, erased.stream)
                     from erased where w.notification_id = erased.id
+                ), refused as (
+                    update refused_event r set body = erase_event_body(r.body, erased.key, erased.stream)
+                    from erased where r.notification_id = erased.id
                 ), recent as (
                     -- Another one keeps an equal text from going out a little longer, and is a hash.
                     delete from recent_text t using erased
@@ -168,7 +168,7 @@ impl Ledger {
         Ok((found.collect(), last))
     }
 
-    /// Drops quarantined messages, and erases their bodies and identifiers.
+    /// Drops quarantined messages, and erases their bodies, identifiers and pending events.
     /// Safe to retry after an error.
     pub async fn erase_quarantined(
         &self,
@@ -180,7 +180,19 @@ impl Ledger {
                 r#"with erased as (
                     update quarantine set state = case when state = 'held' then 'dropped' else state end,
                         body = '', message_id = null, event_source = null, event_id = null
-                    where id = any($1) returning id
+                    where id = any($1) returning id, queue, digest, reason
+                 ), unlinked as (
+                    delete from quarantined_key k using erased e
+                    where (k.queue, k.digest, k.reason) = (e.queue, e.digest, e.reason)
+                    returning k.notification_id, k.event_id
+                 ), pending as (
+                    delete from recipient_event where event_id = any(array(select event_id from unlinked))
+                 ), queued as (
+                    delete from webhook_event w using unlinked u
+                    where w.notification_id = u.notification_id and w.event_id = u.event_id::text
+                 ), refused as (
+                    delete from refused_event r using unlinked u
+                    where r.notification_id = u.notification_id and r.event_id = u.event_id::text
                  ), noted as (
                     insert into quarantine_history (quarantine_id, actor, event, detail)
                     select id, $2, 'dropped', 'erased on request. Reason: ' || $3 from erased

@@ -188,18 +188,25 @@ impl Ledger {
     /// When the database fails; the messages may then be gone.
     pub async fn prune_quarantined(&self, age: Duration, limit: u32) -> Result<u64, LedgerError> {
         self.run(async |connection| {
-            let done = sqlx::query!(
-                "delete from quarantine where id in (
-                    select id from quarantine
-                    where last_at < now() - make_interval(secs => $1)
-                    order by id limit $2 for update skip locked)
-                 and last_at < now() - make_interval(secs => $1)",
+            let deleted = sqlx::query_scalar!(
+                r#"with deleted as (
+                    delete from quarantine where id in (
+                        select id from quarantine
+                        where last_at < now() - make_interval(secs => $1)
+                        order by id limit $2 for update skip locked)
+                    and last_at < now() - make_interval(secs => $1)
+                    returning queue, digest, reason
+                 ), unlinked as (
+                    delete from quarantined_key k using deleted d
+                    where (k.queue, k.digest, k.reason) = (d.queue, d.digest, d.reason)
+                 )
+                 select count(*) as "deleted!" from deleted"#,
                 seconds(age),
                 i64::from(limit),
             )
-            .execute(connection)
+            .fetch_one(connection)
             .await?;
-            Ok(done.rows_affected())
+            Ok(deleted.unsigned_abs())
         })
         .await
     }

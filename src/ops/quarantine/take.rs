@@ -12,6 +12,7 @@ use crate::config::{Broker, Channel};
 use crate::intake::TAKEN_OUT;
 use crate::intake::decode::Rejection;
 use crate::intake::prepare::quarantined;
+use crate::intake::quarantined_key;
 use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;
@@ -69,7 +70,11 @@ pub(crate) async fn apply(
                 quarantined(channel, message, why)
             })
             .collect();
-        if let Err(error) = ledger.quarantine_taken(&kept, &action).await {
+        let store = async {
+            ledger.quarantine_taken(&kept, &action).await?;
+            quarantined_key::link(ledger, &channel.name, &kept).await
+        };
+        if let Err(error) = Box::pin(store).await {
             done.failed = Some(error.to_string());
             break;
         }

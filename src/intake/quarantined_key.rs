@@ -1,0 +1,108 @@
+//! Recovers the keys of quarantined messages, so that the application can learn what became of them.
+
+use super::batch::TOO_OLD_TO_KNOW;
+use super::decode::{MAX_NAME_BYTES, body, event_key, is_structured_event};
+use super::envelope::Envelope;
+use super::peek::PeekedFields;
+use crate::domain::phase::Phase;
+use crate::ledger::quarantine::Quarantined;
+use crate::ledger::quarantine::keys::KeyedMessage;
+use crate::ledger::{Ledger, LedgerError};
+
+/// Links stored messages of a channel to their keys, where those are known. Idempotent.
+pub async fn link(
+    ledger: &Ledger,
+    channel: &str,
+    messages: &[Quarantined],
+) -> Result<(), LedgerError> {
+    let keyed: Vec<KeyedMessage<'_>> = messages.iter().filter_map(identify).collect();
+    match ledger.link_quarantined(channel, &keyed).await {
+        // A bad message must not be able to block its queue.
+        Err(error) if error.is_data_error() => {
+            tracing::warn!(channel, %error, "cannot record the keys of quarantined messages");
+            Ok(())
+        }
+        linked => linked,
+    }
+}
+
+/// Takes the key from the same sources as the decoder, in the same order.
+fn identify(quarantined: &Quarantined) -> Option<KeyedMessage<'_>> {
+    #[derive(serde::Deserialize)]
+    struct EventName {
+        source: String,
+        id: String,
+    }
+    let stored = &quarantined.message;
+    let text = body::text(stored.body.len(), &stored.body, None).unwrap_or_default();
+    let mut fields = PeekedFields::read(&text).unwrap_or_default();
+    let mut event = stored.cloud_event.clone();
+    let envelope = Envelope {
+        content_type: stored.content_type.clone(),
+        ..Default::default()
+    };
+    if is_structured_event(&envelope) {
+        let name = serde_json::from_slice::<EventName>(&text).ok();
+        event = name.map(|name| (name.source, name.id));
+        let data = fields.data.map(|data| data.get().as_bytes());
+        fields = PeekedFields::read(data.unwrap_or_default()).unwrap_or_default();
+    }
+    let key = (fields.own_key())
+        .or_else(|| stored.message_id.clone().filter(|id| !id.is_empty()))
+        .or_else(|| event.and_then(|(source, id)| event_key(&source, &id)))
+        .or_else(|| fields.key())
+        .filter(|key| (1..=MAX_NAME_BYTES).contains(&key.len()) && !key.contains('\0'))?;
+    let mut metadata = fields.metadata();
+    metadata.retain(|name, value| !name.contains('\0') && !value.contains('\0'));
+    Some(KeyedMessage {
+        quarantined,
+        key,
+        metadata,
+        phase: match quarantined.reason {
+            TOO_OLD_TO_KNOW => Phase::Unconfirmed,
+            _ => Phase::Failed,
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::quarantine::StoredMessage;
+
+    fn key_of(body: &str, message_id: Option<&str>, content_type: Option<&str>) -> Option<String> {
+        let quarantined = Quarantined {
+            queue: "queue".into(),
+            reason: "wrong_shape",
+            detail: String::new(),
+            message: StoredMessage {
+                body: body.into(),
+                message_id: message_id.map(Into::into),
+                content_type: content_type.map(Into::into),
+                ..StoredMessage::default()
+            },
+        };
+        identify(&quarantined).map(|message| message.key)
+    }
+
+    #[test]
+    fn the_key_is_the_one_that_a_valid_message_would_have_had() {
+        let event = Some("application/cloudevents+json");
+        for (body, message_id, content_type, key) in [
+            (r#"{"key":"own","to":1}"#, Some("id"), None, Some("own")),
+            ("\u{feff}{\"key\":\"own\"}", None, None, Some("own")),
+            (r#"{"stream":"s","seq":7}"#, Some("id"), None, Some("id")),
+            (r#"{"stream":"s","seq":7}"#, Some(""), None, Some("s#7")),
+            ("not JSON", Some("id"), None, Some("id")),
+            (r#"{"source":"/a","id":"1"}"#, None, event, Some("/a 1")),
+            (r#"{"data":{"key":"own"}}"#, None, event, Some("own")),
+            (r#"{"data":{"key":"own"}}"#, None, None, None),
+            (r#"{"key":""}"#, Some("id"), None, None),
+            (r#"{"key":"a\u0000"}"#, None, None, None),
+            ("not JSON", None, None, None),
+        ] {
+            let found = key_of(body, message_id, content_type);
+            assert_eq!(found.as_deref(), key, "{body}");
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Lists, retries and drops failed events, and expires those of destinations that are no longer configured.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::domain::event::Destination;
+use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
+use crate::ledger::event::failed::{FailedEvent, FailedEventFilter};
+use crate::ledger::{Ledger, LedgerError};
+
+/// The most events that one plan holds, about 15 MB.
+pub(crate) const MAX_PLANNED: u32 = 50_000;
+
+/// Events per statement.
+const BATCH: usize = 500;
+
+/// The audit entry names the events if there are no more than this.
+const MAX_AUDITED_IDS: usize = 5;
+
+/// What to do with failed events.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum EventAction<'a> {
+    Retry,
+    Drop { reason: &'a str },
+}
+
+/// The failed events that match a filter.
+pub(crate) struct EventPlan {
+    pub(crate) events: Vec<FailedEvent>,
+    /// More events match than the limit allowed.
+    pub(crate) has_more: bool,
+    /// Requested ids that matched no failed event.
+    pub(crate) unknown: Vec<String>,
+}
+
+/// The pending events of one destination.
+#[derive(Serialize)]
+pub(crate) struct DestinationBacklog {
+    pub(crate) destination: &'static str,
+    pub(crate) waiting: i64,
+    pub(crate) oldest_seconds: u64,
+}
+
+/// The backlog of each destination that has one.
+pub(crate) async fn backlog(
+    ledger: &Ledger,
+    only: Option<Destination>,
+) -> Result<Vec<DestinationBacklog>, LedgerError> {
+    let mut all = ledger.event_backlog().await?;
+    all.retain(|one| only.is_none_or(|only| only == one.destination));
+    all.sort_by_key(|one| one.destination);
+    let all = all.into_iter().map(|one| DestinationBacklog {
+        destination: one.destination.as_str(),
+        waiting: one.events,
+        oldest_seconds: one.oldest.as_secs(),
+    });
+    Ok(all.collect())
+}
+
+/// Selects up to `limit` failed events, oldest first.
+pub(crate) async fn plan(
+    ledger: &Ledger,
+    filter: &FailedEventFilter,
+    limit: u32,
+) -> Result<EventPlan, LedgerError> {
+    let mut events = ledger.failed_events(filter, limit + 1).await?;
+    let mut unknown = filter.ids.clone();
+    unknown.retain(|id| events.iter().all(|event| event.id != *id));
+    let has_more = events.len() > limit as usize;
+    events.truncate(limit as usize);
+    Ok(EventPlan {
+        events,
+        has_more,
+        unknown,
+    })
+}
+
+/// Applies an action, and returns how many events were still pending. Each batch commits with its audit entry, so it is
+/// safe to interrupt.
+pub(crate) async fn apply(
+    ledger: &Ledger,
+    plan: &EventPlan,
+    action: EventAction<'_>,
+    by: &str,
+    progress: impl Fn(u64, u64),
+) -> Result<u64, LedgerError> {
+    let (mut audit, drop) = match action {
+        EventAction::Retry => (BulkAction::new(BulkKind::EventRetry, by, ""), false),
+        EventAction::Drop { reason } => (BulkAction::new(BulkKind::EventDrop, by, reason), true),
+    };
+    if plan.events.len() <= MAX_AUDITED_IDS {
+        let ids: Vec<&str> = plan.events.iter().map(|event| &*event.id).collect();
+        audit = audit.on_items(&ids);
+    }
+    let mut changed = 0;
+    for batch in plan.events.chunks(BATCH) {
+        changed += ledger.resolve_failed_events(batch, drop, &audit).await?;
+        progress(changed, plan.events.len() as u64);
+    }
+    Ok(changed)
+}
+
+/// Deletes events older than `age` whose destination is not `configured` and has no sender. They would otherwise keep
+/// their notifications from being pruned.
+pub(crate) async fn expire_unconfigured(
+    ledger: &Ledger,
+    configured: &[Destination],
+    age: Duration,
+) -> Result<(), LedgerError> {
+    for destination in Destination::ALL {
+        if configured.contains(&destination) {
+            continue;
+        }
+        let mut events = 0;
+        while let deleted @ 1.. = ledger.expire_events(destination, age).await? {
+            events += deleted;
+        }
+        if events > 0 {
+            tracing::warn!(
+                %destination, events,
+                "deleted old events for a destination that is not configured; `nuncio migrate --drop-unused-events` stops recording them"
+            );
+        }
+    }
+    Ok(())
+}
