@@ -1,10 +1,13 @@
 //! Events report results to the application.
 
 mod consent;
+mod failed;
 mod listener;
 mod noted;
 mod prune;
+mod quarantined;
 mod webhook;
+mod window;
 
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
@@ -48,11 +51,18 @@ async fn execute(world: &World, statements: String) {
         .expect("the database takes it");
 }
 
+/// The result of a query for one number.
+async fn count(world: &World, query: &'static str) -> i64 {
+    let count = sqlx::query_scalar(query).fetch_one(&world.database.pool);
+    count.await.expect("the ledger can be read")
+}
+
 /// Waits until nothing waits any more.
 async fn all_sent(world: &World) {
     wait_until("no event waits", async || {
         let waiting: i64 = sqlx::query_scalar(
-            "select (select count(*) from event) + (select count(*) from webhook_event)",
+            "select (select count(*) from event) + (select count(*) from webhook_event)
+                + (select count(*) from refused_event)",
         )
         .fetch_one(&world.database.pool)
         .await

@@ -1,7 +1,7 @@
 //! An application that hears events.
 
 use lapin::options::{BasicAckOptions, BasicGetOptions, QueueBindOptions, QueueDeclareOptions};
-use lapin::types::FieldTable;
+use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel as AmqpChannel, Connection};
 use nuncio::broker::topology::declare_topic;
 use serde_json::Value;
@@ -33,6 +33,24 @@ impl Heard {
 impl Listener {
     /// Before any process runs.
     pub async fn bound(world: &World, exchange: &str, routing_key: &str) -> Self {
+        Self::with_arguments(world, exchange, routing_key, FieldTable::default()).await
+    }
+
+    /// A queue that refuses events while it holds one.
+    pub async fn with_room_for_one(world: &World, exchange: &str) -> Self {
+        let mut arguments = FieldTable::default();
+        arguments.insert("x-max-length".into(), AMQPValue::LongInt(1));
+        let overflow = AMQPValue::LongString("reject-publish".into());
+        arguments.insert("x-overflow".into(), overflow);
+        Self::with_arguments(world, exchange, "#", arguments).await
+    }
+
+    async fn with_arguments(
+        world: &World,
+        exchange: &str,
+        routing_key: &str,
+        arguments: FieldTable,
+    ) -> Self {
         let (connection, amqp) = world.broker.channel().await;
         let declared = declare_topic(&connection, exchange).await;
         declared.expect("the exchange can be declared");
@@ -41,7 +59,7 @@ impl Listener {
             ..QueueDeclareOptions::default()
         };
         let queue = amqp
-            .queue_declare("".into(), exclusive, FieldTable::default())
+            .queue_declare("".into(), exclusive, arguments)
             .await
             .expect("a queue can be declared");
         let queue = queue.name().to_string();

@@ -6,6 +6,8 @@ use nuncio::config::Retention;
 use nuncio::domain::event::Destination::Exchange;
 use nuncio::ops::prune::{self, PruneRequest};
 
+use super::{config, count, execute, sent};
+use crate::harness::World;
 use crate::ops::harness::on_a_fresh_ledger;
 
 #[test]
@@ -41,4 +43,30 @@ fn a_notification_of_which_an_event_waits_is_not_pruned() {
         h.ledger.delete_events(Exchange, &rows).await.unwrap();
         assert_eq!(pruned().await, 1);
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_for_a_destination_that_is_neither_configured_nor_served_do_not_stop_pruning() {
+    let world = World::new().await;
+    let with = config(&world, "");
+    let mut without = with.clone();
+    without.end = String::new();
+    world.nuncio(&with, &["migrate"]).await;
+    sent(&world, "old").await;
+    let age = "update entry set accepted_at = accepted_at - interval '500 days';
+        update acceptance set at = at - interval '500 days';
+        update event set at = at - interval '500 days'";
+    execute(&world, age.into()).await;
+    sent(&world, "new").await;
+    for (config, lease, left) in [
+        (&with, "-infinity", 2),
+        (&without, "infinity", 2),
+        (&without, "-infinity", 1),
+    ] {
+        execute(&world, format!("update event_sender set until = '{lease}'")).await;
+        let pruned = world.prune(config, &[]).await;
+        assert_eq!(pruned.code, Some(0), "{pruned:?}");
+        assert_eq!(count(&world, "select count(*) from entry").await, left);
+        assert_eq!(count(&world, "select count(*) from event").await, left);
+    }
 }

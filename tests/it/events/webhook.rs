@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use super::{Listener, all_sent, config, exchange, execute, sent};
 use crate::harness::{World, wait_until};
 
-const SECRET: &str = "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
+pub(super) const SECRET: &str = "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
 /// An event that was posted, and the answer that it got.
 #[derive(Clone, Debug, PartialEq)]
