@@ -27,6 +27,10 @@ The arguments of an existing queue cannot be changed. If another program declare
 let that program only publish, to nuncio's exchange with the channel's name as routing key. Then empty and delete the \
 queue, so that a worker declares it again; or set `queue` to a new name and move the messages there with a shovel.";
 
+const PASSIVE_DECLARE_HELP: &str = "\
+nuncio only checked that it exists. RabbitMQ 4.2.6 and 4.3.0 require the `configure` permission for that, and later \
+versions any permission: grant it, or upgrade RabbitMQ";
+
 /// The name of a channel's dead-letter queue.
 #[must_use]
 pub fn dead_queue(channel: &Channel) -> String {
@@ -113,7 +117,8 @@ pub async fn declare_topic(connection: &Connection, name: &str) -> Result<(), Br
     .await
 }
 
-/// Verifies the arguments of a channel's queue without creating it. A missing or inaccessible queue passes.
+/// Verifies the arguments of a channel's queue without creating it. A missing queue passes, and so does one that
+/// this user may inspect but not declare.
 pub async fn verify_queue(
     connection: &Connection,
     broker: &Broker,
@@ -134,7 +139,7 @@ pub async fn verify_queue(
     .await
 }
 
-/// The number of ready messages in an existing queue.
+/// Inspects an existing queue with a passive declare.
 pub(crate) async fn find_queue(amqp: &AmqpChannel, name: &str) -> lapin::Result<lapin::Queue> {
     let passive = QueueDeclareOptions {
         passive: true,
@@ -142,6 +147,15 @@ pub(crate) async fn find_queue(amqp: &AmqpChannel, name: &str) -> lapin::Result<
     };
     amqp.queue_declare(name.into(), passive, FieldTable::default())
         .await
+        .map_err(explain_passive_refusal)
+}
+
+/// Adds the remedy to a refused passive declare. The result has no AMQP code, since there is nothing to fall back to.
+fn explain_passive_refusal(error: lapin::Error) -> lapin::Error {
+    match has_code(&error, ACCESSREFUSED) {
+        true => std::io::Error::other(format!("{error}. {PASSIVE_DECLARE_HELP}")).into(),
+        false => error,
+    }
 }
 
 pub(crate) fn has_code(error: &lapin::Error, code: AMQPSoftError) -> bool {
@@ -279,8 +293,11 @@ async fn declare_exchange(
         ..ExchangeDeclareOptions::default()
     };
     let arguments = FieldTable::default();
-    amqp.exchange_declare(name.into(), kind, durable, arguments)
-        .await
+    let declared = amqp.exchange_declare(name.into(), kind, durable, arguments);
+    match passive {
+        true => declared.await.map_err(explain_passive_refusal),
+        false => declared.await,
+    }
 }
 
 async fn declare_queue(amqp: &AmqpChannel, name: &str, arguments: FieldTable) -> lapin::Result<()> {

@@ -7,11 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use lapin::Connection;
-use lapin::options::QueueDeclareOptions;
-use lapin::types::FieldTable;
 use tokio::time::sleep;
 
 use super::connection::{BrokerError, with_timeout};
+use super::topology::find_queue;
 use crate::worker::lane::{Lane, Route};
 
 /// Also the time allowed for a delivery that is on its way to this process.
@@ -90,18 +89,12 @@ struct Inspector {
 
 impl Inspector {
     async fn inspect(&mut self, name: &str) -> Result<lapin::Queue, BrokerError> {
-        let passive = QueueDeclareOptions {
-            passive: true,
-            ..QueueDeclareOptions::default()
-        };
         with_timeout(async {
             let amqp = match self.amqp.take() {
                 Some(amqp) => amqp,
                 None => self.connection.create_channel().await?,
             };
-            let queue = amqp
-                .queue_declare(name.into(), passive, FieldTable::default())
-                .await?;
+            let queue = find_queue(&amqp, name).await?;
             self.amqp = Some(amqp);
             Ok(queue)
         })
