@@ -12,7 +12,6 @@ mod supervisor;
 mod workers;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use clap::ValueEnum;
 use thiserror::Error;
@@ -118,10 +117,7 @@ pub async fn run(
     let database = &config.database;
     let process = RunningProcess {
         ledger: Ledger::open(&database.url, database.pool, database.pgbouncer)?
-            .with_suppression_key(config.suppression_key.clone())
-            .with_consent(config.consent_rules())
-            .with_switchovers(database.synchronous_replication)
-            .with_longest_lease(longest_lease(&config)),
+            .with_config(&config),
         client: Client::new()?,
         metrics,
         queues: watch::Sender::default(),
@@ -153,9 +149,4 @@ pub async fn run(
         .shut_down(workers, Instant::now() + grace, is_orderly)
         .await;
     reading.map(|()| left)
-}
-
-fn longest_lease(config: &Config) -> Duration {
-    let leases = config.channels.iter().map(|channel| channel.lease);
-    leases.max().unwrap_or_default()
 }

@@ -96,9 +96,16 @@ impl RunningProcess {
             false => Vec::new(),
         };
         let names = config.channels.iter().map(|channel| channel.name.clone());
+        let balanced = [
+            listeners.intake.is_some().then_some("intake"),
+            listeners.receipts.is_some().then_some("receipts"),
+        ];
+        let balanced = balanced.into_iter().flatten();
         let health = Arc::new(Health {
             ledger: AtomicBool::new(false),
             consumers: names.zip(consumers.iter().cloned()).collect(),
+            listeners: balanced.map(|name| (name, false.into())).collect(),
+            stop: self.stop.clone(),
         });
         let address = listeners.probes.address;
         let routes = probes::routes(health.clone(), self.metrics.clone());
@@ -106,7 +113,7 @@ impl RunningProcess {
         tracing::info!(%address, ?roles, "started");
         // The console is needed most during startup and shutdown.
         if let Some(listener) = listeners.console
-            && let Some(console) = Console::new(config)?
+            && let Some(console) = Console::new(config, &self.client)?
         {
             tracing::info!(address = %listener.address, "console listening");
             self.spawn_background(console.serve(listener, self.background_stop.clone()));
@@ -159,7 +166,7 @@ impl RunningProcess {
             ledger,
             names,
             metrics,
-            health,
+            health.clone(),
             self.background_stop.clone(),
         ));
         let breakers = Arc::new(Breakers::new(self.ledger.clone(), self.metrics.clone()));
@@ -200,6 +207,7 @@ impl RunningProcess {
             {
                 tracing::info!(address = %listener.address, "listening for receipts");
                 self.spawn_background(receipts.serve(listener, self.stop.clone()));
+                health.set_serving("receipts");
             }
         }
         let intake = listeners.intake.zip(config.intake.as_ref());
@@ -238,6 +246,7 @@ impl RunningProcess {
                 Api::new(intake, self.ledger.clone(), submissions).routes(&self.metrics.http);
             tracing::info!(address = %listener.address, "listening for notifications");
             self.spawn_background(listener.serve(routes, self.stop.clone()));
+            health.set_serving("intake");
         }
         Ok(Some(StartedWorkers { workers, consumers }))
     }

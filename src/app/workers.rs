@@ -10,6 +10,7 @@ use super::drain::WorkerTasks;
 use super::health::monitor_queues;
 use super::{RunningProcess, StartError};
 use crate::broker::consumer::QueueConsumer;
+use crate::broker::disabled::track_channels;
 use crate::broker::pool::ConnectionPool;
 use crate::broker::topology::verify;
 use crate::config::{Broker, Config};
@@ -50,6 +51,9 @@ impl RunningProcess {
         };
         let lanes = config.channels.iter().map(|channel| {
             let lane = Lane::new(channel.clone(), shared.clone(), config.retention);
+            if !config.broker.is_enabled() {
+                lane.watermark.set_broker_reachable(false);
+            }
             Arc::new(lane)
         });
         let lanes: Vec<Arc<Lane>> = lanes.collect();
@@ -97,7 +101,7 @@ impl RunningProcess {
         all.collect()
     }
 
-    /// Waits for the broker, then starts the consumers.
+    /// Waits for the broker, if there is one, then starts the consumers.
     pub(super) async fn read_queues(
         &self,
         config: Config,
@@ -105,6 +109,12 @@ impl RunningProcess {
         workers: &WorkerTasks,
     ) -> Result<(), StartError> {
         let (lanes, stop) = (&workers.lanes, &self.stop);
+        if !config.broker.is_enabled() {
+            let channels = lanes.iter().cloned().zip(consumers).collect();
+            self.supervisor
+                .spawn(&workers.intake, track_channels(channels, stop.clone()));
+            return Ok(());
+        }
         let broker = Arc::new(config.broker);
         let Some(available) = wait_for_topology(&broker, lanes, stop).await? else {
             return Ok(());

@@ -1,20 +1,23 @@
-//! Connecting to the broker.
+//! Connecting to the broker, with failover between its hosts.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use lapin::uri::{AMQPScheme, AMQPUri};
-use lapin::{Connection, ConnectionProperties};
-use secrecy::ExposeSecret;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use lapin::Connection;
 use thiserror::Error;
-use url::{Host, Url};
 
-use super::socket::{self, Tls, TlsConfigError};
+use super::host::BrokerHost;
+use super::socket::TlsConfigError;
 use crate::config::Broker;
 
 /// The timeout for connecting, declaring or subscribing. lapin would wait forever for a broker that accepts the
 /// connection and stays silent.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long a host may take before the next one is tried beside it. Far above a normal handshake, and short enough for
+/// commands that give the broker five seconds.
+const NEXT_HOST_DELAY: Duration = Duration::from_secs(1);
 
 /// Why a broker operation failed.
 #[derive(Debug, Error)]
@@ -28,6 +31,18 @@ pub enum BrokerError {
     /// The operation timed out.
     #[error("the broker did not respond within {} s", OPEN_TIMEOUT.as_secs())]
     Timeout,
+    /// Each of several hosts, with its error.
+    #[error("no broker host accepts a connection: {}", .0.join(", "))]
+    AllHostsFailed(Vec<String>),
+    /// The configuration has no broker.
+    #[error("no broker is configured: set `broker.url` or NUNCIO_AMQP_URL")]
+    Disabled,
+}
+
+impl From<std::io::Error> for BrokerError {
+    fn from(error: std::io::Error) -> Self {
+        Self::Broker(error.into())
+    }
 }
 
 impl BrokerError {
@@ -54,40 +69,35 @@ pub(crate) fn is_unreadable(error: &lapin::Error) -> bool {
     matches!(error.kind(), lapin::ErrorKind::ParsingError(_))
 }
 
-/// Connects, with a timeout. `name` is shown in the broker's list of connections.
+/// Connects to one of the broker's hosts. `name` is shown in the broker's list of connections.
+///
+/// The hosts are tried in random order, which spreads connections over them. The next one is tried when an attempt
+/// fails or is slow, and the first to succeed is used.
 pub async fn connect(broker: &Broker, name: &str) -> Result<Connection, BrokerError> {
-    let properties = ConnectionProperties::default().with_connection_name(name.into());
-    with_timeout(async {
-        let url = broker.url.expose_secret();
-        let uri =
-            parse_uri(url).map_err(|error| lapin::Error::from(std::io::Error::other(error)))?;
-        let tls = match uri.scheme {
-            AMQPScheme::AMQP => None,
-            AMQPScheme::AMQPS => Some(Arc::new(Tls::from_url(url)?)),
-        };
-        let open = async move |uri: AMQPUri, _| {
-            let socket = socket::open(&uri.authority.host, uri.authority.port, tls.as_deref());
-            Ok(lapin::AsyncTcpStream::Plain(socket.await?))
-        };
-        Ok(Connection::connector(uri, socket::runtime(), open, properties).await?)
-    })
-    .await
-}
-
-/// Parses a URL, working around lapin: it reads an IPv6 host as "localhost", and a lone slash as an empty virtual host.
-/// Kubernetes operators write that slash into their secrets.
-fn parse_uri(url: &str) -> Result<AMQPUri, String> {
-    let mut uri: AMQPUri = url.parse()?;
-    let host = Url::parse(url)
-        .ok()
-        .and_then(|url| url.host().map(|host| host.to_owned()));
-    if let Some(Host::Ipv6(host)) = host {
-        uri.authority.host = host.to_string();
+    let mut untried = BrokerHost::all(broker)?;
+    if let [only] = &untried[..] {
+        return only.connect(name).await;
     }
-    if uri.vhost.is_empty() {
-        "/".clone_into(&mut uri.vhost);
+    fastrand::shuffle(&mut untried);
+    let mut attempts = FuturesUnordered::new();
+    let mut failures = Vec::new();
+    loop {
+        if let Some(host) = untried.pop() {
+            attempts.push(async move { (host.address(), host.connect(name).await) });
+        }
+        match tokio::time::timeout(NEXT_HOST_DELAY, attempts.next()).await {
+            Ok(Some((host, Ok(connection)))) => {
+                for failure in failures {
+                    tracing::warn!(error = %failure, "skipped a broker host");
+                }
+                tracing::info!(%host, connection = name, "connected to the broker");
+                return Ok(connection);
+            }
+            Ok(Some((host, Err(error)))) => failures.push(format!("{host} ({error})")),
+            Ok(None) => return Err(BrokerError::AllHostsFailed(failures)),
+            Err(_) => {}
+        }
     }
-    Ok(uri)
 }
 
 pub(crate) async fn with_timeout<T>(
@@ -96,25 +106,4 @@ pub(crate) async fn with_timeout<T>(
     tokio::time::timeout(OPEN_TIMEOUT, opening)
         .await
         .unwrap_or(Err(BrokerError::Timeout))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ipv6_hosts_and_empty_virtual_hosts_are_parsed_as_intended() {
-        for (url, host, port, virtual_host) in [
-            ("amqp://rabbit", "rabbit", 5672, "/"),
-            ("amqp://rabbit:5673/", "rabbit", 5673, "/"),
-            ("amqp://u:p@rabbit/%2f", "rabbit", 5672, "/"),
-            ("amqps://rabbit/shop", "rabbit", 5671, "shop"),
-            ("amqp://[fd00::5]/", "fd00::5", 5672, "/"),
-            ("amqp://10.0.0.5:5672/a%2Fb", "10.0.0.5", 5672, "a/b"),
-        ] {
-            let uri = parse_uri(url).unwrap();
-            let found = (&*uri.authority.host, uri.authority.port, &*uri.vhost);
-            assert_eq!(found, (host, port, virtual_host), "{url}");
-        }
-    }
 }

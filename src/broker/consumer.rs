@@ -2,7 +2,6 @@
 //! [session](super::session), and starts over when the session ends.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -11,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::connection::BrokerError;
 use super::pool::ConnectionPool;
 use super::session::{ConsumeMode, ConsumerSession, SessionEnd};
+use super::status;
 use super::subscription::Subscription;
 use crate::config::Broker;
 use crate::domain::breaker::Availability;
@@ -19,14 +19,14 @@ use crate::http::probes::ConsumerState;
 use crate::intake::batch::Ingester;
 use crate::ledger::claim::reschedule::RESULTS;
 use crate::reconnect::Reconnect;
-use crate::telemetry::metrics::{self, result};
+use crate::telemetry::metrics::result;
 use crate::worker::lane::{Lane, Route};
 
 /// How long the topology is assumed unchanged after it was declared.
 const DECLARATION_TTL: Duration = Duration::from_secs(30);
 
 /// How often provider availability is checked while waiting.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// For a rate-limited provider, prefetch covers this long at the full rate. More would wait here while other workers
 /// are idle, and could exceed the broker's 30-minute consumer timeout.
@@ -142,7 +142,7 @@ impl QueueConsumer {
     ) -> bool {
         let began = Instant::now();
         while let Route::Unavailable(left) = self.lane.route() {
-            self.set_paused(true);
+            status::set_paused(&self.lane, &self.state, true);
             self.lane.watermark.stall();
             // An operator's pause will not end soon.
             let is_over = timeout < Duration::MAX && self.lane.is_paused();
@@ -152,7 +152,7 @@ impl QueueConsumer {
             let pause = tokio::time::sleep(left.min(POLL_INTERVAL));
             stop.run_until_cancelled(pause).await;
         }
-        self.set_paused(false);
+        status::set_paused(&self.lane, &self.state, false);
         !stop.is_cancelled()
     }
 
@@ -162,56 +162,8 @@ impl QueueConsumer {
         }
     }
 
-    fn set_paused(&self, yes: bool) {
-        let by_operator = yes && self.lane.is_paused();
-        let was_by_operator = self
-            .state
-            .paused_by_operator
-            .swap(by_operator, Ordering::Relaxed);
-        let was_paused = self.state.paused.swap(yes, Ordering::Relaxed);
-        if yes || was_paused {
-            // Updated on every poll, since a routine pause can turn into an outage.
-            let mut providers = self.lane.channel.providers.iter();
-            let is_stopped =
-                yes && !by_operator && providers.any(|one| self.lane.breakers.needs_recovery(one));
-            let label = metrics::channel(&self.lane.channel.name);
-            let gauge = self
-                .lane
-                .metrics
-                .channel_stopped
-                .get_or_create_owned(&label);
-            gauge.set(is_stopped.into());
-        }
-        if (was_paused, was_by_operator) == (yes, by_operator) {
-            return;
-        }
-        let name = &self.lane.channel.name;
-        let label = metrics::channel(name);
-        let gauge = self.lane.metrics.channel_paused.get_or_create_owned(&label);
-        gauge.set(i64::from(yes && !by_operator));
-        if !yes {
-            tracing::info!(channel = %name, "channel resumed");
-            return;
-        }
-        self.set_attached(true);
-        if self.lane.is_over_budget() {
-            tracing::info!(channel = %name, "channel paused: its budget is exhausted");
-        } else if by_operator {
-            tracing::info!(channel = %name, "channel paused by an operator");
-        } else {
-            tracing::warn!(channel = %name, "channel paused: all its providers are unavailable");
-        }
-    }
-
     pub(crate) fn set_attached(&self, yes: bool) {
-        self.state.attached.store(yes, Ordering::Relaxed);
-        let label = metrics::channel(&self.lane.channel.name);
-        let gauge = self
-            .lane
-            .metrics
-            .consumer_attached
-            .get_or_create_owned(&label);
-        gauge.set(i64::from(yes));
+        status::set_attached(&self.lane, &self.state, yes);
     }
 
     /// The configured rate of the provider that the next message goes to, if it has one.

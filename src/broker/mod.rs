@@ -2,9 +2,11 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | [`connection`], [`pool`], `socket` | connecting, sharing connections between channels, TCP and TLS |
+//! | [`connection`], `host`, `socket` | connecting: failover, one host, TCP and TLS |
+//! | [`pool`] | sharing connections between channels |
 //! | [`topology`] | declaring and verifying exchanges, queues and bindings |
 //! | [`consumer`] | one task per channel: pausing, prefetch, reconnecting |
+//! | `status`, [`disabled`] | a channel's readiness and gauges; the consumers' stand-in when there is no broker |
 //! | [`session`], `subscription` | batching, claiming and acking the deliveries of one `basic.consume` |
 //! | `envelope` | reading AMQP properties and headers |
 //! | `watermark` | tracking how much of a queue has reached the ledger |
@@ -17,13 +19,16 @@
 pub mod connection;
 pub mod consumer;
 pub mod dead_letters;
+pub mod disabled;
 mod envelope;
+pub(crate) mod host;
 pub mod inspect;
 pub mod pool;
 pub mod publisher;
 pub mod queue_depth;
 pub mod session;
 pub(crate) mod socket;
+mod status;
 mod subscription;
 pub mod topology;
 mod watermark;

@@ -3,7 +3,8 @@
 
 use std::fmt;
 use std::io::{self, Read, Write};
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr};
+use std::os::fd::AsFd as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -138,13 +139,9 @@ pub(crate) async fn open(host: &str, port: u16, tls: Option<&Tls>) -> io::Result
     let mut connector = HttpConnector::new();
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
     connector.set_nodelay(true);
-    let host_and_port = match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    };
     let uri = Uri::builder()
         .scheme("http")
-        .authority(host_and_port)
+        .authority(address(host, port))
         .path_and_query("/")
         .build()
         .map_err(io::Error::other)?;
@@ -158,6 +155,41 @@ pub(crate) async fn open(host: &str, port: u16, tls: Option<&Tls>) -> io::Result
         Some(tls) => Either::Right(tls.wrap(host, socket).await?),
     }
     .compat())
+}
+
+/// A host and port as they are written in a URL.
+pub(crate) fn address(host: &str, port: u16) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    }
+}
+
+/// Shuts a socket down when dropped. lapin keeps the socket and the thread of an abandoned handshake for as long as the
+/// broker stays silent.
+pub(crate) struct ShutdownGuard(Option<std::net::TcpStream>);
+
+impl ShutdownGuard {
+    pub(crate) fn new(socket: &Socket) -> io::Result<Self> {
+        let tcp = match socket.get_ref() {
+            Either::Left(tcp) => tcp,
+            Either::Right(tls) => tls.get_ref().0,
+        };
+        Ok(Self(Some(tcp.as_fd().try_clone_to_owned()?.into())))
+    }
+
+    /// Leaves the socket open.
+    pub(crate) fn disarm(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for ShutdownGuard {
+    fn drop(&mut self) {
+        if let Some(socket) = &self.0 {
+            let _ = socket.shutdown(Shutdown::Both);
+        }
+    }
 }
 
 /// lapin's runtime: tokio with our socket type.

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::{BasicProperties, Confirmation, Connection};
 use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::CheckReport;
-use crate::broker::connection::connect;
+use crate::broker::connection::{BrokerError, connect};
+use crate::broker::host::BrokerHost;
 use crate::broker::pool::close_connection;
 use crate::broker::publisher::{PublishError, Publisher};
 use crate::broker::topology::{ARGUMENT_MISMATCH_HELP, verify_queue};
@@ -25,6 +27,10 @@ const OVERSIZED_BYTES: usize = 16 * MAX_BODY_BYTES;
 const OVERSIZED_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn test(config: &Config, report: &mut CheckReport) {
+    if !config.broker.is_enabled() {
+        return report.skip("the broker", "none is configured");
+    }
+    test_hosts(config, report).await;
     let connection = match connect(&config.broker, "nuncio check").await {
         Ok(connection) => connection,
         Err(error) => return report.record("the broker", Err(error.to_string())),
@@ -53,6 +59,23 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) {
         }
     }
     close_connection(&connection).await;
+}
+
+/// Connects to each of several hosts: failover would hide a wrong one until it is needed.
+async fn test_hosts(config: &Config, report: &mut CheckReport) {
+    // The caller reports an error that all hosts share.
+    let hosts = BrokerHost::all(&config.broker).unwrap_or_default();
+    if hosts.len() < 2 {
+        return;
+    }
+    let results = join_all(hosts.iter().map(async |host| {
+        close_connection(&host.connect("nuncio check").await?).await;
+        Ok::<_, BrokerError>(())
+    }));
+    for (host, result) in hosts.iter().zip(results.await) {
+        let what = format!("the broker host {}", host.address());
+        report.record(what, result.map_err(|error| error.to_string()));
+    }
 }
 
 async fn unusable_queues(config: &Config, connection: &Connection) -> Vec<(String, String)> {

@@ -232,6 +232,9 @@ fn render_elsewhere(Elsewhere { queues, quarantine }: &Elsewhere) -> String {
         text += &format!("It may be\n{places}or it has not arrived, or was pruned.\n");
     } else if text.is_empty() {
         text += match queues.error {
+            None if queues.is_without_broker() => {
+                "The quarantine is empty and no broker is configured: it has not arrived, or was pruned.\n"
+            }
             None => "The queues and the quarantine are empty: it has not arrived, or was pruned.\n",
             Some(_) => "It has not arrived, or was pruned.\n",
         };

@@ -212,7 +212,11 @@ fn render_outages(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<Strin
                     0 => capped(one.expire),
                     in_queue => format!("up to {}", format::number(one.expire + in_queue)),
                 },
-                (queues.waiting(&one.channel)).map_or_else(|| "?".to_owned(), format::number),
+                match queues.waiting(&one.channel) {
+                    Some(messages) => format::number(messages),
+                    None if queues.is_without_broker() => "-".to_owned(),
+                    None => "?".to_owned(),
+                },
             ]
         }),
     );

@@ -197,6 +197,11 @@ fn render(
     };
     let stopped: Vec<String> = (waiting.iter().map(|one| format::name(&one.channel))).collect();
     let mut lines = vec![match plan.part {
+        PauseTarget::Channel if queues.is_without_broker() => {
+            format!(
+                "Channel {name} will stop sending {until}. New notifications wait in the ledger."
+            )
+        }
         PauseTarget::Channel => {
             format!("Channel {name} will stop sending and consuming its queue {until}.")
         }

@@ -1,19 +1,25 @@
 //! `nuncio publish`.
 
-use anyhow::anyhow;
-use chrono::Utc;
+use anyhow::{anyhow, bail};
+use chrono::{DateTime, Utc};
 use lapin::BasicProperties;
 
 use crate::broker::connection::connect;
 use crate::broker::pool::close_connection;
 use crate::broker::publisher::Publisher;
 use crate::broker::topology;
-use crate::config::Config;
+use crate::config::{Channel, Config};
+use crate::intake::direct::DirectIntake;
+use crate::intake::envelope::Envelope;
 use crate::intake::manual::{self, MessageArgs};
 use crate::intake::prepare::render;
+use crate::intake::raw::RawMessage;
+use crate::ledger::Ledger;
+use crate::ledger::claim::Claim;
 use crate::output::terminal::shell_quote;
+use crate::provider::client::Client;
 
-/// Publish one notification to its channel's queue.
+/// Publish one notification to its channel's queue, or without a broker to the ledger.
 #[derive(clap::Args, Debug)]
 #[command(
     mut_arg("key", |key| key.required_unless_present_any(["message", "json_body"])),
@@ -39,24 +45,17 @@ pub async fn run(config: &Config, args: &PublishArgs) -> anyhow::Result<String> 
     if !channel.providers.is_empty() {
         render(channel, 0, &notification).map_err(invalid)?;
     }
-    let connection = connect(&config.broker, "nuncio publish").await?;
-    // Allows publishing before the first worker has started.
-    topology::declare(&connection, &config.broker, channel).await?;
-    let publisher = Publisher::on_connection(&connection, &config.broker.exchange).await?;
     let now = Utc::now();
     if let Some(after) = channel.expires_after {
         notification.set_default_expiry(after, now);
     }
-    let mut properties = BasicProperties::default().with_content_type("application/json".into());
-    // The timestamp gives workers the message's age, including its time in the queue. A reschedule gets none: the
-    // latest one wins, so a slow clock would get it ignored.
-    if !arrived.reschedule {
-        properties = properties.with_timestamp(u64::try_from(now.timestamp()).unwrap_or(0));
-    }
-    publisher
-        .publish_with(&channel.name, &body, properties)
-        .await?;
-    close_connection(&connection).await;
+    // The time gives workers the message's age, including its time in the queue. A reschedule gets none: the latest one
+    // wins, so a slow clock would get it ignored.
+    let time = (!arrived.reschedule).then_some(now);
+    let destination = match config.broker.is_enabled() {
+        true => to_queue(config, channel, &body, time).await?,
+        false => to_ledger(config, channel, &body, time).await?,
+    };
     let (name, key) = (shell_quote(&channel.name), shell_quote(&notification.key));
     // Keeps the key from being parsed as an option.
     let dashes = if key.starts_with('-') { "-- " } else { "" };
@@ -64,9 +63,58 @@ pub async fn run(config: &Config, args: &PublishArgs) -> anyhow::Result<String> 
     let expired = expired
         .map(|end| format!(" It expired at {end}: it will not be sent, unless it already was."));
     Ok(format!(
-        "Published {} to queue {}.{}\nSee it with: nuncio explain --channel {name} {dashes}{key}",
+        "Published {} to {destination}.{}\nSee it with: nuncio explain --channel {name} {dashes}{key}",
         notification.id,
-        channel.queue,
         expired.unwrap_or_default()
     ))
+}
+
+/// Returns where the message is, for the report.
+async fn to_queue(
+    config: &Config,
+    channel: &Channel,
+    body: &[u8],
+    time: Option<DateTime<Utc>>,
+) -> anyhow::Result<String> {
+    let connection = connect(&config.broker, "nuncio publish").await?;
+    // Allows publishing before the first worker has started.
+    topology::declare(&connection, &config.broker, channel).await?;
+    let publisher = Publisher::on_connection(&connection, &config.broker.exchange).await?;
+    let mut properties = BasicProperties::default().with_content_type("application/json".into());
+    if let Some(time) = time {
+        properties = properties.with_timestamp(u64::try_from(time.timestamp()).unwrap_or(0));
+    }
+    publisher
+        .publish_with(&channel.name, body, properties)
+        .await?;
+    close_connection(&connection).await;
+    Ok(format!("queue {}", channel.queue))
+}
+
+/// Like [`to_queue`]. A rejection is reported instead of quarantined, as it is over HTTP.
+async fn to_ledger(
+    config: &Config,
+    channel: &Channel,
+    body: &[u8],
+    time: Option<DateTime<Utc>>,
+) -> anyhow::Result<String> {
+    let ledger = Ledger::open(&config.database.url, 1, config.database.pgbouncer)?;
+    ledger.check_reachable().await.map_err(anyhow::Error::msg)?;
+    let intake = DirectIntake::new(config, &ledger, Client::new()?);
+    intake.prepare().await?;
+    let envelope = Envelope {
+        time,
+        ..Envelope::default()
+    };
+    let message = RawMessage::new(body.to_vec(), channel.max_body_bytes(), envelope, false);
+    let result = intake.submit(&channel.name, message).await?;
+    let result = result.and_then(|stored| match stored.rejection(config.retention.keep) {
+        Some(rejection) => Err(rejection),
+        None => Ok(stored.claim),
+    });
+    match result {
+        Ok(Claim::Duplicate(_)) => Ok("the ledger, which already had it".to_owned()),
+        Ok(_) => Ok("the ledger".to_owned()),
+        Err(rejection) => bail!("not published ({}): {}", rejection.reason, rejection.detail),
+    }
 }

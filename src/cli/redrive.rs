@@ -11,7 +11,7 @@ use crate::ledger::Ledger;
 use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::filter::QUEUE;
 use crate::ops::redrive::{self, RedriveReport, RedriveRequest};
-use crate::ops::{OpsError, names, operator};
+use crate::ops::{OpsError, names, operator, require_broker};
 use crate::output::progress::Progress;
 use crate::output::terminal::print_stderr;
 
@@ -45,6 +45,10 @@ pub(super) async fn run(
     terminal: &mut Terminal<'_>,
     stop: &CancellationToken,
 ) -> Result<u8, OpsError> {
+    require_broker(
+        &config.broker,
+        "there are no dead letters; `nuncio quarantine list` shows rejected messages",
+    )?;
     let request = RedriveRequest {
         channel: names::channel(config, &args.channel)?,
         filter: (args.filter).for_messages(

@@ -3,6 +3,7 @@
 //! [`parse`] turns text into a [`Config`] without I/O; [`load`] reads the file first. Rules that span several keys are
 //! checked here, before any port is bound or queue declared. `docs/reference/configuration.md` lists every key.
 
+mod broker;
 mod channel;
 mod consent;
 pub mod console;
@@ -67,7 +68,8 @@ pub fn load_for_preview(path: &Path, env: Env<'_>) -> Result<PreviewConfig, Conf
     preview::parse(&path.display().to_string(), &file::text(path)?, env)
 }
 
-/// Like [`load`], for commands that use queues but call no provider. Provider secrets are replaced by their names.
+/// Like [`load`], for commands that use queues but call no provider. Only the URLs of the database and the broker are
+/// required. Provider secrets are replaced by their names.
 ///
 /// # Errors
 /// See [`load`].
@@ -115,14 +117,18 @@ struct ParsedSections {
 fn read(mut file: Section<'_, '_>) -> ParsedSections {
     let reading = file.context;
     let database = process::database(&mut file);
-    let broker = process::broker(&mut file);
+    let has_broker = broker::is_enabled(&file);
+    let broker = broker::broker(&mut file);
     let http = process::http(&mut file);
     let resolver = process::resolver(&mut file);
     let suppression_key = process::suppression_key(&mut file);
     let retention = retention::retention(&mut file);
     let log = process::log(&mut file);
     let receipts = process::receipts(&mut file);
-    let events = events::events(&mut file);
+    let events = events::events(&mut file).map(|events| EventsConfig {
+        publishes: events.publishes && has_broker,
+        ..events
+    });
     let providers = settings::read_all(&mut file, |name| Some(receipts.as_ref()?.url_of(name)));
     let channels = channel::read_all(&mut file, &providers, receipts.as_ref());
     let intake = intake::intake(&mut file, &channels);

@@ -29,6 +29,8 @@ pub struct Outline {
     pub channels: Vec<NamedChannel>,
     /// Event destinations.
     pub events: Vec<Destination>,
+    /// The broker is disabled only because its URL is missing, which may differ in the workers' environment.
+    pub lacks_broker_url: bool,
     /// Every outbox's name.
     pub outboxes: Vec<String>,
     /// Every provider's name.
@@ -76,6 +78,7 @@ pub(super) fn parse(name: &str, text: &str, env: Env<'_>) -> Result<Outline, Con
             .map(|(name, _)| name.to_owned())
             .collect();
         let events = destinations(&file);
+        let lacks_broker_url = !file.has("broker") && !super::broker::is_enabled(&file);
         let parts = super::read(file);
         let promises = parts.providers.iter();
         let promises =
@@ -88,6 +91,7 @@ pub(super) fn parse(name: &str, text: &str, env: Env<'_>) -> Result<Outline, Con
             log: parts.log,
             channels,
             events,
+            lacks_broker_url,
             outboxes,
             providers,
             reconciled,
@@ -101,7 +105,8 @@ fn destinations(file: &Section<'_, '_>) -> Vec<Destination> {
         return Vec::new();
     };
     let webhook = events.get("webhook").map(|_| Destination::Webhook);
-    let publishes = events.get("exchange").and_then(Value::as_bool) != Some(false);
+    let publishes = events.get("exchange").and_then(Value::as_bool) != Some(false)
+        && super::broker::is_enabled(file);
     [publishes.then_some(Destination::Exchange), webhook]
         .into_iter()
         .flatten()

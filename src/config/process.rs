@@ -1,4 +1,4 @@
-//! Process-wide sections: database, broker, listeners, resolver, log and shutdown.
+//! Process-wide sections: database, listeners, resolver, log and shutdown.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -8,10 +8,8 @@ use secrecy::{ExposeSecret, SecretString};
 use toml_span::value::ValueInner;
 use url::Url;
 
-use super::types::{
-    Broker, Database, HttpConfig, LogConfig, LogFormat, ReceiptsConfig, ResolverConfig,
-};
-use super::url::{insecure_transport, password_terminator};
+use super::types::{Database, HttpConfig, LogConfig, LogFormat, ReceiptsConfig, ResolverConfig};
+use super::url::{insecure_transport, password_terminator, split_hosts};
 use crate::provider::settings::ProviderEntries;
 use crate::section::Section;
 use crate::section::secret::{placeholder, secret};
@@ -20,9 +18,6 @@ use crate::section::values::{boolean, choice, duration, format_duration, integer
 /// One connection is enough to work: nothing is held across a provider call. Four let claims,
 /// outcomes, the resolver and the console go on side by side.
 const POOL: u32 = 4;
-
-/// Enough to fill claim batches while acks are in flight. A crash requeues at most this many messages.
-const PREFETCH: u16 = 1000;
 
 const RESOLVER_INTERVAL: Duration = Duration::from_secs(5);
 const BATCH: u32 = 200;
@@ -40,22 +35,15 @@ const MIN_KEY_LENGTH: usize = 32;
 const LOG_FORMATS: &[(&str, LogFormat)] = &[("text", LogFormat::Text), ("json", LogFormat::Json)];
 
 pub(super) fn database(file: &mut Section<'_, '_>) -> Option<Database> {
-    const SCHEMES: &[&str] = &["postgres", "postgresql"];
-    const VARIABLE: &str = "NUNCIO_DATABASE_URL";
     let Some(mut section) = file.section("database") else {
-        let url = url_from_env(file, "database", VARIABLE, SCHEMES)?;
-        warn_if_insecure(file, "database", &url);
         return Some(Database {
-            url,
+            url: database_url(file, "database")?,
             pool: POOL,
             pgbouncer: false,
             synchronous_replication: false,
         });
     };
-    let url = url_or_env(&mut section, VARIABLE, SCHEMES);
-    if let Some(url) = &url {
-        warn_if_insecure(&section, "url", url);
-    }
+    let url = database_url(&mut section, "url");
     let pool = section.optional("pool", integer(1..=1000));
     let pgbouncer = section.optional("pgbouncer", boolean);
     let synchronous = section.optional("synchronous_replication", boolean);
@@ -71,40 +59,7 @@ pub(super) fn database(file: &mut Section<'_, '_>) -> Option<Database> {
 /// Reads the URL of an application's database.
 pub(super) fn postgres_url(section: &mut Section<'_, '_>) -> Option<SecretString> {
     let url = section.secret("url")?;
-    let url = check_url(section, "url", "", url, &["postgres", "postgresql"])?;
-    warn_if_insecure(section, "url", &url);
-    Some(url)
-}
-
-fn warn_if_insecure(section: &Section<'_, '_>, key: &str, url: &SecretString) {
-    if let Some(error) = insecure_transport(url) {
-        let remedy =
-            "add ?sslmode=verify-full to the URL, or ?sslmode=disable if the network is trusted";
-        section.warn(key, format!("the connection {error}: {remedy}"));
-    }
-}
-
-pub(super) fn broker(file: &mut Section<'_, '_>) -> Option<Broker> {
-    const SCHEMES: &[&str] = &["amqp", "amqps"];
-    const VARIABLE: &str = "NUNCIO_AMQP_URL";
-    let exchange = || "nuncio".to_owned();
-    let Some(mut section) = file.section("broker") else {
-        let url = url_from_env(file, "broker", VARIABLE, SCHEMES)?;
-        return Some(Broker {
-            url,
-            prefetch: PREFETCH,
-            exchange: exchange(),
-        });
-    };
-    let url = url_or_env(&mut section, VARIABLE, SCHEMES);
-    let prefetch = section.optional("prefetch", integer(1..=u16::MAX));
-    let named = section.optional("exchange", amqp_name);
-    section.finish();
-    Some(Broker {
-        url: url?,
-        prefetch: prefetch.unwrap_or(PREFETCH),
-        exchange: named.unwrap_or_else(exchange),
-    })
+    check_postgres_url(section, "url", "", url)
 }
 
 /// The default queue name.
@@ -124,27 +79,48 @@ pub(super) fn amqp_name(value: ValueInner<'_>) -> Result<String, String> {
     Ok(name)
 }
 
-fn url_or_env(
-    section: &mut Section<'_, '_>,
-    variable: &str,
-    schemes: &[&str],
-) -> Option<SecretString> {
-    if !section.has("url") {
-        section.take("url");
-        return url_from_env(section, "url", variable, schemes);
-    }
-    let url = section.secret("url")?;
-    check_url(section, "url", "", url, schemes)
+/// Reads and checks the URL of the ledger's database.
+fn database_url(section: &mut Section<'_, '_>, key: &str) -> Option<SecretString> {
+    let (url, source) = unchecked_url(section, key, "NUNCIO_DATABASE_URL")?;
+    check_postgres_url(section, key, &source, url)
 }
 
-fn url_from_env(
+fn check_postgres_url(
     section: &Section<'_, '_>,
     key: &str,
-    variable: &str,
-    schemes: &[&str],
+    source: &str,
+    url: SecretString,
 ) -> Option<SecretString> {
+    let text = url.expose_secret();
+    if password_terminator(text).is_none() && split_hosts(text).is_ok_and(|urls| urls.len() > 1) {
+        let remedy = "use one address that follows the primary, such as a proxy or a DNS name";
+        section.malformed_secret(key, format!("{source}names several hosts: {remedy}"));
+        return None;
+    }
+    let url = check_url(section, key, source, url, &["postgres", "postgresql"])?;
+    if let Some(error) = insecure_transport(&url) {
+        let remedy =
+            "add ?sslmode=verify-full to the URL, or ?sslmode=disable if the network is trusted";
+        section.warn(key, format!("the connection {error}: {remedy}"));
+    }
+    Some(url)
+}
+
+/// Reads `url`, or else the variable, and returns it with its `source` for [`check_url`]. `key` is where errors are
+/// reported: `url`, or the name of a missing section.
+pub(super) fn unchecked_url(
+    section: &mut Section<'_, '_>,
+    key: &str,
+    variable: &str,
+) -> Option<(SecretString, String)> {
+    if key == "url" {
+        if section.has("url") {
+            return Some((section.secret("url")?, String::new()));
+        }
+        section.take("url");
+    }
     match secret(format!("env:{variable}"), section.context.env) {
-        Ok(url) => check_url(section, key, &format!("{variable} "), url, schemes),
+        Ok(url) => Some((url, format!("{variable} "))),
         Err(message) => {
             let place = section.location(key);
             section
@@ -155,11 +131,11 @@ fn url_from_env(
     }
 }
 
-/// `whose` prefixes errors with the variable's name if the URL is not in the file.
-fn check_url(
+/// `source` prefixes errors with the variable's name if the URL is not in the file.
+pub(super) fn check_url(
     section: &Section<'_, '_>,
     key: &str,
-    whose: &str,
+    source: &str,
     url: SecretString,
     schemes: &[&str],
 ) -> Option<SecretString> {
@@ -168,7 +144,7 @@ fn check_url(
     if let Some(left) =
         left.filter(|left| left.is_whole_value || url.expose_secret().contains(['{', '<']))
     {
-        section.malformed_secret(key, format!("{whose}{}", left.message()));
+        section.malformed_secret(key, format!("{source}{}", left.message()));
         return None;
     }
     if let Some(cut) =
@@ -176,7 +152,7 @@ fn check_url(
     {
         let encoded = percent_encode_byte(cut);
         let message = format!(
-            "{whose}has a password that contains {:?}: percent-encode it as {encoded}",
+            "{source}has a password that contains {:?}: percent-encode it as {encoded}",
             char::from(cut)
         );
         section.malformed_secret(key, message);
@@ -189,7 +165,7 @@ fn check_url(
             section.malformed_secret(
                 key,
                 format!(
-                    "{whose}is not a URL that begins with {}://",
+                    "{source}is not a URL that begins with {}://",
                     schemes.join(":// or ")
                 ),
             );

@@ -81,12 +81,20 @@ pub struct Database {
 /// `[broker]`.
 #[derive(Clone)]
 pub struct Broker {
-    /// AMQP URL.
-    pub url: SecretString,
+    /// One AMQP URL for each host; they differ in nothing else. Empty if the broker is disabled.
+    pub urls: Vec<SecretString>,
     /// The maximum of unacknowledged deliveries per consumer, 1 or more.
     pub prefetch: u16,
     /// The exchange to which producers publish.
     pub exchange: String,
+}
+
+impl Broker {
+    /// Whether RabbitMQ is used. If not, there are no queues, dead letters or event exchange.
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        !self.urls.is_empty()
+    }
 }
 
 /// `[http]`: the listener for health and metrics.

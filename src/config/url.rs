@@ -1,9 +1,32 @@
-//! Static checks of server URLs: unencoded passwords and insecure TLS modes.
+//! Static checks of server URLs: several hosts, unencoded passwords and insecure TLS modes.
 
 use std::net::IpAddr;
 
 use secrecy::{ExposeSecret, SecretString};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
+
+/// Splits `scheme://user@a,b/path` into one URL for each host. The rest is not validated.
+pub(super) fn split_hosts(url: &str) -> Result<Vec<String>, &'static str> {
+    let Some((scheme, rest)) = url.split_once("://") else {
+        return Ok(vec![url.to_owned()]);
+    };
+    if rest.contains("amqp://") || rest.contains("amqps://") {
+        return Err(
+            "contains several URLs: list the hosts in one, as in amqp://user:password@host1,host2/vhost",
+        );
+    }
+    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let (user, hosts) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+    // An @ further on belongs to a password that is not encoded, which is reported as such.
+    if !hosts.contains(',') || user.is_empty() && path.contains('@') {
+        return Ok(vec![url.to_owned()]);
+    }
+    let urls = hosts.split(',').map(|host| match host.trim() {
+        host if host.is_empty() || host.starts_with(':') => Err("has an empty host in its list"),
+        host => Ok(format!("{scheme}://{user}{host}{path}")),
+    });
+    urls.collect()
+}
 
 /// Finds an unencoded character that truncates the password. The rest, including the `@`, would parse as a path, query
 /// or fragment.
@@ -50,6 +73,22 @@ pub(super) fn insecure_transport(url: &SecretString) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_host_gets_the_same_credentials_path_and_parameters() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for _ in 0..500 {
+            let mut pick = |options: &[&'static str]| options[rng.usize(..options.len())];
+            let before = pick(&["amqp://", "amqps://ann@", "amqp://ann:a,b@", "amqp://a:@,@"]);
+            let after = pick(&["", "/", "/a,b", "?heartbeat=5", "/%2f?cacertfile=/a,b.pem"]);
+            let hosts = [(); 3].map(|()| pick(&["mq", "mq-1:5673", "10.0.0.1", "[fd00::5]:1"]));
+            let separator = pick(&[",", ", "]);
+            let hosts = &hosts[..rng.usize(1..=3)];
+            let url = format!("{before}{}{after}", hosts.join(separator));
+            let expected = hosts.iter().map(|host| format!("{before}{host}{after}"));
+            assert_eq!(split_hosts(&url), Ok(expected.collect()), "{url}");
+        }
+    }
 
     #[test]
     fn a_truncated_password_is_detected_without_false_positives() {

@@ -61,8 +61,10 @@ use self::session::SigningKey;
 use crate::config::Config;
 use crate::http::limits::timeout_layer;
 use crate::http::server::HttpListener;
+use crate::intake::direct::DirectIntake;
 use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::{Ledger, LedgerError};
+use crate::provider::client::Client;
 use auth::Authenticator;
 
 /// The console has its own pool, so its queries never delay claims.
@@ -84,6 +86,8 @@ pub struct Console {
     ledger: Ledger,
     names: ConfiguredNames,
     queues: QueuePoller,
+    /// Takes released messages if there is no broker.
+    direct: Option<DirectIntake>,
     auth: Authenticator,
     signing_key: SigningKey,
     permits: Semaphore,
@@ -93,7 +97,7 @@ pub struct Console {
 
 impl Console {
     /// Returns `None` if the configuration has no `[console]` section. Fails if the database URL is invalid.
-    pub fn new(config: &Config) -> Result<Option<Self>, LedgerError> {
+    pub fn new(config: &Config, client: &Client) -> Result<Option<Self>, LedgerError> {
         let Some(own) = &config.console else {
             return Ok(None);
         };
@@ -106,6 +110,8 @@ impl Console {
         Ok(Some(Self {
             names,
             queues: QueuePoller::new(config.broker.clone(), config.channels.clone()),
+            direct: (!config.broker.is_enabled())
+                .then(|| DirectIntake::new(config, &ledger, client.clone())),
             auth: Authenticator(own.clone()),
             signing_key: SigningKey::new(ledger.clone()),
             ledger,

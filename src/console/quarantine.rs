@@ -125,6 +125,7 @@ pub(super) async fn release(
     let task = tokio::spawn(async move {
         let request = ReleaseRequest {
             broker: &shared.queues.broker,
+            direct: shared.direct.as_ref(),
             channels: &shared.queues.channels,
             as_new: form.get("as_new").is_some(),
             by: &by,

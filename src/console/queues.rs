@@ -29,7 +29,7 @@ impl QueuePoller {
         }
     }
 
-    /// Empty until the first poll completes.
+    /// Empty until the first poll completes, and without a broker.
     pub(super) fn latest(&self) -> QueueDepths {
         let latest = self.latest.lock();
         latest.unwrap_or_else(PoisonError::into_inner).clone()
@@ -37,6 +37,9 @@ impl QueuePoller {
 
     /// Polls until `stop` is cancelled.
     pub(super) async fn poll(&self, stop: CancellationToken) {
+        if !self.broker.is_enabled() {
+            return;
+        }
         let mut connection = None;
         let polling = async {
             loop {

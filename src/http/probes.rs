@@ -1,15 +1,16 @@
-//! The listener for liveness (`/livez`), readiness (`/readyz`) and Prometheus (`/metrics`).
+//! The listener for liveness (`/livez`), readiness (`/readyz`, `/readyz/LISTENER`) and Prometheus (`/metrics`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use serde::Serialize;
+use tokio_util::sync::CancellationToken;
 
 use crate::telemetry::metrics::Metrics;
 
@@ -18,7 +19,7 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
 /// The state of one channel's consumer.
 #[derive(Debug, Default)]
 pub struct ConsumerState {
-    /// It is subscribed, or paused on purpose.
+    /// It is subscribed or paused on purpose, or there is no broker.
     pub attached: AtomicBool,
     /// No provider is available. This does not affect readiness: another process could do no better, and one with new
     /// credentials must be able to start.
@@ -34,6 +35,27 @@ pub struct Health {
     pub ledger: AtomicBool,
     /// Each channel's consumer.
     pub consumers: Vec<(Arc<str>, Arc<ConsumerState>)>,
+    /// The `intake` and `receipts` listeners, if this process has them, and whether each has started to serve.
+    pub listeners: BTreeMap<&'static str, AtomicBool>,
+    /// Cancelled when shutdown begins, which closes those listeners.
+    pub stop: CancellationToken,
+}
+
+impl Health {
+    /// Records that a listener has started to serve.
+    pub fn set_serving(&self, listener: &str) {
+        if let Some(is_serving) = self.listeners.get(listener) {
+            is_serving.store(true, Relaxed);
+        }
+    }
+}
+
+/// The body of `/readyz/LISTENER`.
+#[derive(Serialize)]
+struct ListenerReadiness {
+    ledger: bool,
+    listeners: BTreeMap<&'static str, bool>,
+    ready: bool,
 }
 
 /// The body of `/readyz`.
@@ -55,6 +77,7 @@ pub fn routes(health: Arc<Health>, metrics: Arc<Metrics>) -> Router {
         .route("/livez", get(|| async { "alive\n" }))
         .route("/metrics", get(scrape).with_state(metrics))
         .route("/readyz", get(readiness))
+        .route("/readyz/{listener}", get(listener_readiness))
         .with_state(health)
 }
 
@@ -71,9 +94,36 @@ async fn readiness(State(health): State<Arc<Health>>) -> Response {
     }
     body.ledger = health.ledger.load(Relaxed);
     body.ready = body.ledger && body.consumers.values().all(|attached| *attached);
-    let status = match body.ready {
+    (status(body.ready), Json(body)).into_response()
+}
+
+/// Whether a load balancer should send requests to one listener, or to all `listeners`. They need only the ledger.
+async fn listener_readiness(
+    State(health): State<Arc<Health>>,
+    Path(name): Path<String>,
+) -> Response {
+    let (is_all, is_running) = (name == "listeners", !health.stop.is_cancelled());
+    let listeners: BTreeMap<_, _> = (health.listeners.iter())
+        .filter(|(listener, _)| is_all || **listener == name)
+        .map(|(listener, is_serving)| (*listener, is_running && is_serving.load(Relaxed)))
+        .collect();
+    if listeners.is_empty() && !is_all {
+        let message = "this process has no such listener: use intake, receipts or listeners\n";
+        return (StatusCode::NOT_FOUND, message).into_response();
+    }
+    let ledger = health.ledger.load(Relaxed);
+    let ready = ledger && is_running && listeners.values().all(|is_serving| *is_serving);
+    let body = ListenerReadiness {
+        ledger,
+        listeners,
+        ready,
+    };
+    (status(ready), Json(body)).into_response()
+}
+
+fn status(is_ready: bool) -> StatusCode {
+    match is_ready {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,
-    };
-    (status, Json(body)).into_response()
+    }
 }

@@ -1,10 +1,12 @@
 //! The path of a message into the ledger, whatever its transport: decode, validate, claim.
 //!
-//! The broker passes batches to [`batch`]; the HTTP API and outboxes go through [`submit`]. A [`raw`] message is
+//! The broker passes batches to [`batch`]; the HTTP API and outboxes go through [`submit`], and commands without
+//! a broker through [`direct`]. A [`raw`] message is
 //! [`decode`]d, [`prepare`]d with its first request, and written by [`persist`].
 
 pub mod batch;
 pub mod decode;
+pub mod direct;
 pub mod envelope;
 pub mod log_throttle;
 pub mod manual;

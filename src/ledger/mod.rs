@@ -53,6 +53,7 @@ use secrecy::SecretString;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{PgConnection, PgPool};
 
+use crate::config::Config;
 use crate::domain::consent::ConsentRules;
 use claim::batch::FinishedBatches;
 pub use error::LedgerError;
@@ -119,6 +120,16 @@ impl Ledger {
                 .await
         })
         .await
+    }
+
+    /// Applies the settings on which claims depend.
+    #[must_use]
+    pub fn with_config(self, config: &Config) -> Self {
+        let leases = config.channels.iter().map(|channel| channel.lease);
+        self.with_suppression_key(config.suppression_key.clone())
+            .with_consent(config.consent_rules())
+            .with_switchovers(config.database.synchronous_replication)
+            .with_longest_lease(leases.max().unwrap_or_default())
     }
 
     /// Closes the pool once its connections are idle.

@@ -24,6 +24,9 @@ pub(crate) struct Remaining {
     in_queue: BTreeMap<String, u32>,
     /// Why `in_queue` is unknown.
     broker_error: Option<String>,
+    /// There is no broker, so there are no queues or prefetched deliveries.
+    #[serde(skip)]
+    is_without_broker: bool,
     /// Outboxes that may hold more. Their rows are not counted.
     outboxes: Vec<String>,
     /// Channels whose workers may hold unacknowledged deliveries, which neither count includes.
@@ -58,6 +61,7 @@ impl Remaining {
             remaining.outboxes.clone_from(&names.outboxes);
             match queues::fetch(broker, &channels).await {
                 Ok(queues) => {
+                    remaining.is_without_broker = queues.is_empty() && !channels.is_empty();
                     let waiting = queues.iter().filter(|queue| queue.own.messages > 0);
                     remaining.in_queue = waiting
                         .map(|queue| (queue.own.channel.to_string(), queue.own.messages))
@@ -145,7 +149,10 @@ impl Remaining {
             }
             text += "Repeat this cancel until no matching notification is in flight.\n";
         }
-        if !self.unpaused.is_empty() {
+        if self.is_without_broker {
+            text += "No broker is configured, so no queue was inspected. If the campaign is still arriving, run \
+                     `nuncio pause --channel NAME` and repeat this cancel when it has ended.\n";
+        } else if !self.unpaused.is_empty() {
             text += "Messages that workers have fetched but not yet stored are not counted. If the campaign was still \
                      arriving, run `nuncio pause --channel NAME` and repeat this cancel.\n";
         }

@@ -38,8 +38,19 @@ use thiserror::Error;
 
 use crate::broker::connection::BrokerError;
 use crate::broker::dead_letters::RedriveError;
-use crate::config::ConfigErrors;
+use crate::config::{Broker, ConfigErrors};
 use crate::ledger::LedgerError;
+
+/// Refuses an operation on RabbitMQ if there is no broker. `instead` says what applies then.
+pub(crate) fn require_broker(broker: &Broker, instead: &str) -> Result<(), OpsError> {
+    match broker.is_enabled() {
+        true => Ok(()),
+        false => Err(OpsError::Usage(format!(
+            "this command works on RabbitMQ, but {}. Without a broker, {instead}",
+            BrokerError::Disabled
+        ))),
+    }
+}
 
 /// Why an operation failed.
 #[derive(Debug, Error)]

@@ -47,7 +47,8 @@ pub(crate) enum RequiredSecrets {
     /// None. Provider secrets are replaced by their [names](secret::name_of); parts that need other secrets are
     /// omitted.
     Names,
-    /// All except provider secrets, which are replaced by their names.
+    /// The URLs of the database and the broker. Provider secrets are replaced by their names; parts that need another
+    /// missing secret are omitted.
     Queues,
 }
 
@@ -92,7 +93,10 @@ impl<'a> ParseContext<'a> {
     /// Records that a secret is unavailable, if it is required.
     pub(crate) fn missing_secret(&self, place: &KeyLocation, message: impl Into<String>) {
         let is_needed = match self.needs {
-            RequiredSecrets::All | RequiredSecrets::Queues => true,
+            RequiredSecrets::All => true,
+            RequiredSecrets::Queues => ["database", "broker"]
+                .iter()
+                .any(|section| place.path.starts_with(section)),
             RequiredSecrets::Database => place.path.starts_with("database"),
             RequiredSecrets::Names => false,
         };

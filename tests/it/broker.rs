@@ -1,7 +1,10 @@
 //! RabbitMQ as it is on a bad day: not there, saying no, dropping connections, queues and channels.
 
 mod blocked;
+mod disabled;
+pub(crate) mod hosts;
 mod limit;
+mod passive;
 mod shared;
 mod topology;
 

@@ -6,6 +6,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use url::Url;
 
+use super::broker::hosts::with_hosts;
 use super::harness::tls::{Authority, Clients, before};
 use super::harness::{Channel, Config, Gives, World};
 use crate::harness::wording::lines_with;
@@ -70,4 +71,28 @@ async fn a_file_of_certificates_that_cannot_be_read_is_named() {
     let refused = world.nuncio(&config, &["check"]).await;
     assert!(refused.code != Some(0), "{refused:?}");
     insta::assert_snapshot!(lines_with(&(refused.stdout + &refused.stderr), "/nowhere/ca.pem"), @"failed the broker: cacertfile in the broker's URL, /nowhere/ca.pem: No such file or directory (os error 2)");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_host_is_reached_over_tls() {
+    let world = World::new().await;
+    let authority = Authority::new();
+    let mut config = behind_tls(&world, &authority).await;
+    let mut other = behind_tls(&world, &authority).await;
+    for (name, pem) in [
+        ("cacertfile", authority.pem.clone()),
+        ("certfile", authority.certificate(2100)),
+    ] {
+        let path = world.file(&config).with_extension(name);
+        std::fs::write(&path, pem).expect("a file");
+        let mut pairs = config.broker_url().query_pairs_mut();
+        pairs.append_pair(name, path.to_str().expect("UTF-8"));
+    }
+    let address = |url: &Url| url.socket_addrs(|| None).expect("an address")[0];
+    let hosts = [address(config.broker_url()), address(other.broker_url())];
+    let checked = world.nuncio(&with_hosts(&config, hosts), &["check"]).await;
+    assert_eq!(checked.code, Some(0), "{checked:?}");
+    for host in hosts {
+        assert!(checked.stdout.contains(&host.to_string()), "{checked:?}");
+    }
 }

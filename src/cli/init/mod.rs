@@ -25,6 +25,20 @@ const EDIT_MARK: &str = "# EDIT";
 const HEADER: &str = "\
 # nuncio's configuration. Postgres and RabbitMQ are taken from NUNCIO_DATABASE_URL and NUNCIO_AMQP_URL.
 # A secret is \"env:NAME\" or \"file:/run/secrets/name\". docs/reference/configuration.md describes every key.
+
+decode_ce_headers = true        # the HTTP API percent-decodes ce-id, as the CloudEvents binding requires
+";
+
+const WITHOUT_BROKER: &str = "\
+# No RabbitMQ: applications use the HTTP API, or an outbox (docs/guides/outbox.md).
+[broker]
+enabled = false
+";
+
+const INTAKE: &str = "\
+# POST /v1/notifications. To listen on another address, add a token: `nuncio token NAME`.
+[intake]
+listen = \"127.0.0.1:8082\"
 ";
 
 /// Write a first configuration for your providers.
@@ -43,6 +57,9 @@ pub(super) struct InitArgs {
     /// Time zone of the hours in which marketing SMS are sent, such as Europe/Berlin.
     #[arg(long, value_name = "ZONE", default_value = "UTC", value_parser = time_zone)]
     time_zone: Tz,
+    /// Run without RabbitMQ, and accept notifications over HTTP.
+    #[arg(long)]
+    no_broker: bool,
     /// Replace the file if it exists.
     #[arg(long, conflicts_with = "print")]
     force: bool,
@@ -88,6 +105,9 @@ fn write(path: &Path, text: &str, replace: bool) -> io::Result<()> {
 
 fn render(args: &InitArgs) -> String {
     let mut parts = vec![HEADER.to_owned()];
+    if args.no_broker {
+        parts.extend([WITHOUT_BROKER, INTAKE].map(str::to_owned));
+    }
     for kind in [Kind::Sms, Kind::Email] {
         parts.extend(channels::render(kind, args));
     }
@@ -113,7 +133,9 @@ fn next_steps(path: &Path, args: &InitArgs, text: &str) -> String {
         lines.push(format!("  export NUNCIO_CONFIG={}", shell_quote(&name)));
     }
     lines.push("  export NUNCIO_DATABASE_URL=postgres://USER:PASSWORD@HOST/DATABASE".into());
-    lines.push("  export NUNCIO_AMQP_URL=amqp://USER:PASSWORD@HOST".into());
+    if !args.no_broker {
+        lines.push("  export NUNCIO_AMQP_URL=amqp://USER:PASSWORD@HOST".into());
+    }
     let secrets = args
         .provider
         .iter()
@@ -167,7 +189,9 @@ mod tests {
                 "NUNCIO_AMQP_URL" => Some("amqp://localhost".to_owned()),
                 name => variables.contains(&name).then(|| "bk_eu1_key".to_owned()),
             };
+            let no_broker = !regions.is_empty();
             let text = render(&InitArgs {
+                no_broker,
                 provider,
                 regions,
                 time_zone: Tz::Europe__Berlin,
@@ -177,6 +201,8 @@ mod tests {
             let config = config::parse("nuncio.toml", &text, &env);
             let config = config.unwrap_or_else(|errors| panic!("{errors}\n{text}"));
             assert_eq!(config.warnings, [""; 0], "{text}");
+            assert!(text.contains("\ndecode_ce_headers = true"));
+            assert_eq!(config.broker.is_enabled(), !no_broker, "{text}");
             assert!(matches!(config.channels.len(), 3 | 6), "{text}");
             for channel in &config.channels {
                 let body = match channel.kind {

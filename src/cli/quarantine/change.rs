@@ -10,6 +10,7 @@ use crate::cli::OperatorArg;
 use crate::cli::exit::{COULD_NOT, DONE, NOT_CHANGED, NOT_FOUND};
 use crate::cli::filter::FilterArgs;
 use crate::cli::terminal::{Confirmation, Terminal};
+use crate::intake::direct::DirectIntake;
 use crate::ops::decision::Remedy;
 use crate::ops::filter::QUARANTINE;
 use crate::ops::quarantine::release::{self, ReleaseOutcome, ReleaseRequest, obstacle};
@@ -18,6 +19,7 @@ use crate::ops::{OpsError, operator};
 use crate::output::format;
 use crate::output::progress::Progress;
 use crate::output::table::{indented, table};
+use crate::provider::client::Client;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ReleaseArgs {
@@ -128,8 +130,16 @@ pub(super) async fn release(
     if !args.confirm("Release", &plan, terminal)? {
         return terminal.print(NOT_CONFIRMED).map(|()| NOT_CHANGED);
     }
+    let direct = match config.broker.is_enabled() {
+        true => None,
+        false => {
+            let client = Client::new().map_err(|error| OpsError::Unreachable(error.to_string()))?;
+            Some(DirectIntake::new(&config, context.ledger, client))
+        }
+    };
     let request = ReleaseRequest {
         broker: &config.broker,
+        direct: direct.as_ref(),
         channels: &config.channels,
         as_new: *as_new,
         by: &args.operator.by,

@@ -37,7 +37,8 @@ enum QuarantineCommand {
     /// Move messages from a channel's queue to the quarantine, such as a wrong campaign that blocks other messages. They
     /// can be released later.
     Take(take::TakeArgs),
-    /// Return messages to their queue after the cause is fixed. Safe to repeat and to interrupt.
+    /// Return messages to their queue, or without a broker to the ledger, after the cause is fixed. Safe to repeat and
+    /// to interrupt.
     Release(change::ReleaseArgs),
     /// Delete the bodies of messages. The reason and the history are kept.
     Drop(change::DropArgs),

@@ -16,7 +16,7 @@ use crate::intake::summary::MessageSummary;
 use crate::ops::filter::QUEUE;
 use crate::ops::quarantine::messages;
 use crate::ops::quarantine::take::{self, TakeOutcome};
-use crate::ops::{OpsError, names, operator};
+use crate::ops::{OpsError, names, operator, require_broker};
 use crate::output::format;
 use crate::output::progress::Progress;
 use crate::output::table::{indented, table};
@@ -73,6 +73,10 @@ pub(super) async fn run(
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
     let (ledger, config) = (context.ledger, (context.config)()?);
+    require_broker(
+        &config.broker,
+        "accepted messages wait in the ledger, where `nuncio cancel` stops them",
+    )?;
     let channel = names::channel(&config, &args.channel)?;
     if args.filter.is_empty() && !args.all {
         return Err(OpsError::Usage(

@@ -1,5 +1,6 @@
 //! Valid and invalid configuration files.
 
+mod broker;
 mod channels;
 mod intake;
 
@@ -71,7 +72,7 @@ fn a_minimal_configuration_gets_every_default() {
         (4, false)
     );
     assert_eq!(
-        config.broker.url.expose_secret(),
+        config.broker.urls[0].expose_secret(),
         "amqp://nuncio:secret@mq:5672/%2f"
     );
     assert_eq!(

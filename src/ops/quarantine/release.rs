@@ -1,6 +1,6 @@
-//! Releases quarantined messages to their queues.
+//! Releases quarantined messages to their queues, or without a broker to the ledger.
 //!
-//! A message is published first, and marked as released once the broker confirms it. After an interruption in between
+//! A message is published first, and marked as released once that is confirmed. After an interruption in between
 //! it is still held and can be released again: the ledger drops the second copy as a duplicate. A message that is still
 //! bad returns to its old id. If it returns before it is marked, its arrival count has changed and it stays held.
 
@@ -10,8 +10,8 @@ use std::sync::Arc;
 use chrono::{DateTime, Utc};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
+use lapin::{BasicProperties, Connection};
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
@@ -21,7 +21,9 @@ use crate::broker::pool::close_connection;
 use crate::broker::publisher::{PublishError, Publisher};
 use crate::config::{Broker, Channel};
 use crate::intake::batch::TOO_OLD_TO_KNOW;
+use crate::intake::direct::DirectIntake;
 use crate::intake::envelope::NEW_SINCE;
+use crate::intake::raw::RawMessage;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::quarantine::review::QuarantinedRow;
 use crate::ledger::{Ledger, LedgerError, quarantine::StoredMessage};
@@ -33,6 +35,8 @@ const MAX_IN_FLIGHT: usize = 32;
 
 pub(crate) struct ReleaseRequest<'a> {
     pub broker: &'a Broker,
+    /// Takes the messages if the broker is disabled.
+    pub direct: Option<&'a DirectIntake>,
     pub channels: &'a [Arc<Channel>],
     /// Count the age of each message from now.
     pub as_new: bool,
@@ -65,6 +69,11 @@ impl ReleaseOutcome {
         }
         text
     }
+}
+
+enum Destination<'a> {
+    Broker(Connection, Publisher),
+    Ledger(&'a DirectIntake),
 }
 
 enum ReleaseFailure {
@@ -110,8 +119,7 @@ pub(crate) async fn apply(
         true => Some(ledger.now().await?),
         false => None,
     };
-    let connection = connect(request.broker, "nuncio quarantine release").await?;
-    let publisher = Publisher::on_connection(&connection, &request.broker.exchange).await?;
+    let destination = Destination::open(request).await?;
     let channels: BTreeMap<&str, &str> = (request.channels.iter())
         .map(|channel| (&*channel.queue, &*channel.name))
         .collect();
@@ -135,7 +143,7 @@ pub(crate) async fn apply(
                 done.not_tried += 1;
                 continue;
             }
-            let one = release_one(ledger, &publisher, row, channel, new_since, &action);
+            let one = release_one(ledger, &destination, row, channel, new_since, &action);
             in_flight.push(async move { (row, one.await) });
         }
         let Some((row, released)) = in_flight.next().await else {
@@ -161,7 +169,9 @@ pub(crate) async fn apply(
     }
     drop(in_flight);
     done.not_tried += waiting.len();
-    close_connection(&connection).await;
+    if let Destination::Broker(connection, _) = &destination {
+        close_connection(connection).await;
+    }
     // A failure only delays the recount, and must not cost the operator the report.
     let _ = ledger.invalidate_quarantine_usage().await;
     Ok(done)
@@ -169,7 +179,7 @@ pub(crate) async fn apply(
 
 async fn release_one(
     ledger: &Ledger,
-    publisher: &Publisher,
+    destination: &Destination<'_>,
     row: &QuarantinedRow,
     channel: &str,
     new_since: Option<DateTime<Utc>>,
@@ -181,18 +191,7 @@ async fn release_one(
         let why = "it was released or dropped in the meantime";
         return Err(ReleaseFailure::Unchanged(why));
     };
-    let published = publisher
-        .publish_with(channel, &message.body, properties(&message, new_since))
-        .await;
-    match published {
-        Ok(()) => {}
-        Err(error @ (PublishError::Unroutable(_) | PublishError::Refused(_))) => {
-            return Err(ReleaseFailure::Queue(error));
-        }
-        Err(error @ (PublishError::Broker(_) | PublishError::Timeout | PublishError::Blocked)) => {
-            return Err(ReleaseFailure::Fatal(error.to_string()));
-        }
-    }
+    destination.publish(channel, message, new_since).await?;
     let as_new = if new_since.is_some() { ", as new" } else { "" };
     let detail = format!("published again to channel {channel}{as_new}");
     let marked = ledger.mark_released(row.id, seen, action, &detail).await;
@@ -201,6 +200,47 @@ async fn release_one(
         false => Err(ReleaseFailure::Unchanged(
             "it was published again, but returned because it is still bad, or another operator released it too",
         )),
+    }
+}
+
+impl<'a> Destination<'a> {
+    async fn open(request: &ReleaseRequest<'a>) -> Result<Self, OpsError> {
+        if let Some(intake) = request.direct {
+            intake.prepare().await?;
+            return Ok(Self::Ledger(intake));
+        }
+        let connection = connect(request.broker, "nuncio quarantine release").await?;
+        let publisher = Publisher::on_connection(&connection, &request.broker.exchange).await?;
+        Ok(Self::Broker(connection, publisher))
+    }
+
+    async fn publish(
+        &self,
+        channel: &str,
+        message: StoredMessage,
+        new_since: Option<DateTime<Utc>>,
+    ) -> Result<(), ReleaseFailure> {
+        match self {
+            Self::Broker(_, publisher) => {
+                let properties = properties(&message, new_since);
+                let published = publisher.publish_with(channel, &message.body, properties);
+                published.await.map_err(|error| match error {
+                    PublishError::Unroutable(_) | PublishError::Refused(_) => {
+                        ReleaseFailure::Queue(error)
+                    }
+                    PublishError::Broker(_) | PublishError::Timeout | PublishError::Blocked => {
+                        ReleaseFailure::Fatal(error.to_string())
+                    }
+                })
+            }
+            Self::Ledger(intake) => {
+                let mut message = RawMessage::from(message);
+                message.redelivered = false;
+                message.envelope.new_since = new_since;
+                let delivered = intake.deliver(channel, message).await;
+                delivered.map_err(|error| ReleaseFailure::Fatal(error.to_string()))
+            }
+        }
     }
 }
 

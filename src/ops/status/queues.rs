@@ -63,6 +63,11 @@ impl QueueDepths {
         (self.queues.iter()).find(|queue| &*queue.own.channel == channel)
     }
 
+    /// Whether the channels that were asked for are known to have no queues, because there is no broker.
+    pub(crate) fn is_without_broker(&self) -> bool {
+        self.queues.is_empty() && self.error.is_none()
+    }
+
     /// The number of messages waiting for a worker, if known.
     pub(crate) fn waiting(&self, channel: &str) -> Option<u32> {
         self.get(channel).map(|queue| queue.own.messages)
@@ -75,7 +80,7 @@ impl QueueDepths {
     }
 }
 
-/// Measures the queues of the named channels over a new connection.
+/// Measures the queues of the named channels over a new connection. Without a broker there are none.
 ///
 /// # Errors
 /// The reason, if the configuration is invalid or the broker is unreachable.
@@ -86,7 +91,7 @@ pub async fn fetch(
     let config = config().map_err(|errors| errors.to_string())?;
     let mut selected = config.channels.clone();
     selected.retain(|one| channels.contains(&&*one.name));
-    if selected.is_empty() {
+    if selected.is_empty() || !config.broker.is_enabled() {
         return Ok(Vec::new());
     }
     let queues = tokio::time::timeout(TIMEOUT, async {
