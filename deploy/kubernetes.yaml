@@ -20,10 +20,21 @@ data:
     url = "env:NUNCIO_DATABASE_URL"         # postgres://user:password@host/name?sslmode=verify-full
 
     [broker]
-    url = "env:NUNCIO_AMQP_URL"             # amqps://user:password@host/vhost
+    url = "env:NUNCIO_AMQP_URL"             # amqps://user:password@host1,host2,host3/vhost
 
     [http]
     listen = "0.0.0.0:8080"
+
+    # The HTTP API. Replace the zeros, which match no token, with the output of `nuncio token NAME`.
+    [intake]
+    listen = "0.0.0.0:8082"
+    [intake.tokens.app]
+    sha256 = "0000000000000000000000000000000000000000000000000000000000000000"
+
+    # Delivery receipts, through your ingress: docs/guides/receipts.md
+    # [receipts]
+    # listen = "0.0.0.0:8081"
+    # url = "https://hooks.example.com"
 
     # For operators: kubectl -n nuncio port-forward deployment/nuncio 8083, then http://127.0.0.1:8083
     [console]
@@ -53,7 +64,7 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: nuncio }
   strategy:
-    # A new worker starts consuming before an old one stops.
+    # A new worker is ready before an old one stops.
     type: RollingUpdate
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   template:
@@ -82,11 +93,15 @@ spec:
           image: nuncio:0.1.0
           args: [run, --config, /etc/nuncio/nuncio.toml]
           envFrom: [secretRef: { name: nuncio }]
-          ports: [{ name: http, containerPort: 8080 }]
-          # Ready means that the database is writable and every queue is consumed. Liveness does not check this,
-          # because restarting a worker that is waiting for either does not help.
+          ports:
+            - { name: http, containerPort: 8080 }
+            - { name: receipts, containerPort: 8081 }
+            - { name: intake, containerPort: 8082 }
+          # Ready means that the database is writable and the listeners serve, so the Service keeps its endpoints while
+          # RabbitMQ is down. If you use neither the HTTP API nor receipts, probe /readyz: a rollout then also waits
+          # until every queue is consumed. Liveness checks neither, because a restart would not help.
           readinessProbe:
-            httpGet: { path: /readyz, port: http }
+            httpGet: { path: /readyz/listeners, port: http }
             periodSeconds: 5
           livenessProbe:
             httpGet: { path: /livez, port: http }
@@ -113,7 +128,10 @@ metadata:
   labels: { app.kubernetes.io/name: nuncio }
 spec:
   selector: { app.kubernetes.io/name: nuncio }
-  ports: [{ name: http, port: 8080, targetPort: http }]
+  ports:
+    - { name: http, port: 8080, targetPort: http }
+    - { name: receipts, port: 8081, targetPort: receipts }
+    - { name: intake, port: 8082, targetPort: intake }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
