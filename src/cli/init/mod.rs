@@ -23,7 +23,7 @@ use crate::output::terminal::shell_quote;
 const EDIT_MARK: &str = "# EDIT";
 
 const HEADER: &str = "\
-# nuncio's configuration. Postgres and RabbitMQ are taken from NUNCIO_DATABASE_URL and NUNCIO_AMQP_URL.
+# nuncio's configuration. Postgres is taken from NUNCIO_DATABASE_URL, and RabbitMQ, if used, from NUNCIO_AMQP_URL.
 # A secret is \"env:NAME\" or \"file:/run/secrets/name\". docs/reference/configuration.md describes every key.
 
 decode_ce_headers = true        # the HTTP API percent-decodes ce-id, as the CloudEvents binding requires
