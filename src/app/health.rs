@@ -56,10 +56,11 @@ pub(super) async fn monitor_health(
 fn update_gauges(metrics: &Metrics, status: &StatusSnapshot, names: &ConfiguredNames) {
     let (gauges, data) = (&metrics.health, &status.health);
     gauges.set_findings(status.findings(names).iter().map(|one| {
-        let scope = [&one.channel, &one.provider, &one.country];
+        let scope = [&one.channel, &one.provider, &one.country, &one.outbox];
         (one.code, one.level, scope.map(Option::as_deref))
     }));
     gauges.set_recent(&data.cohorts, data.now.unwrap_or_default());
+    gauges.set_outboxes(&data.outboxes);
     gauges.set_reconciliations(&data.reconciliations);
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::RunningProcess;
@@ -18,15 +19,7 @@ const ERROR_INTERVAL: Duration = Duration::from_secs(10);
 impl RunningProcess {
     /// Starts a task for each of these settings that is in use.
     pub(super) fn spawn_retention(&self, config: &Config) {
-        for channel in &config.channels {
-            if let Some(keep) = channel.keep_content {
-                let name = Arc::clone(&channel.name);
-                self.repeat("erase expired content", CONTENT_INTERVAL, move |ledger| {
-                    let name = name.clone();
-                    async move { ledger.erase_expired_content(&name, keep).await }
-                });
-            }
-        }
+        self.spawn_content_erasure(config);
         if let Some(age) = config.retention.quarantine {
             let prune = move |ledger: Ledger| async move {
                 let deleted = ledger.prune_quarantined(age, QUARANTINE_BATCH).await?;
@@ -40,6 +33,43 @@ impl RunningProcess {
             };
             self.repeat("prune the quarantine", QUARANTINE_INTERVAL, prune);
         }
+    }
+
+    /// Starts a task for each channel with `keep_content`, and one that polls for all of them.
+    fn spawn_content_erasure(&self, config: &Config) {
+        let channels = config.channels.iter();
+        let channels =
+            channels.filter_map(|of| Some((of.name.clone(), of.keep_content?, Notify::new())));
+        let channels: Arc<[(Arc<str>, Duration, Notify)]> = channels.collect();
+        if channels.is_empty() {
+            return;
+        }
+        for index in 0..channels.len() {
+            let channels = channels.clone();
+            self.repeat("erase expired content", Duration::ZERO, move |ledger| {
+                let channels = channels.clone();
+                async move {
+                    let (name, keep, has_work) = &channels[index];
+                    has_work.notified().await;
+                    while ledger.erase_expired_content(name, *keep).await? {}
+                    Ok(true)
+                }
+            });
+        }
+        self.repeat("find expired content", CONTENT_INTERVAL, move |ledger| {
+            let channels = channels.clone();
+            async move {
+                let keeps = channels.iter().map(|(name, keep, _)| (&**name, *keep));
+                let keeps: Vec<_> = keeps.collect();
+                let found = ledger.has_expired_content(&keeps).await?;
+                for ((.., has_work), found) in channels.iter().zip(found) {
+                    if found {
+                        has_work.notify_one();
+                    }
+                }
+                Ok(false)
+            }
+        });
     }
 
     /// Repeats `step` until shutdown: at once if it returns `true`, and otherwise after `interval`.

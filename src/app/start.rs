@@ -21,7 +21,7 @@ use crate::ledger::query::notifications::Filter;
 use crate::ledger::status::orphans::{self, ConfiguredNames};
 use crate::ledger::transition::templates::StoredTemplate;
 use crate::ledger::{Ledger, LedgerError};
-use crate::outbox::{OutboxRelay, OutboxTable};
+use crate::outbox::{OutboxMonitor, OutboxRelay, OutboxTable};
 use crate::receipts::ReceiptService;
 use crate::reconnect::Reconnect;
 use crate::resolver::Resolver;
@@ -95,6 +95,12 @@ impl RunningProcess {
             true => config.channels.iter().map(|_| Arc::default()).collect(),
             false => Vec::new(),
         };
+        let outboxes = match roles.contains(&Role::Outbox) {
+            true => &config.outboxes[..],
+            false => &[],
+        };
+        let relays: Vec<Arc<AtomicBool>> = outboxes.iter().map(|_| Arc::default()).collect();
+        let outbox_names = outboxes.iter().map(|outbox| outbox.name.clone());
         let names = config.channels.iter().map(|channel| channel.name.clone());
         let balanced = [
             listeners.intake.is_some().then_some("intake"),
@@ -102,6 +108,7 @@ impl RunningProcess {
         ];
         let balanced = balanced.into_iter().flatten();
         let health = Arc::new(Health {
+            outboxes: outbox_names.zip(relays.iter().cloned()).collect(),
             ledger: AtomicBool::new(false),
             consumers: names.zip(consumers.iter().cloned()).collect(),
             listeners: balanced.map(|name| (name, false.into())).collect(),
@@ -211,10 +218,6 @@ impl RunningProcess {
             }
         }
         let intake = listeners.intake.zip(config.intake.as_ref());
-        let outboxes = match roles.contains(&Role::Outbox) {
-            true => &config.outboxes[..],
-            false => &[],
-        };
         if !is_worker && intake.is_none() && outboxes.is_empty() {
             return Ok(None);
         }
@@ -231,13 +234,15 @@ impl RunningProcess {
             true => self.start_submissions(&workers, is_worker),
             false => Vec::new(),
         };
-        for (outbox, table) in outboxes.iter().zip(tables) {
+        for ((outbox, table), is_ready) in outboxes.iter().zip(tables).zip(relays) {
             let submissions = workers
                 .lanes
                 .iter()
                 .cloned()
                 .zip(submissions.iter().cloned());
-            let relay = OutboxRelay::new(outbox, table, submissions, self.intake(true));
+            let monitor =
+                OutboxMonitor::new(outbox, self.ledger.clone(), self.metrics.clone(), is_ready);
+            let relay = OutboxRelay::new(outbox, table, submissions, self.intake(true), monitor);
             self.supervisor
                 .spawn(&workers.intake, relay.run(self.stop.clone()));
         }

@@ -23,6 +23,7 @@ use crate::worker::breakers::Breakers;
 use crate::worker::due::claim_due_rows;
 use crate::worker::lane::{Lane, LaneContext};
 use crate::worker::limiter::Limiters;
+use crate::worker::poll::poll_channels;
 use crate::worker::send::send_jobs;
 use crate::worker::settler::Settler;
 use crate::worker::strict_order::advance_streams;
@@ -65,6 +66,10 @@ impl RunningProcess {
             supervisor.spawn(&intake, due);
             let turns = advance_streams(lane.clone(), ledger.clone(), stop.clone());
             supervisor.spawn(&intake, turns);
+        }
+        if is_worker {
+            let polling = poll_channels(lanes.clone(), ledger.clone(), stop.clone());
+            supervisor.spawn(&intake, polling);
         }
         WorkerTasks {
             lanes,

@@ -102,7 +102,8 @@ pub async fn run(config: &Config, offline: bool) -> CheckReport {
         );
     }
     for outbox in &config.outboxes {
-        let result = outbox::check_installed(outbox).await.map(drop);
+        let result = outbox::check_installed(outbox).await;
+        let result = result.map(|warning| report.warnings.extend(warning));
         report.record(format!("the outbox {}", outbox.name), result);
     }
     providers::test(config, &mut report).await;
@@ -140,7 +141,11 @@ fn settings_since_releases(config: &Config) -> Vec<&'static str> {
     ];
     let in_use = settings.iter();
     let in_use = in_use.filter(|(_, is_set)| config.channels.iter().any(|channel| is_set(channel)));
-    in_use.map(|(name, _)| *name).collect()
+    let decodes = (config.intake.as_ref()).is_some_and(|intake| intake.decode_ce_headers);
+    let of_channels = in_use.map(|(name, _)| *name);
+    of_channels
+        .chain(decodes.then_some("`decode_ce_headers`"))
+        .collect()
 }
 
 async fn database(config: &Config, report: &mut CheckReport) -> Result<(), String> {

@@ -105,7 +105,9 @@ impl From<HealthFinding> for StatusProblem {
                 let href = page("/channels", &finding.channel);
                 ("View channel", href.unwrap_or_default())
             }
-            FindingCode::StatsStale => ("View workers", "/workers".into()),
+            FindingCode::StatsStale
+            | FindingCode::OutboxUnreadable
+            | FindingCode::OutboxDelayed => ("View workers", "/workers".into()),
             FindingCode::BrokenGuarantee
             | FindingCode::LogDiscrepancies
             | FindingCode::ReconcileStale

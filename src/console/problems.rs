@@ -26,7 +26,7 @@ use crate::output::rich_text::{RichText, text};
 const LATE_EVENT_SECONDS: u64 = 60;
 
 /// What [`find`] checks, as shown to operators.
-pub(super) const CHECKS: [&str; 12] = [
+pub(super) const CHECKS: [&str; 13] = [
     "notifications in doubt or parked",
     "overdue notifications",
     "unavailable providers and pauses",
@@ -35,6 +35,7 @@ pub(super) const CHECKS: [&str; 12] = [
     "messages quarantined within the last hour",
     "undelivered events",
     "queues and dead letters in RabbitMQ",
+    "unreadable or delayed outboxes",
     "delivery, refusal, bounce and complaint rates",
     "missing receipts",
     "backlogs that will expire",

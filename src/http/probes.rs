@@ -28,9 +28,12 @@ pub struct ConsumerState {
     pub paused_by_operator: AtomicBool,
 }
 
-/// The inputs of readiness. A process is ready if the ledger is writable and every consumer is attached.
+/// The inputs of readiness. A process is ready if the ledger is writable and every consumer is attached. Unless it
+/// has `listeners`, its outboxes must be readable too.
 #[derive(Debug, Default)]
 pub struct Health {
+    /// Whether each outbox can be relayed.
+    pub outboxes: Vec<(Arc<str>, Arc<AtomicBool>)>,
     /// The last heartbeat was written.
     pub ledger: AtomicBool,
     /// Each channel's consumer.
@@ -63,6 +66,8 @@ struct ListenerReadiness {
 struct Readiness<'h> {
     consumers: BTreeMap<&'h str, bool>,
     ledger: bool,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    outboxes: BTreeMap<&'h str, bool>,
     paused: Vec<&'h str>,
     paused_by_hand: Vec<&'h str>,
     ready: bool,
@@ -92,8 +97,13 @@ async fn readiness(State(health): State<Arc<Health>>) -> Response {
             body.paused_by_hand.push(name);
         }
     }
+    for (name, is_ready) in &health.outboxes {
+        body.outboxes.insert(name, is_ready.load(Relaxed));
+    }
     body.ledger = health.ledger.load(Relaxed);
     body.ready = body.ledger && body.consumers.values().all(|attached| *attached);
+    // Load balancers may use this route, and an application's database must not take the listeners out of service.
+    body.ready &= !health.listeners.is_empty() || body.outboxes.values().all(|ready| *ready);
     (status(body.ready), Json(body)).into_response()
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::table::{OutboxRow, OutboxTable};
+use super::table::OutboxTable;
 use crate::worker::lane::Lane;
 
 /// Tracks one relay's backlog, and reports it to the [watermarks](crate::worker::watermark) of its channels.
@@ -30,13 +30,12 @@ impl OutboxBacklog {
         self.wait_for(Some(i64::MAX));
     }
 
-    /// Call before a batch is relayed.
+    /// Call before a batch is relayed, with whether it has a late row.
     pub(super) async fn begin_batch(
         &mut self,
-        rows: &[OutboxRow],
+        is_late: bool,
         table: &OutboxTable,
     ) -> Result<(), sqlx::Error> {
-        let is_late = rows.iter().any(|row| row.is_late);
         let was_late = std::mem::replace(&mut self.was_late, is_late);
         if self.last_id == Some(i64::MAX) || is_late && !was_late {
             self.wait_for(table.last_id().await?);

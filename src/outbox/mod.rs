@@ -1,8 +1,12 @@
 //! Transactional outboxes: tables in applications' databases, written in the same transaction as the change that a
-//! notification reports. Committed rows are claimed in the ledger, then deleted. A crash in between, or several relays
-//! reading the same rows, produces duplicates, which the ledger drops.
+//! notification reports. Committed rows are claimed in the ledger, then deleted. A crash in between produces duplicates,
+//! which the ledger drops.
+//!
+//! One process reads an outbox, in order. The others stand by, and take over when it fails, hangs or stops.
 
 mod backlog;
+mod inspect;
+mod monitor;
 mod table;
 
 use std::collections::BTreeMap;
@@ -10,9 +14,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::backlog::OutboxBacklog;
+pub use self::monitor::OutboxMonitor;
+use self::monitor::RelayMode;
 use self::table::OutboxRow;
 pub use self::table::{OutboxTable, install, quote_if_needed, sql};
 use crate::config::outbox::Outbox;
@@ -29,9 +36,6 @@ use crate::worker::lane::Lane;
 /// How often rows of unknown channels are marked and old rejected rows deleted.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The minimum time between warnings.
-const WARN_INTERVAL: Duration = Duration::from_secs(60);
-
 /// Moves the rows of one outbox to the ledger.
 pub struct OutboxRelay {
     table: OutboxTable,
@@ -39,23 +43,21 @@ pub struct OutboxRelay {
     channels: BTreeMap<String, (Arc<Lane>, Submissions)>,
     /// Quarantines invalid messages.
     intake: Ingester,
+    monitor: OutboxMonitor,
 }
 
-/// Checks that the outbox is installed and accessible. The error includes the remedy.
-pub async fn check_installed(config: &Outbox) -> Result<(), String> {
-    let checked = async { OutboxTable::new(config)?.check_access().await };
-    checked
-        .await
-        .map_err(|error| describe_error(&error, config))
-}
-
-fn describe_error(error: &sqlx::Error, config: &Outbox) -> String {
-    let code = error.as_database_error().and_then(|error| error.code());
-    let name = &config.name;
-    match code.as_deref() {
-        // Undefined table or schema.
-        Some("42P01" | "3F000") => format!("{error}: run `nuncio outbox install --apply {name}`"),
-        _ => error.to_string(),
+/// Checks that the outbox is installed and accessible, and returns any warning. Errors and warnings include the remedy.
+pub async fn check_installed(config: &Outbox) -> Result<Option<String>, String> {
+    let table = OutboxTable::new(config).map_err(|error| error.to_string())?;
+    let checked = async {
+        table.check_access().await?;
+        table.inspect(&[]).await
+    };
+    let found = (checked.await).map_err(|error| table.describe_error(&error))?;
+    let row_security = found.describe_row_security(&config.schema);
+    match found.is_hidden {
+        true => Err(row_security),
+        false => Ok(found.is_restricted.then_some(row_security)),
     }
 }
 
@@ -67,6 +69,7 @@ impl OutboxRelay {
         table: OutboxTable,
         channels: impl Iterator<Item = (Arc<Lane>, Submissions)>,
         intake: Ingester,
+        monitor: OutboxMonitor,
     ) -> Self {
         Self {
             table,
@@ -75,32 +78,52 @@ impl OutboxRelay {
                 .map(|(lane, submissions)| (submissions.channel.to_string(), (lane, submissions)))
                 .collect(),
             intake,
+            monitor,
         }
     }
 
-    /// Polls until `stop`.
+    /// Relays until `stop`.
     pub async fn run(self, stop: CancellationToken) {
+        let channels: Vec<&str> = self.channels.keys().map(String::as_str).collect();
+        tokio::select! {
+            () = self.poll(&channels, &stop) => self.monitor.leave().await,
+            never = self.monitor.run(&self.table, &channels) => match never {},
+        }
+    }
+
+    async fn poll(&self, channels: &[&str], stop: &CancellationToken) {
         let mut reconnect = Reconnect::default();
         let lanes = self.channels.values().map(|(lane, _)| lane.clone());
         let mut backlog = OutboxBacklog::new(lanes.collect());
-        let (mut cleaned, mut warned): (Option<Instant>, Option<Instant>) = (None, None);
+        let mut cleaned: Option<Instant> = None;
         while !stop.is_cancelled() {
-            let result = async {
-                if cleaned.is_none_or(|at| at.elapsed() >= CLEANUP_INTERVAL) {
-                    self.clean_up().await?;
-                    cleaned = Some(Instant::now());
+            let pass = async {
+                match self.monitor.begin_pass() {
+                    RelayMode::Read => {
+                        if cleaned.is_none_or(|at| at.elapsed() >= CLEANUP_INTERVAL) {
+                            self.clean_up(channels).await?;
+                            cleaned = Some(Instant::now());
+                        }
+                        return self.pass(&mut backlog, stop).await;
+                    }
+                    RelayMode::StandBy => self.follow(channels, &mut backlog).await?,
+                    RelayMode::Blocked => backlog.abandon(),
                 }
-                self.pass(&mut backlog, &stop).await
+                Ok(0)
             };
             // Not cancellable: rows that were claimed must also be deleted.
-            match result.await {
-                Ok(rows) => {
+            let result = pass.await;
+            self.monitor.end_pass(match &result {
+                Err(RelayError::Table(error)) => Some(self.table.describe_error(error)),
+                Ok(_) | Err(RelayError::Ledger(_)) => None,
+            });
+            match result {
+                Ok(0) => {
                     reconnect.reset();
-                    if rows == 0 {
-                        let pause = tokio::time::sleep(self.config.every);
-                        stop.run_until_cancelled(pause).await;
-                    }
+                    let pause = timeout(self.config.every, self.monitor.elected.notified());
+                    let _ = stop.run_until_cancelled(pause).await;
                 }
+                Ok(_) => reconnect.reset(),
                 Err(error) => {
                     // Nothing is sent during a ledger outage anyway, and the backlog must be read first afterwards.
                     match matches!(error, RelayError::Ledger(_))
@@ -109,31 +132,28 @@ impl OutboxRelay {
                         true => backlog.restart(),
                         false => backlog.abandon(),
                     }
-                    let error = match &error {
-                        RelayError::Table(error) => {
-                            format!(
-                                "the application's database: {}",
-                                describe_error(error, &self.config)
-                            )
-                        }
-                        RelayError::Ledger(_) => error.to_string(),
-                    };
-                    if warned.is_none_or(|at| at.elapsed() > WARN_INTERVAL) {
-                        warned = Some(Instant::now());
-                        tracing::warn!(outbox = %self.config.name, error, "cannot read the outbox");
-                    }
-                    if !reconnect.pause(&stop).await {
-                        return;
-                    }
+                    reconnect.pause(stop).await;
                 }
             }
         }
     }
 
+    /// Follows the reader's progress through a backlog, for which this process's scheduled rows must wait too.
+    async fn follow(
+        &self,
+        channels: &[&str],
+        backlog: &mut OutboxBacklog,
+    ) -> Result<(), RelayError> {
+        let oldest = self.table.peek(channels).await?;
+        let is_late = oldest.is_some_and(|(_, is_late)| is_late);
+        backlog.begin_batch(is_late, &self.table).await?;
+        backlog.end_batch(oldest.map(|(id, _)| id - 1));
+        Ok(())
+    }
+
     /// Marks rows of unknown channels, and deletes old rejected rows.
-    async fn clean_up(&self) -> Result<(), RelayError> {
-        let known: Vec<&str> = self.channels.keys().map(String::as_str).collect();
-        let rows = self.table.clean_up(&known).await?;
+    async fn clean_up(&self, channels: &[&str]) -> Result<(), RelayError> {
+        let rows = self.table.clean_up(channels).await?;
         if rows > 0 {
             // The channel is not logged: with swapped arguments it could hold a phone number or content.
             tracing::warn!(outbox = %self.config.name, rows, "the outbox has notifications for a channel that is not configured");
@@ -153,7 +173,9 @@ impl OutboxRelay {
             last_ids.extend(oldest.last().map(|row| row.id));
             rows.extend(oldest);
         }
-        backlog.begin_batch(&rows, &self.table).await?;
+        self.monitor.count_rows(rows.len());
+        let is_late = rows.iter().any(|row| row.is_late);
+        backlog.begin_batch(is_late, &self.table).await?;
         let (count, last_id) = (rows.len(), last_ids.into_iter().min());
         let mut by_channel: BTreeMap<String, Vec<OutboxRow>> = BTreeMap::new();
         for row in rows {

@@ -1,5 +1,7 @@
 //! The SQL for an outbox table in an application's database.
 
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -19,6 +21,12 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 const MAX_BATCH_BYTES: i64 = 4 << 20;
 
+/// The rows to relay for the channels in `$1`, including rows set aside while their channel was unknown.
+pub(super) const IS_PENDING: &str =
+    "channel = any($1) and coalesce(reason = 'unknown_channel', true)";
+
+const IS_LATE: &str = "at < now() - interval '1 s'";
+
 /// A committed notification. Text is read as bytes, so that invalid UTF-8 in one row cannot block the others.
 #[derive(FromRow)]
 pub(super) struct OutboxRow {
@@ -35,7 +43,9 @@ pub(super) struct OutboxRow {
 pub struct OutboxTable {
     pool: PgPool,
     /// Schema-qualified and quoted.
-    name: String,
+    pub(super) name: String,
+    /// Its name in the configuration.
+    outbox: Arc<str>,
 }
 
 /// The SQL that installs an outbox in `schema`, for messages of up to `max_bytes`.
@@ -81,17 +91,44 @@ impl OutboxTable {
         Ok(Self {
             pool,
             name: format!("{}.outbox", quoted(&config.schema)),
+            outbox: config.name.clone(),
         })
     }
 
+    /// Describes an error, with the remedy if it is known.
+    pub(super) fn describe_error(&self, error: &sqlx::Error) -> String {
+        // The pool retries refused connections, and reports only a timeout.
+        if matches!(error, sqlx::Error::PoolTimedOut) {
+            let options = self.pool.connect_options();
+            let (host, port) = (options.get_host(), options.get_port());
+            return format!("the database at {host}:{port} accepts no connection");
+        }
+        let code = error.as_database_error().and_then(|error| error.code());
+        let (outbox, table) = (&self.outbox, &self.name);
+        match code.as_deref() {
+            // Undefined table or schema.
+            Some("42P01" | "3F000") => {
+                format!("{error}: run `nuncio outbox install --apply {outbox}`")
+            }
+            // Insufficient privilege.
+            Some("42501") => format!(
+                "{error}: the user needs usage on the schema, and select, update and delete on {table}"
+            ),
+            _ => error.to_string(),
+        }
+    }
+
     /// Runs one statement with a timeout. The connection is discarded on failure.
-    async fn run(
+    pub(super) async fn run(
         &self,
         query: Query<'_, Postgres, PgArguments>,
     ) -> Result<Vec<PgRow>, sqlx::Error> {
         let mut connection = self.pool.acquire().await?;
         let done = tokio::time::timeout(STATEMENT_TIMEOUT, query.fetch_all(&mut *connection)).await;
-        let done = done.unwrap_or(Err(sqlx::Error::PoolTimedOut));
+        let done = done.unwrap_or_else(|_| {
+            let cause = "a statement timed out; the table may be locked";
+            Err(io::Error::new(ErrorKind::TimedOut, cause).into())
+        });
         if done.is_err() {
             connection.close_on_drop();
         }
@@ -107,7 +144,7 @@ impl OutboxTable {
         self.delete(&[-1]).await
     }
 
-    /// The oldest pending rows of these channels, including rows set aside while their channel was unknown.
+    /// The oldest pending rows of these channels.
     pub(super) async fn oldest(
         &self,
         channels: &[&str],
@@ -115,11 +152,11 @@ impl OutboxTable {
     ) -> Result<Vec<OutboxRow>, sqlx::Error> {
         let query = format!(
             "select id, channel, textsend(key) as key, textsend(message) as message, at,
-                at < now() - interval '1 s' as is_late
+                {IS_LATE} as is_late
             from (
                 select *, sum(octet_length(message)) over (order by id) - octet_length(message) as before
                 from (
-                    select * from {} where channel = any($1) and coalesce(reason = 'unknown_channel', true)
+                    select * from {} where {IS_PENDING}
                     order by id limit $2) oldest
             ) counted where before < $3 order by id",
             self.name
@@ -133,6 +170,17 @@ impl OutboxTable {
             .iter()
             .map(OutboxRow::from_row)
             .collect()
+    }
+
+    /// The id of the oldest pending row of these channels, and whether it is [late](OutboxRow::is_late).
+    pub(super) async fn peek(&self, channels: &[&str]) -> Result<Option<(i64, bool)>, sqlx::Error> {
+        let query = format!(
+            "select id, {IS_LATE} from {} where {IS_PENDING} order by id limit 1",
+            self.name
+        );
+        let query = sqlx::query(AssertSqlSafe(query)).bind(channels);
+        let rows = self.run(query).await?;
+        rows.first().map(<(i64, bool)>::from_row).transpose()
     }
 
     /// The id of the newest row.

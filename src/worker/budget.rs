@@ -3,13 +3,14 @@
 //! The [gate](super::gate) enforces the budget. The hold only stops the claims that it would reject, so that messages
 //! stay due and go out as soon as the period ends or the budget is raised.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::gate::Gate;
 use super::lane::Lane;
 use crate::domain::outcome::Outcome;
-use crate::ledger::LedgerError;
 use crate::ledger::claim::gate::BudgetState;
+use crate::ledger::{Ledger, LedgerError};
 
 impl Lane {
     /// Starts the hold if the budget blocked a request, and refunds a charge for which nothing was sent.
@@ -42,21 +43,19 @@ impl Lane {
     pub(crate) fn is_over_budget(&self) -> bool {
         self.over_budget.load(Ordering::Relaxed)
     }
+}
 
-    /// Ends the hold once the message that started it fits.
-    pub(super) async fn poll_budget(&self) -> Result<(), LedgerError> {
-        let channel = &self.channel.name;
-        if let Some(budget) = self.channel.limits.budget
-            && self.is_over_budget()
-            && !self
-                .ledger
-                .budget_usage(channel, budget)
-                .await?
-                .is_exhausted
-        {
-            self.over_budget.store(false, Ordering::Relaxed);
-            tracing::info!(%channel, "the budget is available again");
+/// Ends each channel's hold once the message that started it fits.
+pub(super) async fn poll_budgets(lanes: &[Arc<Lane>], ledger: &Ledger) -> Result<(), LedgerError> {
+    let held = lanes.iter().filter(|lane| lane.is_over_budget());
+    let held =
+        held.filter_map(|lane| Some((lane, (&*lane.channel.name, lane.channel.limits.budget?))));
+    let (held, budgets): (Vec<_>, Vec<_>) = held.unzip();
+    for (lane, usage) in held.iter().zip(ledger.budget_usages(&budgets).await?) {
+        if !usage.is_exhausted {
+            lane.over_budget.store(false, Ordering::Relaxed);
+            tracing::info!(channel = %lane.channel.name, "the budget is available again");
         }
-        Ok(())
     }
+    Ok(())
 }

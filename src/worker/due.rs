@@ -90,11 +90,21 @@ async fn claim_until(
                 continue;
             }
         };
+        // An idle lane runs no statements: `poll` notifies it of due rows.
+        let is_idle = !pause.is_zero() && max > 0 && unconfirmed.is_empty();
         tokio::select! {
             () = stop.cancelled() => return,
             () = lane.due.notified() => {}
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(pause), if !is_idle => {}
+            () = route_changed(lane, (max, is_probe)), if is_idle => {}
         }
+    }
+}
+
+/// Waits until the lane's [`claim_size`] differs from `size`.
+async fn route_changed(lane: &Lane, size: (usize, bool)) {
+    while claim_size(lane.route(), &lane.availabilities()) == size {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -133,7 +143,6 @@ async fn pass(
     let channel = &lane.channel;
     release_unconfirmed(lane, ledger, unconfirmed).await?;
     if max == 0 {
-        lane.poll_budget().await?;
         lane.watermark.stall();
         return Ok(false);
     }

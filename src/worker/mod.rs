@@ -10,6 +10,7 @@ pub mod gate;
 pub mod lane;
 pub mod limiter;
 pub mod linger;
+pub mod poll;
 mod read_ahead;
 pub mod request;
 pub mod send;

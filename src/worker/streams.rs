@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use tokio::sync::Notify;
 
@@ -10,6 +11,8 @@ use tokio::sync::Notify;
 pub struct Streams {
     names: Mutex<BTreeSet<String>>,
     changed: Notify,
+    /// When the ledger was last unreachable.
+    failed_at: Mutex<Option<Instant>>,
 }
 
 impl Streams {
@@ -20,7 +23,27 @@ impl Streams {
         self.changed.notify_one();
     }
 
-    /// Waits for a changed stream, and takes all of them.
+    /// Schedules a check of the streams that are due.
+    pub(super) fn wake(&self) {
+        self.changed.notify_one();
+    }
+
+    /// Records that the ledger is unreachable. Time before now does not count towards `gap_timeout`.
+    pub(super) fn record_outage(&self) {
+        *self
+            .failed_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    pub(super) fn last_outage(&self) -> Option<Instant> {
+        *self
+            .failed_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until a check is scheduled, and takes all changed streams.
     pub(super) async fn next(&self) -> Vec<String> {
         self.changed.notified().await;
         let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,10 +1,10 @@
 //! Strict order: a notification is sent when the one before it in its stream has ended.
 //!
 //! A stream is checked when a notification arrives in it and when a worker writes an outcome
-//! ([`StreamGuard`](super::streams::StreamGuard)). Polling covers the rest, such as the streams of a crashed worker.
+//! ([`StreamGuard`](super::streams::StreamGuard)). [Polling](super::poll) covers the rest, such as the streams of a crashed worker.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
@@ -18,13 +18,6 @@ use crate::reconnect::Reconnect;
 use crate::section::values::format_duration;
 use crate::telemetry::metrics::result;
 
-/// How often due streams are polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-/// How often a channel without strict ordering releases rows that wait in a stream. They remain from an earlier
-/// configuration, or from a worker that still has it.
-const LEFTOVER_POLL_INTERVAL: Duration = Duration::from_secs(5);
-
 /// The maximum number of due streams per poll, which bounds what a million blocked streams cost the others.
 const MAX_STREAMS: u32 = 200;
 
@@ -34,23 +27,16 @@ pub async fn advance_streams(lane: Arc<Lane>, ledger: Ledger, stop: Cancellation
         Some(Ordering::Strict { gap_timeout }) => Some(gap_timeout),
         Some(Ordering::Latest) | None => None,
     };
-    let every = gap_timeout.map_or(LEFTOVER_POLL_INTERVAL, |_| POLL_INTERVAL);
     let mut reconnect = Reconnect::default();
-    let mut failed_at = None;
-    loop {
-        let names = tokio::select! {
-            () = stop.cancelled() => return,
-            names = lane.streams.next() => names,
-            () = tokio::time::sleep(every) => Vec::new(),
-        };
+    while let Some(names) = stop.run_until_cancelled(lane.streams.next()).await {
         let result = match gap_timeout {
-            Some(gap_timeout) => advance(&lane, &ledger, gap_timeout, failed_at, &names).await,
+            Some(gap_timeout) => advance(&lane, &ledger, gap_timeout, &names).await,
             None => release_leftovers(&lane, &ledger).await,
         };
         match result {
             Ok(()) => reconnect.reset(),
             Err(error) => {
-                failed_at = Some(Instant::now());
+                lane.streams.record_outage();
                 names
                     .iter()
                     .for_each(|name| lane.streams.schedule_check(name));
@@ -74,18 +60,18 @@ async fn release_leftovers(lane: &Lane, ledger: &Ledger) -> Result<(), LedgerErr
     Ok(())
 }
 
-/// Advances the named streams and those that are due. `failed_at`: when the ledger was last unreachable.
+/// Advances the named streams and those that are due.
 async fn advance(
     lane: &Lane,
     ledger: &Ledger,
     gap_timeout: Duration,
-    failed_at: Option<Instant>,
     names: &[String],
 ) -> Result<(), LedgerError> {
     let channel = &lane.channel.name;
     // Read first, so that the lines contain every message up to it.
     let read_until = lane.watermark.read_until();
     let mut standings = ledger.read_streams(channel, names, MAX_STREAMS).await?;
+    let failed_at = lane.streams.last_outage();
     let [unread, available] =
         [read_until, failed_at].map(|at| at.map_or(Duration::MAX, |at| at.elapsed()));
     for waiting in standings.iter_mut().filter_map(|s| s.waiting.as_mut()) {

@@ -28,6 +28,7 @@ mod guards;
 mod harness;
 mod harness_tests;
 mod http;
+mod idle;
 mod in_flight;
 mod intake;
 mod keep_content;

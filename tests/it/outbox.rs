@@ -1,5 +1,8 @@
 //! Notifications that applications write into a table, in their own transactions.
 
+mod health;
+mod relays;
+
 use nuncio::domain::phase::Phase::{Queued, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection};

@@ -54,6 +54,7 @@ task_tests! {
     triage,
     a_worker_is_not_ready,
     a_worker_is_crash_looping,
+    an_outbox_is_not_relayed,
     a_provider_is_unavailable,
     most_messages_are_refused,
     no_request_can_be_built_for_messages,

@@ -2,6 +2,7 @@
 //! so they cannot disagree. `docs/operations/health.md` lists the thresholds.
 
 pub mod backlog;
+pub mod outbox;
 pub mod rates;
 #[cfg(test)]
 mod rates_tests;
@@ -14,6 +15,10 @@ use serde::{Serialize, Serializer};
 pub enum FindingCode {
     /// A provider's log has messages that the ledger says were certainly not sent.
     BrokenGuarantee,
+    /// An outbox cannot be read, wholly or in part.
+    OutboxUnreadable,
+    /// Rows have waited too long in an outbox.
+    OutboxDelayed,
     /// A high share of sent messages is reported undelivered.
     Undelivered,
     /// A provider refuses most messages.
@@ -40,8 +45,10 @@ pub enum FindingCode {
 
 impl FindingCode {
     /// Every code, in the order in which findings of one level are listed.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 14] = [
         Self::BrokenGuarantee,
+        Self::OutboxUnreadable,
+        Self::OutboxDelayed,
         Self::Undelivered,
         Self::Refusals,
         Self::Budget,
@@ -60,6 +67,8 @@ impl FindingCode {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::BrokenGuarantee => "broken_guarantee",
+            Self::OutboxUnreadable => "outbox_unreadable",
+            Self::OutboxDelayed => "outbox_delayed",
             Self::Undelivered => "undelivered",
             Self::Refusals => "refusals",
             Self::Budget => "budget",

@@ -262,6 +262,8 @@ impl RateRule {
                 one.sent,
             ),
             FindingCode::BrokenGuarantee
+            | FindingCode::OutboxUnreadable
+            | FindingCode::OutboxDelayed
             | FindingCode::Budget
             | FindingCode::BacklogExpiring
             | FindingCode::LogDiscrepancies

@@ -147,24 +147,32 @@ impl Ledger {
         Ok(())
     }
 
-    /// How much of a channel's budget is used.
-    pub async fn budget_usage(
+    /// How much of each channel's budget is used, in the given order.
+    pub async fn budget_usages(
         &self,
-        channel: &str,
-        budget: Quota,
-    ) -> Result<BudgetUsage, LedgerError> {
+        budgets: &[(impl AsRef<str>, Quota)],
+    ) -> Result<Vec<BudgetUsage>, LedgerError> {
+        if budgets.is_empty() {
+            return Ok(Vec::new());
+        }
+        let channels: Vec<&str> = budgets.iter().map(|(name, _)| name.as_ref()).collect();
+        let periods: Vec<i64> = budgets.iter().map(|(_, of)| period_seconds(*of)).collect();
+        let limits: Vec<i64> = budgets.iter().map(|(_, of)| of.limit.into()).collect();
         self.run(async |connection| {
             sqlx::query_as!(
                 BudgetUsage,
-                r#"select to_timestamp(start + $2) as "resets_at!", coalesce(used, 0) as "used!",
-                    coalesce(used + greatest(rejected_units, 1) > $3, false) as "is_exhausted!"
-                 from (select floor(extract(epoch from now()))::bigint / $2::bigint * $2 as start) period
-                 left join budget_usage on channel = $1 and period_seconds = $2 and period_start >= to_timestamp(start)"#,
-                channel,
-                period_seconds(budget),
-                i64::from(budget.limit),
+                r#"select to_timestamp(start + b.seconds) as "resets_at!", coalesce(used, 0) as "used!",
+                    coalesce(used + greatest(rejected_units, 1) > b.units, false) as "is_exhausted!"
+                 from unnest($1::text[], $2::bigint[], $3::bigint[]) with ordinality b(name, seconds, units, position)
+                 cross join lateral (select floor(extract(epoch from now()))::bigint / b.seconds * b.seconds as start) period
+                 left join budget_usage
+                    on channel = b.name and period_seconds = b.seconds and period_start >= to_timestamp(start)
+                 order by b.position"#,
+                &channels as &[&str],
+                &periods,
+                &limits,
             )
-            .fetch_one(connection)
+            .fetch_all(connection)
             .await
         })
         .await

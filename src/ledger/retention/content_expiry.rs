@@ -24,6 +24,37 @@ const SCAN_LAG: Duration = Duration::from_secs(1);
 const SWEEP_LAG: Duration = Duration::from_secs(300);
 
 impl Ledger {
+    /// Whether [`Ledger::erase_expired_content`] has anything to do for each channel, in the given order.
+    pub async fn has_expired_content(
+        &self,
+        channels: &[(&str, Duration)],
+    ) -> Result<Vec<bool>, LedgerError> {
+        let names: Vec<&str> = channels.iter().map(|(name, _)| *name).collect();
+        let keeps: Vec<f64> = channels.iter().map(|(_, keep)| seconds(*keep)).collect();
+        self.run(async |connection| {
+            sqlx::query_scalar!(
+                r#"select coalesce(
+                    (select min(check_from) from content_expiry where channel = c.name) <= now() - make_interval(secs => c.keep)
+                    or (select min(accepted_at) from entry where accepted_at > coalesce(
+                            (select position from content_cursor where channel = c.name and not is_sweep),
+                            now() - make_interval(secs => c.keep + $4)))
+                        < now() - make_interval(secs => c.keep + $3)
+                    or (select min(accepted_at) from entry where accepted_at > coalesce(
+                            (select position from content_cursor where channel = c.name and is_sweep), '-infinity'))
+                        < now() - make_interval(secs => c.keep + $4), false) as "has_work!"
+                 from unnest($1::text[], $2::float8[]) with ordinality c(name, keep, number)
+                 order by c.number"#,
+                &names as &[&str],
+                &keeps,
+                seconds(SCAN_LAG),
+                seconds(SWEEP_LAG),
+            )
+            .fetch_all(connection)
+            .await
+        })
+        .await
+    }
+
     /// Erases a page of a channel's notifications that have been final for `keep`. Returns whether there may be more.
     /// Any number of processes may call it at once.
     pub async fn erase_expired_content(

@@ -7,6 +7,8 @@ pub mod expiry;
 pub mod health;
 pub mod missing_template;
 pub mod orphans;
+pub mod outboxes;
+pub mod pending;
 pub mod processes;
 pub mod unlisted;
 pub mod waiting;

@@ -14,7 +14,7 @@ use crate::ledger::{Ledger, LedgerError, seconds};
 pub const PROCESS_RETENTION: Duration = Duration::from_secs(3600);
 
 /// A process without a heartbeat for this long, three heartbeat intervals, has ended.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Identifies a process, including across restarts on the same host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ impl ProcessId {
     }
 
     /// The token prefix as SQL sees it: `left(token::text, 13)`.
-    fn text(self) -> String {
+    pub(super) fn text(self) -> String {
         let text = self.token().to_string();
         text.chars().take(13).collect()
     }

@@ -219,7 +219,7 @@ async fn budget_delay(
     let (Some((_, budget)), Phase::Queued, Some(due)) = (budget, row.phase, row.due_at) else {
         return Ok(None);
     };
-    let usage = ledger.budget_usage(&row.channel, *budget).await?;
+    let usage = ledger.budget_usages(&[(&row.channel, *budget)]).await?[0];
     Ok((usage.is_exhausted && due < usage.resets_at).then_some(usage.resets_at))
 }
 

@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
-use super::StatusSnapshot;
+use super::{StatusSnapshot, outboxes};
 use crate::domain::capability::ReceiptSupport;
 use crate::domain::health::backlog::Progress;
 use crate::domain::health::rates::{self, RateFinding, Sample};
@@ -23,6 +23,8 @@ pub(crate) struct HealthFinding {
     pub channel: Option<String>,
     pub provider: Option<String>,
     pub country: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outbox: Option<String>,
     /// The affected messages, out of `total`.
     pub count: u64,
     pub total: u64,
@@ -36,13 +38,18 @@ pub(crate) struct HealthFinding {
 }
 
 impl HealthFinding {
-    fn new(code: FindingCode, level: Level, [headline, details, command]: [String; 3]) -> Self {
+    pub(super) fn new(
+        code: FindingCode,
+        level: Level,
+        [headline, details, command]: [String; 3],
+    ) -> Self {
         Self {
             code,
             level,
             channel: None,
             provider: None,
             country: None,
+            outbox: None,
             count: 0,
             total: 0,
             since: None,
@@ -57,6 +64,9 @@ impl HealthFinding {
 const fn runbook(code: FindingCode) -> &'static str {
     match code {
         FindingCode::Undelivered => "runbook.md#task-messages-are-not-being-delivered",
+        FindingCode::OutboxUnreadable | FindingCode::OutboxDelayed => {
+            "runbook.md#task-an-outbox-is-not-relayed"
+        }
         FindingCode::Refusals => "runbook.md#task-most-messages-are-refused",
         FindingCode::Budget => "runbook.md#task-a-budget-is-running-out",
         FindingCode::BacklogExpiring => "runbook.md#task-a-backlog-will-expire",
@@ -97,6 +107,7 @@ impl StatusSnapshot {
                 found.map(|(code, level, run)| reconciliation(code, level, provider, run, now)),
             );
         }
+        all.extend(self.health.outboxes.iter().filter_map(outboxes::finding));
         let stale = (self.health.counted_until).filter(|at| now - *at > STATS_STALE_AFTER);
         all.extend(stale.map(|at| stale_stats(at, now)));
         all.sort_by_key(|one| (one.level, one.code));

@@ -5,6 +5,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use super::StatusSnapshot;
 use super::outages::Outages;
 use crate::domain::health::backlog::{EXPIRY_HORIZON, Progress, WaitingMessages};
+use crate::domain::health::outbox::OutboxStatus;
 use crate::domain::health::rates::Cohort;
 use crate::domain::health::runs::ReconciliationHistory;
 use crate::domain::quota::Quota;
@@ -27,6 +28,7 @@ pub(crate) struct HealthData {
     contradictions: Vec<Reconciliation>,
     unresolved: Vec<Reconciliation>,
     pub budgets: Vec<(String, Quota, BudgetUsage)>,
+    pub outboxes: Vec<OutboxStatus>,
 }
 
 impl HealthData {
@@ -37,13 +39,12 @@ impl HealthData {
         let recent = ledger.cohorts(&names.channels, &names.providers).await?;
         let mut reconciliations = ledger.last_reconciliations().await?;
         reconciliations.retain(|run| names.providers.contains(&run.provider));
-        let mut budgets = Vec::new();
-        for (channel, budget) in &names.budgets {
-            let usage = ledger.budget_usage(channel, *budget).await?;
-            budgets.push((channel.clone(), *budget, usage));
-        }
+        let usages = ledger.budget_usages(&names.budgets).await?;
+        let budgets = names.budgets.iter().zip(usages);
+        let budgets = budgets.map(|((channel, budget), usage)| (channel.clone(), *budget, usage));
         Ok(Self {
-            budgets,
+            budgets: budgets.collect(),
+            outboxes: ledger.outbox_statuses(&names.outboxes).await?,
             now: Some(recent.now),
             cohorts: recent.cohorts,
             counted_until: recent.counted_until,

@@ -5,6 +5,7 @@
 pub(crate) mod findings;
 pub(crate) mod health;
 pub(crate) mod outages;
+mod outboxes;
 pub mod queues;
 
 use std::time::Duration;

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, TimeDelta, Utc};
 use prometheus_client::registry::Registry;
 
-use super::{ByFinding, ByProvider, ByProviderResult, ByRouteResult, LabelValue, SnapshotGauge};
+use super::{
+    ByFinding, ByOutbox, ByProvider, ByProviderResult, ByRouteResult, LabelValue, SnapshotGauge,
+};
+use crate::domain::health::outbox::OutboxStatus;
 use crate::domain::health::rates::Cohort;
 use crate::domain::health::{FindingCode, Level};
 use crate::domain::reconciliation::Reconciliation;
@@ -13,8 +16,8 @@ use crate::domain::reconciliation::Reconciliation;
 /// The period that `recent_messages` covers.
 const RECENT: TimeDelta = TimeDelta::hours(1);
 
-/// A finding's code and level, and its channel, provider and country.
-pub type FindingLabels<'a> = (FindingCode, Level, [Option<&'a str>; 3]);
+/// A finding's code and level, and its channel, provider, country and outbox.
+pub type FindingLabels<'a> = (FindingCode, Level, [Option<&'a str>; 4]);
 
 /// Gauges for the findings of the health rules, and for the data behind them.
 #[derive(Debug, Default)]
@@ -23,6 +26,8 @@ pub struct HealthMetrics {
     recent: SnapshotGauge<ByRouteResult>,
     reconciled: SnapshotGauge<ByProviderResult>,
     reconciled_at: SnapshotGauge<ByProvider>,
+    outbox_rows: SnapshotGauge<ByOutbox>,
+    outbox_oldest: SnapshotGauge<ByOutbox, f64>,
 }
 
 impl HealthMetrics {
@@ -47,6 +52,16 @@ impl HealthMetrics {
             "Unix time at which the last reconciliation of a provider's log finished",
             self.reconciled_at.clone(),
         );
+        r.register(
+            "outbox_waiting_rows",
+            "Rows that wait in an outbox, counted up to 100,000; absent while it cannot be read",
+            self.outbox_rows.clone(),
+        );
+        r.register(
+            "outbox_oldest_row_seconds",
+            "Age of the oldest row that waits in an outbox; absent while it cannot be read",
+            self.outbox_oldest.clone(),
+        );
     }
 
     /// Removes all series, because the ledger cannot be read.
@@ -55,6 +70,7 @@ impl HealthMetrics {
         self.recent.clear();
         self.reconciled.clear();
         self.reconciled_at.clear();
+        self.set_outboxes(&[]);
     }
 
     /// Replaces the findings. Each code and level also has a series without further labels, so that a healthy system
@@ -63,18 +79,20 @@ impl HealthMetrics {
         let mut series = BTreeMap::new();
         for code in FindingCode::ALL {
             for level in [Level::Critical, Level::Warning] {
-                series.insert((code, level, [None; 3]), 0);
+                series.insert((code, level, [None; 4]), 0);
             }
         }
         series.extend(findings.map(|labels| (labels, 1)));
         let series = series.into_iter().map(|((code, level, scope), value)| {
-            let [channel, provider, country] = scope.map(|name| label(name.unwrap_or_default()));
+            let [channel, provider, country, outbox] =
+                scope.map(|name| label(name.unwrap_or_default()));
             let labels = ByFinding {
                 code: code.as_str().into(),
                 level: level.as_str().into(),
                 channel,
                 provider,
                 country,
+                outbox,
             };
             (labels, value)
         });
@@ -110,6 +128,20 @@ impl HealthMetrics {
                 (labels, count.cast_signed())
             });
         self.recent.replace(series);
+    }
+
+    /// Replaces the backlogs of the outboxes.
+    pub fn set_outboxes(&self, outboxes: &[OutboxStatus]) {
+        let backlogs = || {
+            outboxes.iter().filter_map(|status| {
+                let outbox = label(&status.name);
+                Some((ByOutbox { outbox }, status.waiting()?))
+            })
+        };
+        let counts = backlogs().map(|(outbox, rows)| (outbox, rows.count.cast_signed()));
+        self.outbox_rows.replace(counts);
+        let ages = backlogs().map(|(outbox, rows)| (outbox, rows.oldest.as_secs_f64()));
+        self.outbox_oldest.replace(ages);
     }
 
     /// Replaces the results of the last reconciliations.

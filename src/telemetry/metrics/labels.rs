@@ -76,6 +76,8 @@ labels! {
     ByPhase { phase }
     /// An event destination.
     ByDestination { destination }
+    /// One outbox.
+    ByOutbox { outbox }
     /// One provider.
     ByProvider { provider }
     /// The send or log API of one provider.
@@ -91,7 +93,7 @@ labels! {
     /// A channel, one of its providers, and a result.
     ByRouteResult { channel, provider, result }
     /// A health finding. Labels that do not apply are empty.
-    ByFinding { code, level, channel, provider, country }
+    ByFinding { code, level, channel, provider, country, outbox }
     /// Rows in doubt.
     ByDoubt { channel, phase, cause }
 }

@@ -18,7 +18,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
 pub use labels::{
-    ByApi, ByChannel, ByDestination, ByDoubt, ByFinding, ByOpen, ByPhase, ByProvider,
+    ByApi, ByChannel, ByDestination, ByDoubt, ByFinding, ByOpen, ByOutbox, ByPhase, ByProvider,
     ByProviderCause, ByProviderReason, ByProviderResult, ByReason, ByResult, ByRouteResult,
     LabelValue, channel, result,
 };
@@ -115,6 +115,10 @@ metrics! {
         "Responses that match no rule in the configuration; their messages are not sent again";
     pub consumer_attached: Family<ByChannel, Gauge> => "consumer_attached",
         "1 while the channel's queue is consumed, or intentionally paused (see channel_paused)";
+    pub outbox_rows_read: Family<ByOutbox, Counter> => "outbox_rows_read",
+        "Rows that this process has read from an outbox";
+    pub outbox_errors: Family<ByOutbox, Counter> => "outbox_errors",
+        "Failed attempts to read or inspect an outbox";
     pub dead_letters: SnapshotGauge<ByChannel> => "dead_letters",
         "Messages in the channel's dead-letter queue; every worker reports the same queue";
     pub channel_paused: Family<ByChannel, Gauge> => "channel_paused",

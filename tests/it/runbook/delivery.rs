@@ -133,6 +133,21 @@ pub async fn no_process_collects(system: &System) {
     change(&system.ledger, stopped).await;
 }
 
+pub async fn the_outbox_table_is_missing(system: &mut System) {
+    let url = &system.world.database.url;
+    let outbox = format!("[outbox.shop]\nurl = \"{url}\"\n[channels.sms]\n");
+    edit_config(system, "\n[channels.sms]\n", &format!("\n{outbox}"));
+    let (world, config) = (&system.world, &system.config);
+    let relay = world.spawn(config, &["--role", "outbox"]);
+    wait_until("the relay reports its error", async || {
+        let list = world.nuncio(config, &["list", "--stuck"]).await;
+        list.stdout.contains("cannot be read").then_some(())
+    })
+    .await;
+    system.workers.push(relay);
+    system.codes = vec![("check", 1)];
+}
+
 fn undelivered(rule: &str) -> FaultPlan {
     FaultPlan {
         undelivered: vec![rule.parse().expect("a valid rule")],

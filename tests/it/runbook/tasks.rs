@@ -67,6 +67,7 @@ pub async fn prepare(task: &str, system: &mut System) {
         delivery::BILL => delivery::another_application_shares_the_account(system).await,
         delivery::RECEIPTS => delivery::receipts_were_lost_for_an_hour(system).await,
         "bounces or complaints are high" => delivery::a_list_bounces(system).await,
+        "an outbox is not relayed" => delivery::the_outbox_table_is_missing(system).await,
         "a budget is running out" => delivery::the_budget_is_nearly_used(system).await,
         "a backlog will expire" => delivery::codes_wait_on_a_paused_channel(system).await,
         "continuous reconciliation is failing" => delivery::no_resolver_reconciles(system).await,

@@ -1,0 +1,53 @@
+//! Idle channels run no statements of their own.
+
+use nuncio::domain::phase::Phase::Sent;
+use nuncio::domain::policy::Policy::AtMostOnce;
+
+use crate::harness::{Channel, Gives, World, body, wait_until};
+
+const CHANNELS: i64 = 10;
+
+/// Statement triggers fire even if no row is affected.
+const RECORD_STATEMENTS: &str = "
+    create table statement_log (name text);
+    create function log_statement() returns trigger language plpgsql
+        as 'begin insert into statement_log values (tg_table_name); return null; end';
+    create trigger log after update on entry execute function log_statement();
+    create trigger log after insert on content_expiry execute function log_statement();
+    create trigger log after update on heartbeat execute function log_statement();";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_channels_share_one_poll_that_finds_a_due_row() {
+    let world = World::new().await;
+    let pool = &world.database.pool;
+    let channels = (0..CHANNELS).map(|n| {
+        Channel::new(&format!("sms-{n}"), AtMostOnce, Gives::Nothing).line("keep_content = \"1h\"")
+    });
+    let config = channels.fold(world.config(), |config, channel| config.channel(channel));
+    sqlx::raw_sql(RECORD_STATEMENTS)
+        .execute(pool)
+        .await
+        .unwrap();
+    let worker = world.start_as(&config, "worker").await;
+    let count = async |table: &str| -> i64 {
+        let count = sqlx::query_scalar("select count(*) from statement_log where name = $1");
+        count.bind(table).fetch_one(pool).await.unwrap()
+    };
+    wait_until("the worker has idled for a while", async || {
+        (count("heartbeat").await >= 4).then_some(())
+    })
+    .await;
+    // Each channel makes two claims at its start.
+    let claims = count("entry").await;
+    assert!(claims <= 3 * CHANNELS, "{claims}");
+    assert_eq!(count("content_expiry").await, 0);
+
+    let mut message = body("sms-7", "later");
+    message["send_at"] = "2126-02-01T09:00:00Z".into();
+    world.publisher(&config).await.json("sms-7", &message).await;
+    world.row_when("stored", "sms-7", "later", |_| true).await;
+    let due = sqlx::query("update entry set due_at = now()");
+    due.execute(pool).await.unwrap();
+    assert_eq!(world.rest(1).await[0].phase, Sent);
+    worker.stop().await;
+}
