@@ -7,17 +7,26 @@
 #
 #   sed -i 's|runbook\.md#|https://git.example.com/nuncio/runbook.md#|' alerts.yaml
 #
-# Every process reports the same ledger gauges, so the rules take one value per job. An operator's pause raises no alert,
-# except a ticket if waiting messages will expire.
+# An installation is identified by the labels cluster, namespace and job, any of which may be absent. Alerts carry no other
+# target labels. Add those that tell your installations apart, or that you route by:
+#
+#   sed -i 's|(cluster, |(env, cluster, |g' alerts.yaml
+#
+# Every process reports the same ledger gauges, so the rules take one value per installation. An operator's pause raises no
+# alert, except a ticket if waiting messages will expire.
 
 groups:
   - name: nuncio
     rules:
       # ---- messages are not being sent -----------------------------------------------------------
 
-      # Replacing the only worker takes less than 5 minutes.
+      # Replacing the only worker takes less than 5 minutes. An installation is missed for a day, so silence this when you
+      # remove one of several.
       - alert: NuncioGone
-        expr: absent(nuncio_consumer_attached)
+        expr: |
+          count by (cluster, namespace, job) (count_over_time(nuncio_consumer_attached[1d]))
+          unless count by (cluster, namespace, job) (nuncio_consumer_attached)
+          or on () absent(nuncio_consumer_attached)
         for: 5m
         labels: { severity: page }
         annotations:
@@ -26,7 +35,7 @@ groups:
 
       # A worker resubscribes within seconds, and restarts within a minute.
       - alert: NuncioQueueNotRead
-        expr: max without (instance, pod) (nuncio_consumer_attached) == 0
+        expr: max by (cluster, namespace, job, channel) (nuncio_consumer_attached) == 0
         for: 2m
         labels: { severity: page }
         annotations:
@@ -35,17 +44,26 @@ groups:
 
       # Workers retry every second, and a failover takes less than 5 minutes.
       - alert: NuncioDatabaseAway
-        expr: max without (instance, pod) (nuncio_ledger_ready) == 0
+        expr: max by (cluster, namespace, job) (nuncio_ledger_ready) == 0
         for: 5m
         labels: { severity: page }
         annotations:
           summary: No nuncio process can write to the database, so nothing is being sent
           runbook_url: runbook.md#task-the-database-is-unreachable
 
+      # A failover of the application's database takes less than 5 minutes. A warning if some rows are still relayed.
+      - alert: NuncioOutboxNotRelayed
+        expr: max by (cluster, namespace, job, level, outbox) (nuncio_health_finding{code=~"outbox_unreadable|outbox_delayed"}) > 0
+        for: 5m
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "Outbox {{ $labels.outbox }} is unreadable or delayed; its messages are waiting in the application's database"
+          runbook_url: runbook.md#task-an-outbox-is-not-relayed
+
       # A deployment starts a process once, and each crash leaves notifications in doubt. Kubernetes soon backs off to 5
       # minutes between starts. A process that exits before it is scraped is not counted.
       - alert: NuncioWorkerDies
-        expr: changes(nuncio_start_timestamp_seconds[1h]) > 3
+        expr: max by (cluster, namespace, job, instance, pod) (changes(nuncio_start_timestamp_seconds[1h])) > 3
         labels: { severity: page }
         annotations:
           summary: "The process at {{ $labels.instance }} is crash-looping: {{ $value }} starts in an hour"
@@ -55,8 +73,8 @@ groups:
       # count as stopped during a probe. A provider that is only throttling recovers by itself.
       - alert: NuncioChannelStopped
         expr: |
-          max without (instance, pod) (max_over_time(nuncio_channel_stopped[2m])) == 1
-          unless on (job, channel) (nuncio_channel_paused_by_hand == 1)
+          max by (cluster, namespace, job, channel) (max_over_time(nuncio_channel_stopped[2m])) == 1
+          unless on (cluster, namespace, job, channel) (nuncio_channel_paused_by_hand == 1)
         for: 3m
         labels: { severity: page }
         annotations:
@@ -67,12 +85,12 @@ groups:
       # a rejected sender, a producer bug or a changed template. The health finding also sees a single country.
       - alert: NuncioMostRefused
         expr: |
-          sum without (instance, pod, result) (increase(nuncio_outcomes_total{result=~"refused|no_form"}[15m])) > 20
+          sum by (cluster, namespace, job, channel) (increase(nuncio_outcomes_total{result=~"refused|no_form"}[15m])) > 20
           and
-          sum without (instance, pod, result) (increase(nuncio_outcomes_total{result=~"refused|no_form"}[15m]))
-            > 0.5 * sum without (instance, pod, result) (increase(nuncio_outcomes_total[15m]))
+          sum by (cluster, namespace, job, channel) (increase(nuncio_outcomes_total{result=~"refused|no_form"}[15m]))
+            > 0.5 * sum by (cluster, namespace, job, channel) (increase(nuncio_outcomes_total[15m]))
           or
-          max without (instance, pod, code, level, provider, country) (nuncio_health_finding{code="refusals"}) > 0
+          max by (cluster, namespace, job, channel) (nuncio_health_finding{code="refusals"}) > 0
         for: 2m
         labels: { severity: page }
         annotations:
@@ -82,10 +100,10 @@ groups:
       # The same thresholds, at intake.
       - alert: NuncioMostQuarantined
         expr: |
-          sum without (instance, pod, reason) (increase(nuncio_quarantined_total[15m])) > 20
+          sum by (cluster, namespace, job) (increase(nuncio_quarantined_total[15m])) > 20
           and
-          sum without (instance, pod, reason) (increase(nuncio_quarantined_total[15m]))
-            > 0.5 * sum without (instance, pod, channel) (increase(nuncio_received_total[15m]))
+          sum by (cluster, namespace, job) (increase(nuncio_quarantined_total[15m]))
+            > 0.5 * sum by (cluster, namespace, job) (increase(nuncio_received_total[15m]))
         for: 2m
         labels: { severity: page }
         annotations:
@@ -97,7 +115,8 @@ groups:
       # A crash leaves at most the channel's concurrency in doubt, 64 by default. More suggests an ongoing cause.
       - alert: NuncioManyParked
         expr: |
-          sum without (phase, cause) (max without (instance, pod) (nuncio_in_doubt_rows{phase="parked"})) > 64
+          sum by (cluster, namespace, job, channel) (
+            max by (cluster, namespace, job, channel, cause) (nuncio_in_doubt_rows{phase="parked"})) > 64
         for: 1m
         labels: { severity: page }
         annotations:
@@ -107,9 +126,9 @@ groups:
       # The resolver polls every 5 seconds.
       - alert: NuncioResolverStandsStill
         expr: |
-          max without (instance, pod) (nuncio_stale_rows) > 0
-          and on (job)
-          time() - max without (instance, pod) (nuncio_resolver_last_success_timestamp_seconds) > 300
+          max by (cluster, namespace, job) (nuncio_stale_rows) > 0
+          and on (cluster, namespace, job)
+          time() - max by (cluster, namespace, job) (nuncio_resolver_last_success_timestamp_seconds) > 300
         for: 5m
         labels: { severity: page }
         annotations:
@@ -121,10 +140,10 @@ groups:
       # A few are expected on at-least-once channels. More than 10 and 1 % in half an hour annoy recipients.
       - alert: NuncioPossibleDuplicates
         expr: |
-          sum without (instance, pod) (increase(nuncio_possible_duplicates_total[30m])) > 10
+          sum by (cluster, namespace, job, channel) (increase(nuncio_possible_duplicates_total[30m])) > 10
           and
-          sum without (instance, pod) (increase(nuncio_possible_duplicates_total[30m]))
-            > 0.01 * sum without (instance, pod, result) (increase(nuncio_outcomes_total{result="accepted"}[30m]))
+          sum by (cluster, namespace, job, channel) (increase(nuncio_possible_duplicates_total[30m]))
+            > 0.01 * sum by (cluster, namespace, job, channel) (increase(nuncio_outcomes_total{result="accepted"}[30m]))
         labels: { severity: page }
         annotations:
           summary: "{{ $value | printf \"%.0f\" }} possible duplicates were sent on channel {{ $labels.channel }} in 30 minutes"
@@ -136,7 +155,7 @@ groups:
       # docs/operations/health.md. Critical findings page.
 
       - alert: NuncioUndelivered
-        expr: max without (instance, pod) (nuncio_health_finding{code="undelivered"}) > 0
+        expr: max by (cluster, namespace, job, code, level, channel, provider, country) (nuncio_health_finding{code="undelivered"}) > 0
         for: 2m
         labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
         annotations:
@@ -145,7 +164,7 @@ groups:
 
       # A warning if an operator has paused the channel.
       - alert: NuncioBacklogExpiring
-        expr: max without (instance, pod) (nuncio_health_finding{code="backlog_expiring"}) > 0
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="backlog_expiring"}) > 0
         for: 2m
         labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
         annotations:
@@ -153,7 +172,7 @@ groups:
           runbook_url: runbook.md#task-a-backlog-will-expire
 
       - alert: NuncioBudget
-        expr: max without (instance, pod) (nuncio_health_finding{code="budget"}) > 0
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="budget"}) > 0
         for: 1m
         labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
         annotations:
@@ -161,7 +180,7 @@ groups:
           runbook_url: runbook.md#task-a-budget-is-running-out
 
       - alert: NuncioReputationAtRisk
-        expr: max without (instance, pod) (nuncio_health_finding{code=~"bounces|complaints"}) > 0
+        expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code=~"bounces|complaints"}) > 0
         for: 5m
         labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
         annotations:
@@ -169,7 +188,7 @@ groups:
           runbook_url: runbook.md#task-bounces-or-complaints-are-high
 
       - alert: NuncioReceiptsStopped
-        expr: max without (instance, pod) (nuncio_health_finding{code="receipts_stopped"}) > 0
+        expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="receipts_stopped"}) > 0
         for: 5m
         labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
         annotations:
@@ -177,14 +196,14 @@ groups:
           runbook_url: runbook.md#task-receipts-were-lost
 
       - alert: NuncioBrokenGuarantee
-        expr: max without (instance, pod) (nuncio_health_finding{code="broken_guarantee"}) > 0
+        expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="broken_guarantee"}) > 0
         labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
         annotations:
           summary: "Provider {{ $labels.provider }} sent messages that the ledger has as certainly not sent"
           runbook_url: runbook.md#task-the-log-or-the-bill-differs-from-the-ledger
 
       - alert: NuncioLogDiscrepancies
-        expr: max without (instance, pod) (nuncio_health_finding{code="log_discrepancies"}) > 0
+        expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="log_discrepancies"}) > 0
         labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
         annotations:
           summary: "The log of provider {{ $labels.provider }} differs from the ledger"
@@ -192,7 +211,7 @@ groups:
 
       # The first run can take a while, and the next run repeats a failed one.
       - alert: NuncioReconciliationFailing
-        expr: max without (instance, pod) (nuncio_health_finding{code=~"reconcile_stale|reconcile_incomplete"}) > 0
+        expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code=~"reconcile_stale|reconcile_incomplete"}) > 0
         for: 30m
         labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
         annotations:
@@ -201,7 +220,7 @@ groups:
 
       # After downtime, the collector needs a few minutes to catch up.
       - alert: NuncioStatsStale
-        expr: max without (instance, pod) (nuncio_health_finding{code="stats_stale"}) > 0
+        expr: max by (cluster, namespace, job, code, level) (nuncio_health_finding{code="stats_stale"}) > 0
         for: 15m
         labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
         annotations:
@@ -212,7 +231,7 @@ groups:
 
       # The channel's other providers take over. If there are none, NuncioChannelStopped pages.
       - alert: NuncioProviderClosed
-        expr: max without (instance, pod) (nuncio_provider_closed{cause!="throttled"}) == 1
+        expr: max by (cluster, namespace, job, provider, cause) (nuncio_provider_closed{cause!="throttled"}) == 1
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -222,7 +241,8 @@ groups:
       # A receipt may still settle them within minutes.
       - alert: NuncioParked
         expr: |
-          sum without (phase, cause) (max without (instance, pod) (nuncio_in_doubt_rows{phase="parked"})) > 0
+          sum by (cluster, namespace, job, channel) (
+            max by (cluster, namespace, job, channel, cause) (nuncio_in_doubt_rows{phase="parked"})) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
@@ -233,8 +253,8 @@ groups:
       # limited log can last longer. Rows of a paused channel or provider may have to wait for the pause to end.
       - alert: NuncioDoubtLasts
         expr: |
-          max without (instance, pod) (nuncio_oldest_sending_seconds) > 7200
-          unless on (job) (nuncio_channel_paused_by_hand == 1 or nuncio_provider_paused_by_hand == 1)
+          max by (cluster, namespace, job) (nuncio_oldest_sending_seconds) > 7200
+          unless on (cluster, namespace, job) (nuncio_channel_paused_by_hand == 1 or nuncio_provider_paused_by_hand == 1)
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -242,28 +262,28 @@ groups:
           runbook_url: runbook.md#task-why-is-it-still-in-doubt
 
       - alert: NuncioAnswersWithoutRule
-        expr: sum without (instance, pod) (increase(nuncio_unread_answers_total[1h])) > 0
+        expr: sum by (cluster, namespace, job, provider) (increase(nuncio_unread_answers_total[1h])) > 0
         labels: { severity: ticket }
         annotations:
           summary: "No configured rule matches a response from provider {{ $labels.provider }}"
           runbook_url: runbook.md#task-no-rule-matches-a-response
 
       - alert: NuncioNoRequestBuilt
-        expr: sum without (instance, pod) (increase(nuncio_outcomes_total{result="no_form"}[1h])) > 0
+        expr: sum by (cluster, namespace, job, channel, result) (increase(nuncio_outcomes_total{result="no_form"}[1h])) > 0
         labels: { severity: ticket }
         annotations:
           summary: "Notifications on channel {{ $labels.channel }} lack a field that a request template needs"
           runbook_url: runbook.md#task-no-request-can-be-built-for-messages
 
       - alert: NuncioQuarantined
-        expr: sum without (instance, pod) (increase(nuncio_quarantined_total[1h])) > 0
+        expr: sum by (cluster, namespace, job, reason) (increase(nuncio_quarantined_total[1h])) > 0
         labels: { severity: ticket }
         annotations:
           summary: "Messages are being quarantined: {{ $labels.reason }}"
           runbook_url: runbook.md#task-messages-in-quarantine
 
       - alert: NuncioDeadLetters
-        expr: max without (instance, pod) (nuncio_dead_letters) > 0
+        expr: max by (cluster, namespace, job, channel) (nuncio_dead_letters) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -272,7 +292,7 @@ groups:
 
       # Opt-outs and cancellations may be lost, and at-most-once channels park their backlog.
       - alert: NuncioLedgerGap
-        expr: max without (instance, pod) (nuncio_ledger_recent_gaps) > 0
+        expr: max by (cluster, namespace, job) (nuncio_ledger_recent_gaps) > 0
         labels: { severity: page }
         annotations:
           summary: "The database was restored or failed over, and may have lost writes"
@@ -280,7 +300,7 @@ groups:
 
       - alert: NuncioReceiptsContradict
         expr: |
-          sum without (instance, pod) (
+          sum by (cluster, namespace, job, provider, result) (
             increase(nuncio_receipts_total{result=~"contradicts|corrected|sent_twice"}[1h])) > 0
         labels: { severity: ticket }
         annotations:
@@ -289,7 +309,7 @@ groups:
 
       # Scanners occasionally hit every public URL.
       - alert: NuncioReceiptsRefused
-        expr: sum without (instance, pod) (increase(nuncio_receipts_refused_total[1h])) > 10
+        expr: sum by (cluster, namespace, job, provider, reason) (increase(nuncio_receipts_refused_total[1h])) > 10
         labels: { severity: ticket }
         annotations:
           summary: "Receipts for provider {{ $labels.provider }} are being rejected: {{ $labels.reason }}"
@@ -297,7 +317,7 @@ groups:
 
       # A healthy destination gets events within half a minute.
       - alert: NuncioEventsWait
-        expr: max without (instance, pod) (nuncio_oldest_event_seconds) > 600
+        expr: max by (cluster, namespace, job, destination) (nuncio_oldest_event_seconds) > 600
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -307,8 +327,8 @@ groups:
       # Processes may have different channels. One that another process serves is not orphaned.
       - alert: NuncioLeftBehind
         expr: |
-          max without (instance, pod, phase) (nuncio_orphaned_rows) > 0
-          unless on (job, channel) nuncio_consumer_attached
+          max by (cluster, namespace, job, channel) (nuncio_orphaned_rows) > 0
+          unless on (cluster, namespace, job, channel) nuncio_consumer_attached
         for: 15m
         labels: { severity: ticket }
         annotations:

@@ -319,3 +319,63 @@ tests:
           - { labels: '{alertname="NuncioReputationAtRisk",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioStatsStale",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioUndelivered",severity="ticket"}', value: 1 }
+
+  - name: an outbox cannot be read
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="outbox_unreadable",level="critical",outbox="shop"}', values: "1x9 stale" }
+      - { series: 'nuncio_health_finding{job="n",instance="b",code="outbox_unreadable",level="critical",outbox="shop"}', values: "1x9 stale" }
+      # It is repaired, and its backlog takes a while.
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="outbox_delayed",level="critical",outbox="shop"}', values: "_x10 1x3 stale" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="outbox_unreadable",level="warning",outbox="billing"}', values: "1x20" }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 4m }
+      - expr: 'count by (alertname, outbox, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="NuncioOutboxNotRelayed",outbox="billing",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioOutboxNotRelayed",outbox="shop",severity="page"}', value: 1 }
+      - { expr: 'ALERTS{outbox="shop"}', eval_time: 16m }
+
+  - name: a paused, healthy installation silences nothing in another namespace
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="pods",namespace="prod",instance="p",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_channel_stopped{job="pods",namespace="prod",instance="p",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_oldest_sending_seconds{job="pods",namespace="prod",instance="p"}', values: "8000x20" }
+      - { series: 'nuncio_stale_rows{job="pods",namespace="prod",instance="p"}', values: "3x20" }
+      - { series: 'nuncio_resolver_last_success_timestamp_seconds{job="pods",namespace="prod",instance="p"}', values: "0x20" }
+      - { series: 'nuncio_orphaned_rows{job="pods",namespace="prod",instance="p",channel="mail",phase="queued"}', values: "5x20" }
+      - { series: 'nuncio_consumer_attached{job="pods",namespace="staging",instance="s",channel="mail"}', values: "1x20" }
+      - { series: 'nuncio_channel_paused_by_hand{job="pods",namespace="staging",instance="s",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_provider_paused_by_hand{job="pods",namespace="staging",instance="s",provider="gateway"}', values: "1x20" }
+      - { series: 'nuncio_stale_rows{job="pods",namespace="staging",instance="s"}', values: "3x20" }
+      - { series: 'nuncio_resolver_last_success_timestamp_seconds{job="pods",namespace="staging",instance="s"}', values: "0+60x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, namespace) (ALERTS{alertstate="firing"})'
+        eval_time: 18m
+        exp_samples:
+          - { labels: '{alertname="NuncioChannelStopped",namespace="prod"}', value: 1 }
+          - { labels: '{alertname="NuncioDoubtLasts",namespace="prod"}', value: 1 }
+          - { labels: '{alertname="NuncioLeftBehind",namespace="prod"}', value: 1 }
+          - { labels: '{alertname="NuncioResolverStandsStill",namespace="prod"}', value: 1 }
+
+  - name: the workers of one of two installations are gone
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="pods",namespace="prod",instance="p",channel="sms"}', values: "1 1 stale" }
+      - { series: 'nuncio_consumer_attached{job="pods",namespace="staging",instance="s",channel="sms"}', values: "1x10" }
+    promql_expr_test:
+      - expr: 'count by (alertname, namespace) (ALERTS{alertstate="firing"})'
+        eval_time: 8m
+        exp_samples: [{ labels: '{alertname="NuncioGone",namespace="prod"}', value: 1 }]
+
+  - name: no worker was ever scraped
+    interval: 1m
+    input_series:
+      - { series: 'up{job="n",instance="a"}', values: "0x10" }
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 8m
+        exp_samples: [{ labels: '{alertname="NuncioGone"}', value: 1 }]

@@ -2,6 +2,7 @@
 
 pub mod health;
 mod image;
+mod installations;
 mod named;
 mod prometheus;
 mod served;

@@ -17,7 +17,15 @@ use crate::ledger;
 use crate::ops::harness::{Harness, notification};
 
 /// Labels that Prometheus adds to what it scrapes, or to an alert.
-const OF_PROMETHEUS: [&str; 5] = ["job", "instance", "pod", "alertname", "severity"];
+const OF_PROMETHEUS: [&str; 7] = [
+    "cluster",
+    "namespace",
+    "job",
+    "instance",
+    "pod",
+    "alertname",
+    "severity",
+];
 
 /// A configuration with which there is something of everything to count.
 fn config(world: &World) -> Config {
@@ -33,6 +41,8 @@ fn config(world: &World) -> Config {
         world.sandbox.address,
         "bm90IGEgc2VjcmV0IGF0IGFsbCwgZm9yIHRlc3Rz"
     );
+    let url = &world.database.url;
+    config.end += &format!("[intake]\nlisten = \"127.0.0.1:0\"\n[outbox.shop]\nurl = \"{url}\"\n");
     config
 }
 
@@ -87,7 +97,10 @@ async fn every_metric_that_rules_dashboard_and_runbook_name_is_served_with_its_l
     let world = World::new().await;
     let config = config(&world);
     spoil(&world).await;
-    let mut worker = world.start_as(&config, "worker,resolver,events").await;
+    let install = ["outbox", "install", "--apply", "shop"];
+    assert_eq!(world.nuncio(&config, &install).await.code, Some(0));
+    let roles = "worker,resolver,events,intake,outbox";
+    let mut worker = world.start_as(&config, roles).await;
     let prometheus = Prometheus::scraping(worker.address().await).await;
 
     let dashboard: Value = serde_json::from_str(DASHBOARD).expect("JSON");
@@ -106,6 +119,8 @@ async fn every_metric_that_rules_dashboard_and_runbook_name_is_served_with_its_l
     for (query, _) in &queries {
         let query = query
             .replace("$__rate_interval", "1m")
+            .replace("$cluster", ".*")
+            .replace("$namespace", ".*")
             .replace("$job", ".*");
         // At rest a worker has nothing above a limit.
         let without_limit = query.trim_end_matches(" > 0");
