@@ -36,7 +36,7 @@ fn labels(inner: &str) -> Vec<(String, Vec<String>)> {
 
 /// Labels that an expression groups or joins by, or that a text repeats.
 pub fn labels_used(text: &str) -> Vec<String> {
-    let lists = Regex::new(r"\b(?:by|on) \(([^)]*)\)").expect("a pattern");
+    let lists = Regex::new(r"\b(?:by|on) \(([^)]+)\)").expect("a pattern");
     let repeated = Regex::new(r"\{\{ ?(?:\$labels\.)?([a-z_]+) ?\}\}").expect("a pattern");
     let lists = lists.captures_iter(text).map(|found| found[1].to_owned());
     let repeated = repeated

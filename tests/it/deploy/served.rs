@@ -43,6 +43,8 @@ fn config(world: &World) -> Config {
     );
     let url = &world.database.url;
     config.end += &format!("[intake]\nlisten = \"127.0.0.1:0\"\n[outbox.shop]\nurl = \"{url}\"\n");
+    // Not installed, so it has a finding.
+    config.end += &format!("[outbox.billing]\nurl = \"{url}\"\nschema = \"billing\"\n");
     config
 }
 
