@@ -1,55 +1,56 @@
--- Fills an empty ledger as intake and settling would have: :settled at rest, accepted within 30 days; a tenth of that
--- waits for tomorrow; and 50,000 in doubt since tonight.
+-- Fills an empty ledger as workers would have: :settled final rows accepted within 30 days, :scheduled rows for
+-- tomorrow, and :in_doubt rows from the last four hours. Also works on the schema of 0d731e0, for scripts/bench.
 \set ON_ERROR_STOP on
 set synchronous_commit = off;
 set work_mem = '256MB';
 set maintenance_work_mem = '1GB';
--- No foreign key is looked up a million times, and no event is noted.
+set jit = off;
+-- Disables triggers, including those of foreign keys and events.
 set session_replication_role = replica;
 
--- Indexes are built at the end, from what is here.
+-- Indexes and constraints are dropped now, and created again at the end.
 create temp table later as
     select format('alter table %s add constraint %I %s', conrelid::regclass, conname, pg_get_constraintdef(oid)) as statement,
         format('alter table %s drop constraint %I', conrelid::regclass, conname) as without,
         contype = 'f' as refers
-    from pg_constraint where confrelid = 'entry'::regclass or (conrelid = 'entry'::regclass and contype = 'p')
+    from pg_constraint where confrelid = 'entry'::regclass or (conrelid = 'entry'::regclass and (contype = 'p' or not convalidated))
     union all
     select pg_get_indexdef(indexrelid), format('drop index %s', indexrelid::regclass), false
     from pg_index where indrelid in ('entry'::regclass, 'acceptance'::regclass) and not indisprimary;
 select without from later order by refers desc \gexec
 
--- What is different about each; i is the order in which they came.
+-- What differs between rows. i is the order of arrival.
 create unlogged table made as
 select i, i / 100 as batch, of.kind, of.channel, of.key, of.person, h.hash,
     -- As domain::identity::notification_id.
-    (substr(h.hash, 1, 12) || '8' || substr(h.hash, 14, 3) || translate(substr(h.hash, 17, 1), '01234567cdef', '89ab89ab89ab')
-        || substr(h.hash, 18, 11) || '0001')::uuid as id,
+    encode(set_byte(set_byte(substr(h.hash, 1, 14), 6, get_byte(h.hash, 6) & 15 | 128), 8, get_byte(h.hash, 8) & 63 | 128)
+        || '\x0001', 'hex')::uuid as id,
     case of.kind
         -- Within a quarter of an hour, as campaigns come.
         when 'later' then now() - interval '2 days' + interval '1 ms' * (i - :settled)
         when 'doubt' then now() - interval '4 hours' * (i % 50000) / 50000
         else now() - interval '1 minute' - interval '30 days' * (:settled - i) / :settled end as at
-from generate_series(0, :settled + :settled / 10 + 50000 - 1) i
+from generate_series(0, :settled + :scheduled + :in_doubt - 1) i
 cross join lateral (select
-    case when i >= :settled + :settled / 10 then 'doubt' when i >= :settled then 'later'
+    case when i >= :settled + :scheduled then 'doubt' when i >= :settled then 'later'
         when i % 200 <> 7 then 'accepted' else 'other' end as kind,
     case when i % 10 < 3 then 'sms-otp' else 'sms' end as channel,
     's-' || i as key,
     -- Everybody gets some ten.
-    hashint8(i)::bigint & 1048575 as person) of
-cross join lateral (select encode(sha256(int8send(octet_length(of.channel)) || of.channel::bytea
-    || int8send(octet_length(of.key)) || of.key::bytea), 'hex') as hash offset 0) h;
+    hashint8(i)::bigint & 1048575 as person offset 0) of
+cross join lateral (select sha256(int8send(octet_length(of.channel)) || convert_to(of.channel, 'UTF8')
+    || int8send(octet_length(of.key)) || convert_to(of.key, 'UTF8')) as hash offset 0) h;
 
 insert into entry (id, channel, key, recipient, content, stream, seq, send_at, accepted_at, phase, attempt, sends, provider,
     request_hash, owner, due_at, first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation, checks,
     settled_by, settled_at, parked_at, last_text, delivery, delivery_at)
 select id, channel, key, '+4477' || lpad(person::text, 8, '0'),
     convert_to(format('{"text":"Order %s is on its way to you. Follow it at https://shop.example/%s","metadata":{"campaign":"%s"}}',
-        i, left(hash, 12), case when kind = 'later' then 'spring' else 'none' || i % 100 end), 'UTF8'),
+        i, encode(substr(hash, 1, 6), 'hex'), case when kind = 'later' then 'spring' else 'none' || i % 100 end), 'UTF8'),
     case when i % 10 = 0 then 'order-' || i / 50 end, case when i % 10 = 0 then i end,
     case when kind = 'later' then now() + interval '18 hours' + interval '12 hours' * (i % 100000) / 100000 end,
     at, phase, tried, tried, 'gateway',
-    case when tried > 0 then decode(hash, 'hex') end,
+    case when tried > 0 then hash end,
     case when tried > 0 then md5('batch ' || batch)::uuid end,
     case when kind = 'later' then now() + interval '18 hours' + interval '12 hours' * (i % 100000) / 100000
         when phase = 'sending' and kind = 'doubt' then now() + interval '1 hour' * (i % 3600) / 3600 end,
@@ -69,21 +70,20 @@ from made
 cross join lateral (select case kind when 'accepted' then 'sending' when 'later' then 'queued'
     when 'doubt' then case when i % 5 = 2 then 'sending' else 'parked' end
     else (array['failed', 'failed', 'failed', 'failed', 'sent', 'sent', 'sent', 'expired', 'superseded', 'suppressed',
-        'cancelled', 'unconfirmed'])[i / 200 % 12 + 1] end::phase as phase) p
+        'cancelled', 'unconfirmed'])[i / 200 % 12 + 1] end::phase as phase offset 0) p
 cross join lateral (select (kind <> 'later' and phase not in ('expired', 'superseded', 'suppressed', 'cancelled'))::int as tried,
-    kind = 'doubt' or phase = 'unconfirmed' as is_doubtful) t
-;
+    kind = 'doubt' or phase = 'unconfirmed' as is_doubtful offset 0) t;
 
 insert into acceptance (token, at, ids, provider_ids)
-select md5('batch ' || batch)::uuid, max(at) + interval '1 second', array_agg(id), array_agg(left(hash, 24))
+select md5('batch ' || batch)::uuid, max(at) + interval '1 second', array_agg(id), array_agg(encode(substr(hash, 1, 12), 'hex'))
 from made where kind = 'accepted' group by batch order by batch;
 
 insert into history (notification_id, at, attempt, actor, event, detail)
 select id, at + interval '10 seconds' * line, 1, (array['worker', 'resolver', 'anna'])[line],
     (array['outcome', 'look-up', 'person'])[line], (array['no complete response within the request timeout',
     'the provider''s log does not have it yet', 'content shown to anna'])[line]
-from made cross join generate_series(1, 3) line
-where kind in ('doubt', 'other') and (line < 3 or i % 1000 = 7)
+from (select * from made where kind in ('doubt', 'other') offset 0) eventful cross join generate_series(1, 3) line
+where line < 3 or i % 1000 = 7
 order by i, line;
 
 insert into history (notification_id, at, attempt, actor, event, detail)
