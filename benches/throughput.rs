@@ -1,7 +1,7 @@
-//! How fast nuncio is, beside the least that any worker can do and beside the naive way.
+//! Measures nuncio against a worker without a ledger, an earlier release, or Celery and Node.
 //!
-//! Real RabbitMQ, real Postgres, every program in a process of its own. `docs/operations/benchmark.md` says
-//! what is measured and how to read it. Run it through `scripts/bench`.
+//! Every program runs in its own process, on real RabbitMQ and Postgres. Run it with `scripts/bench`;
+//! `docs/operations/benchmark.md` describes the method.
 
 #[path = "throughput/args.rs"]
 mod args;
@@ -35,6 +35,8 @@ mod speed;
 mod stub;
 #[path = "throughput/worker.rs"]
 mod worker;
+#[path = "throughput/workloads/mod.rs"]
+mod workloads;
 
 use std::process::ExitCode;
 
@@ -67,6 +69,7 @@ fn run(args: Args) -> anyhow::Result<()> {
     match args.part {
         Some(Part::Floor(line)) => runtime.block_on(floor::run(line)),
         Some(Part::Naive(line)) => runtime.block_on(naive::run(line)),
+        None if args.workloads.is_selected() => runtime.block_on(workloads::run(&args)),
         None => runtime.block_on(bench::run(&args)),
     }
 }

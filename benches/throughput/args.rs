@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-/// Measures nuncio beside the floor (consume, POST, ack; no ledger) and the naive way (a task a
-/// message, two statements a message), on the same messages, in shuffled rounds.
+use crate::workloads::WorkloadArgs;
+
+/// Compares nuncio with the floor (consume, POST, ack; no ledger) and a naive worker (one task and two statements per
+/// message), on the same messages, in shuffled rounds. --workloads and --peers run other comparisons instead.
 #[derive(Parser, Debug)]
+#[command(bin_name = "scripts/bench")]
 pub(crate) struct Args {
     /// Messages in each run, published before it.
     #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(1_000..))]
@@ -46,7 +49,7 @@ pub(crate) struct Args {
     #[arg(long)]
     pub(crate) no_naive: bool,
 
-    /// Another build of nuncio to measure beside this one: what does a change bring?
+    /// Another build of nuncio to measure. Repeatable. With --workloads, the first is the baseline.
     #[arg(long, value_name = "BINARY")]
     pub(crate) against: Vec<PathBuf>,
 
@@ -57,6 +60,9 @@ pub(crate) struct Args {
     /// What cargo passes to every benchmark.
     #[arg(long, hide = true)]
     bench: bool,
+
+    #[command(flatten)]
+    pub(crate) workloads: WorkloadArgs,
 
     #[command(subcommand)]
     pub(crate) part: Option<Part>,

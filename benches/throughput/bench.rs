@@ -33,8 +33,8 @@ pub(crate) struct Bench {
     pub(crate) postgres: Option<u32>,
     pub(crate) rabbitmq: Option<u32>,
     pub(crate) in_flight: usize,
-    amqp: String,
-    folder: Folder,
+    pub(crate) amqp: String,
+    pub(crate) folder: Folder,
 }
 
 pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
@@ -124,7 +124,7 @@ async fn many_in_flight(bench: &Bench) -> anyhow::Result<Memory> {
 }
 
 impl Bench {
-    async fn open(args: &Args) -> anyhow::Result<Self> {
+    pub(crate) async fn open(args: &Args) -> anyhow::Result<Self> {
         let variable = |name: &str| {
             std::env::var(name)
                 .with_context(|| format!("{name} is not set: use scripts/bench, which sets it"))
@@ -183,21 +183,21 @@ impl Bench {
     }
 
     /// Leaves nothing behind.
-    async fn close(&self) -> anyhow::Result<()> {
+    pub(crate) async fn close(&self) -> anyhow::Result<()> {
         self.producer.delete_all().await?;
         self.database.drop().await?;
         Ok(())
     }
 }
 
-fn shuffled(count: usize) -> Vec<usize> {
+pub(crate) fn shuffled(count: usize) -> Vec<usize> {
     let mut order: Vec<usize> = (0..count).collect();
     fastrand::shuffle(&mut order);
     order
 }
 
 /// A folder that goes away again.
-struct Folder(PathBuf);
+pub(crate) struct Folder(pub(crate) PathBuf);
 
 impl Folder {
     fn new() -> std::io::Result<Self> {

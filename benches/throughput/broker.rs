@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use lapin::options::{
     BasicConsumeOptions, BasicPublishOptions, BasicQosOptions, ConfirmSelectOptions,
-    ExchangeDeleteOptions, QueueDeleteOptions,
+    ExchangeDeleteOptions, QueueBindOptions, QueueDeclareOptions, QueueDeleteOptions,
 };
 use lapin::types::FieldTable;
 use lapin::{
@@ -94,9 +94,23 @@ impl Producer {
 
     /// Puts messages into a channel's queue and waits until the broker has them all on disk.
     pub(crate) async fn fill(&self, channel: &str, messages: u64) -> anyhow::Result<()> {
+        let bodies = (0..messages).map(|number| body(channel, number, self.in_streams));
+        self.fill_with(
+            channel,
+            bodies.map(|body| (body, BasicProperties::default())),
+        )
+        .await
+    }
+
+    /// As [`Self::fill`], with the given bodies and properties.
+    pub(crate) async fn fill_with(
+        &self,
+        channel: &str,
+        messages: impl Iterator<Item = (Vec<u8>, BasicProperties)>,
+    ) -> anyhow::Result<()> {
         let mut outstanding = Vec::with_capacity(WINDOW);
-        for number in 0..messages {
-            outstanding.push(self.publish(channel, number).await?);
+        for (body, properties) in messages {
+            outstanding.push(self.publish_body(channel, &body, properties).await?);
             if outstanding.len() == WINDOW {
                 confirmed(outstanding.drain(..)).await?;
             }
@@ -110,20 +124,53 @@ impl Producer {
         channel: &str,
         number: u64,
     ) -> lapin::Result<PublisherConfirm> {
-        let persistent = BasicProperties::default().with_delivery_mode(2);
+        let body = body(channel, number, self.in_streams);
+        self.publish_body(channel, &body, BasicProperties::default())
+            .await
+    }
+
+    async fn publish_body(
+        &self,
+        channel: &str,
+        body: &[u8],
+        properties: BasicProperties,
+    ) -> lapin::Result<PublisherConfirm> {
         self.channel
             .basic_publish(
                 EXCHANGE.into(),
                 channel.into(),
                 BasicPublishOptions::default(),
-                &body(channel, number, self.in_streams),
-                persistent,
+                body,
+                properties.with_delivery_mode(2),
+            )
+            .await
+    }
+
+    /// Replaces the quorum queue with a durable classic queue.
+    pub(crate) async fn use_classic_queue(&self) -> lapin::Result<()> {
+        self.delete_queue().await?;
+        let (durable, none) = (QueueDeclareOptions::durable(), FieldTable::default);
+        self.channel
+            .queue_declare(QUEUE.into(), durable, none())
+            .await?;
+        let options = QueueBindOptions::default();
+        self.channel
+            .queue_bind(
+                QUEUE.into(),
+                EXCHANGE.into(),
+                CHANNEL.into(),
+                options,
+                none(),
             )
             .await
     }
 
     async fn delete_queue(&self) -> lapin::Result<()> {
-        for queue in [CHANNEL, NEIGHBOUR].map(queue) {
+        self.delete_queues_of(&[CHANNEL, NEIGHBOUR]).await
+    }
+
+    pub(crate) async fn delete_queues_of(&self, channels: &[impl AsRef<str>]) -> lapin::Result<()> {
+        for queue in channels.iter().map(|channel| queue(channel.as_ref())) {
             for queue in [format!("{queue}.dead"), queue] {
                 self.channel
                     .queue_delete(queue.into(), QueueDeleteOptions::default())

@@ -7,7 +7,7 @@ use url::Url;
 
 use crate::worker::Kind;
 
-const NAME: &str = "nuncio_bench";
+pub(crate) const NAME: &str = "nuncio_bench";
 
 pub(crate) struct Database {
     admin: String,
@@ -55,9 +55,7 @@ impl Database {
     }
 
     pub(crate) async fn drop(&self) -> anyhow::Result<PgConnection> {
-        let mut admin = PgConnection::connect(&self.admin)
-            .await
-            .context("Postgres")?;
+        let mut admin = self.connect_admin().await?;
         sqlx::raw_sql(sqlx::AssertSqlSafe(format!(
             "drop database if exists {NAME} with (force)"
         )))
@@ -70,10 +68,13 @@ impl Database {
         Ok(PgConnection::connect(&self.url).await?)
     }
 
+    /// Connects to the server's maintenance database, whose statements do not count as the benchmark's.
+    pub(crate) async fn connect_admin(&self) -> anyhow::Result<PgConnection> {
+        PgConnection::connect(&self.admin).await.context("Postgres")
+    }
+
     pub(crate) async fn version(&self) -> anyhow::Result<String> {
-        let mut admin = PgConnection::connect(&self.admin)
-            .await
-            .context("Postgres")?;
+        let mut admin = self.connect_admin().await?;
         let version: String = sqlx::query_scalar("show server_version")
             .fetch_one(&mut admin)
             .await?;

@@ -1,7 +1,7 @@
 //! On what it was measured: figures without it say nothing.
 
-use std::fs;
 use std::process::Command;
+use std::{fmt, fs};
 
 use serde::Serialize;
 
@@ -42,6 +42,22 @@ impl Machine {
                 .next()
                 .and_then(|load| load.parse().ok()),
         }
+    }
+}
+
+impl fmt::Display for Machine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} × {}, {} GiB, {}, Postgres {}, RabbitMQ {}; load before: {}",
+            self.cores,
+            self.processor,
+            self.memory_gib.unwrap_or_default(),
+            self.system,
+            self.postgres,
+            self.rabbitmq,
+            self.load_before.unwrap_or_default(),
+        )
     }
 }
 

@@ -28,14 +28,25 @@ pub(crate) fn body(channel: &str, number: u64, in_streams: bool) -> Vec<u8> {
     };
     let text = |text: &str| {
         format!(
-            r#"{{"version":1,{stream}"key":"order-{number:08}:shipped","channel":"{channel}","to":"+15551{:06}","text":"{text}","metadata":{{"published_us":"{}","order":"{number:08}"}}}}"#,
-            number % 1_000_000,
+            r#"{{"version":1,{stream}"key":"{}","channel":"{channel}","to":"{}","text":"{text}","metadata":{{"published_us":"{}","order":"{number:08}"}}}}"#,
+            key(number),
+            recipient(number),
             now_us(),
         )
     };
     let words = "Your parcel is on its way and will be with you between nine and noon. ".repeat(8);
     let room = SIZE.saturating_sub(text("").len());
     text(&words[..room.min(words.len())]).into_bytes()
+}
+
+/// The key of a message. Keys are distinct, and in no order, as UUIDs would be.
+pub(crate) fn key(number: u64) -> String {
+    // Multiplying by an odd number permutes the 64-bit integers.
+    format!("order-{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+}
+
+pub(crate) fn recipient(number: u64) -> String {
+    format!("+15551{:06}", number % 1_000_000)
 }
 
 /// Microseconds since 1970.

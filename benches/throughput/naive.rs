@@ -14,7 +14,8 @@ use crate::message::{CHANNEL, Message};
 
 const POOL: u32 = 16;
 
-const TABLE: &str = "
+/// The Celery and Node workers use this table too.
+pub(crate) const TABLE: &str = "
     create table if not exists naive (
         channel     text not null,
         key         text not null,

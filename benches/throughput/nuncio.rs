@@ -23,7 +23,15 @@ pub(crate) fn write(
         false => ("", ""),
     };
     let measured = channel(CHANNEL, provider, in_flight, ordering, rate);
-    let text = format!(
+    let text = format!("{}{sections}\n{measured}", connections("127.0.0.1:0"));
+    let file = folder.join(format!("nuncio-{in_flight}-{everything}.toml"));
+    std::fs::write(&file, text)?;
+    Ok(file)
+}
+
+/// The sections that every configuration starts with.
+pub(crate) fn connections(listen: &str) -> String {
+    format!(
         r#"
 [database]
 url = "env:BENCH_DATABASE_URL"
@@ -31,14 +39,9 @@ url = "env:BENCH_DATABASE_URL"
 url = "env:BENCH_AMQP_URL"
 exchange = "{EXCHANGE}"
 [http]
-listen = "127.0.0.1:0"
-{sections}
-{measured}
+listen = "{listen}"
 "#
-    );
-    let file = folder.join(format!("nuncio-{in_flight}-{everything}.toml"));
-    std::fs::write(&file, text)?;
-    Ok(file)
+    )
 }
 
 /// A channel, and its provider of the same name.
@@ -49,24 +52,42 @@ pub(crate) fn channel(
     ordering: &str,
     rate: &str,
 ) -> String {
+    let settings = format!("concurrency = {in_flight}\n{ordering}");
+    channel_section(name, "sms", &[name], &settings)
+        + &provider_section(name, provider, "text", rate)
+}
+
+pub(crate) fn channel_section(
+    name: &str,
+    kind: &str,
+    providers: &[&str],
+    settings: &str,
+) -> String {
     let queue = queue(name);
     format!(
         r#"
 [channels.{name}]
-kind = "sms"
+kind = "{kind}"
 policy = "at-most-once"
-providers = ["{name}"]
+providers = {providers:?}
 queue = "{queue}"
-concurrency = {in_flight}
-{ordering}
+{settings}
+"#
+    )
+}
+
+/// A provider that posts the message field `content` to the sandbox at `url`.
+pub(crate) fn provider_section(name: &str, url: &str, content: &str, settings: &str) -> String {
+    format!(
+        r#"
 [providers.{name}]
 kind = "http"
 request_timeout = "10s"
-{rate}
+{settings}
 [providers.{name}.send]
 method = "POST"
-url = "{provider}"
-json = {{ to = "{{{{ to }}}}", text = "{{{{ text }}}}", reference = "{{{{ send_key }}}}", published_us = "{{{{ metadata.published_us }}}}" }}
+url = "{url}"
+json = {{ to = "{{{{ to }}}}", {content} = "{{{{ {content} }}}}", reference = "{{{{ send_key }}}}", published_us = "{{{{ metadata.published_us }}}}" }}
 [[providers.{name}.send.answers]]
 status = "2xx"
 json = {{ "$.status" = "accepted" }}

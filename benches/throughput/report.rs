@@ -92,17 +92,9 @@ impl Report {
     }
 
     fn text(&self) -> String {
-        let machine = &self.machine;
         let mut text = format!(
-            "{} × {}, {} GiB, {}, Postgres {}, RabbitMQ {}; load before: {}\n\
-             {} messages, {} in flight; median (min, max) of {} rounds\n\n",
-            machine.cores,
-            machine.processor,
-            machine.memory_gib.unwrap_or_default(),
-            machine.system,
-            machine.postgres,
-            machine.rabbitmq,
-            machine.load_before.unwrap_or_default(),
+            "{}\n{} messages, {} in flight; median (min, max) of {} rounds\n\n",
+            self.machine,
             self.messages,
             self.in_flight,
             self.lines.first().map_or(0, |line| line.speeds.len()),

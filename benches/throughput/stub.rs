@@ -1,5 +1,6 @@
-//! The provider: `nuncio sandbox`, keeping totals only, in a process of its own.
+//! The provider: `nuncio sandbox`, in its own process.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -26,6 +27,8 @@ pub(crate) struct Stub {
 #[derive(Deserialize)]
 pub(crate) struct Totals {
     pub(crate) sent: u64,
+    /// The number of distinct messages sent. Unknown with `--forget`.
+    pub(crate) references: Option<u64>,
     pub(crate) publish_to_arrival: Option<Delays>,
 }
 
@@ -36,21 +39,26 @@ pub(crate) struct Delays {
 }
 
 impl Stub {
+    /// Starts a sandbox that keeps only totals.
     pub(crate) async fn start(latency: Duration) -> anyhow::Result<Self> {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_nuncio"))
-            .args(["sandbox", "--forget", "--listen", "127.0.0.1:0"])
-            .args(["--latency", &format!("{}ms", latency.as_millis())])
+        let latency = format!("--latency={}ms", latency.as_millis());
+        let nuncio = Path::new(env!("CARGO_BIN_EXE_nuncio"));
+        Self::start_with(nuncio, &["--forget", &latency]).await
+    }
+
+    pub(crate) async fn start_with(nuncio: &Path, options: &[&str]) -> anyhow::Result<Self> {
+        let mut child = Command::new(nuncio)
+            .args(["sandbox", "--listen", "127.0.0.1:0"])
+            .args(options)
             .stdout(std::process::Stdio::piped())
             .kill_on_drop(true)
-            .spawn()?;
+            .spawn()
+            .with_context(|| format!("cannot start {}", nuncio.display()))?;
         let mut output = BufReader::new(child.stdout.take().context("the stub's output")?);
         let mut line = String::new();
         output.read_line(&mut line).await?;
-        let address = line
-            .trim()
-            .rsplit(' ')
-            .next()
-            .context("the stub's address")?;
+        let address = line.split_whitespace().next_back();
+        let address = address.context("the sandbox did not start")?;
         Ok(Self {
             address: address.to_owned(),
             child,

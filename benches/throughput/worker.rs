@@ -109,11 +109,9 @@ impl Worker {
     }
 
     pub(crate) fn over_http() -> std::io::Result<Self> {
-        // Free now, and nobody else is in a hurry.
-        let free = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
         Ok(Self {
             name: "nuncio, over HTTP".to_owned(),
-            http: Some(free),
+            http: Some(free_address()?),
             ..Self::nuncio()
         })
     }
@@ -157,6 +155,11 @@ impl Worker {
             .spawn()?;
         Ok(child)
     }
+}
+
+/// A loopback address that is unused at the moment.
+pub(crate) fn free_address() -> std::io::Result<SocketAddr> {
+    TcpListener::bind("127.0.0.1:0")?.local_addr()
 }
 
 /// From where to where a worker carries messages.

@@ -1,0 +1,56 @@
+//! A full queue, on an empty or a full ledger.
+
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+
+use super::figure::Sample;
+use super::run::{Run, Setup};
+use crate::message::CHANNEL;
+
+const FILL_SCRIPT: &str = include_str!("../../../scripts/full-ledger.sql");
+
+/// A ledger in use has its statistics. Otherwise the worker would compute a month of them during the measurement.
+const SKIP_STATS_BACKFILL: &str = "
+    do $$ begin
+        if to_regclass('stats_state') is not null then
+            insert into stats_state (trigger_oid, counted_from)
+            select oid, now() - interval '31 days' from pg_trigger where tgname = 'stats_change';
+        end if;
+    end $$";
+
+pub(super) async fn measure(
+    setup: &Setup<'_>,
+    messages: u64,
+    ledger_rows: u64,
+) -> anyhow::Result<Sample> {
+    let mut run = Run::new(setup).await?;
+    if ledger_rows > 0 {
+        fill_ledger(&run, ledger_rows).await?;
+    }
+    run.bench.producer.fill(CHANNEL, messages).await?;
+    run.measure_backlog(messages).await
+}
+
+pub(super) async fn full_ledger(setup: &Setup<'_>, messages: u64) -> anyhow::Result<Sample> {
+    let empty = measure(setup, messages, 0).await?;
+    let full = measure(setup, messages, setup.args.ledger_rows).await?;
+    Ok(full.with_growth_from(&empty))
+}
+
+/// Adds final rows, and ends with a checkpoint: the first change of each page then writes the whole page to the WAL.
+async fn fill_ledger(run: &Run<'_>, rows: u64) -> anyhow::Result<()> {
+    eprintln!("  filling the ledger with {rows} rows");
+    let script = run.bench.folder.0.join("full-ledger.sql");
+    std::fs::write(&script, FILL_SCRIPT)?;
+    let psql = PathBuf::from(std::env::var_os("NUNCIO_PG_BIN").unwrap_or_default()).join("psql");
+    let mut command = run.command(&psql);
+    command
+        .args(["-Xq", "-v", "scheduled=0", "-v", "in_doubt=0", "-v"])
+        .args([&format!("settled={rows}"), &run.bench.database.url, "-f"])
+        .arg(script);
+    let status = command.status().await.context("cannot start psql")?;
+    anyhow::ensure!(status.success(), "psql ended with {status}");
+    run.execute(SKIP_STATS_BACKFILL).await?;
+    run.execute("checkpoint").await
+}

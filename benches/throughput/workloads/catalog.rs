@@ -1,0 +1,127 @@
+//! The workloads, with their sizes and targets.
+
+use std::fmt;
+
+use clap::ValueEnum;
+
+use super::figure::{Figure, Sample};
+use super::peers::Peer;
+use super::run::{Latency, Setup};
+use super::{Subject, WorkloadArgs, backlog, idle, mail, outbox, peers, steady, waiting};
+use crate::bench::Bench;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Workload {
+    /// A full queue, and a provider that responds at once.
+    Backlog,
+    /// A full queue, and a provider that responds in 100 ms on average.
+    #[value(name = "backlog-100ms")]
+    SlowBacklog,
+    /// 200 messages/s, without and with three receipts each.
+    Steady,
+    /// Rows that wait in the ledger go to the channel's second provider.
+    Failover,
+    /// Four workers read one outbox.
+    Outbox,
+    /// A full queue of 60 kB emails.
+    Mail,
+    /// 200 channels without messages.
+    Idle,
+    /// Due rows are sent while another transaction holds a snapshot.
+    LongTransaction,
+    /// A full queue, on an empty ledger and on one with --ledger-rows.
+    FullLedger,
+}
+
+/// What a figure of this build should be.
+#[derive(Clone, Copy, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Target {
+    /// At most this value.
+    Max(f64),
+    /// At most this multiple of the other subject's value.
+    MaxRatio(f64),
+    /// At least this multiple of the other subject's value.
+    MinRatio(f64),
+}
+
+impl Workload {
+    pub(super) fn has_peers(self) -> bool {
+        matches!(self, Self::Backlog | Self::SlowBacklog)
+    }
+
+    /// The number of messages at scale 1, or the seconds for `Idle`.
+    fn size(self) -> u32 {
+        match self {
+            Self::Backlog | Self::Outbox | Self::FullLedger => 50_000,
+            Self::Steady | Self::Mail => 2_000,
+            Self::SlowBacklog | Self::Failover => 10_000,
+            Self::Idle => 10,
+            Self::LongTransaction => 100_000,
+        }
+    }
+
+    pub(super) async fn measure(
+        self,
+        bench: &Bench,
+        args: &WorkloadArgs,
+        subject: &Subject,
+    ) -> anyhow::Result<Sample> {
+        let size = (f64::from(self.size()) * args.scale).ceil() as u64;
+        let latency = match matches!(self, Self::SlowBacklog | Self::Steady) {
+            true => Latency::Realistic,
+            false => Latency::None,
+        };
+        let setup = Setup {
+            bench,
+            args,
+            subject,
+            latency,
+        };
+        if let Subject::Peer(peer) = subject {
+            return peers::measure(&setup, *peer, size).await;
+        }
+        match self {
+            Self::Backlog | Self::SlowBacklog => backlog::measure(&setup, size, 0).await,
+            Self::Steady => steady::measure(&setup, size).await,
+            Self::Failover => waiting::failover(&setup, size).await,
+            Self::Outbox => outbox::measure(&setup, size).await,
+            Self::Mail => mail::measure(&setup, size).await,
+            Self::Idle => idle::measure(&setup, size).await,
+            Self::LongTransaction => waiting::long_transaction(&setup, size).await,
+            Self::FullLedger => backlog::full_ledger(&setup, size).await,
+        }
+    }
+
+    /// The targets in a comparison with `other`. Those for nuncio assume release 0d731e0 as the baseline.
+    pub(super) fn targets(self, other: &Subject) -> Vec<(Figure, Target)> {
+        use Target::{Max, MaxRatio, MinRatio};
+        const SAME: Target = MaxRatio(1.0);
+        const THIRD: Target = MaxRatio(1.0 / 3.0);
+
+        match (self, other) {
+            (Self::Backlog, Subject::Peer(Peer::Celery)) => vec![(Figure::Rate, MinRatio(16.0))],
+            (Self::Backlog, Subject::Peer(Peer::Node)) => vec![(Figure::Rate, MinRatio(4.9))],
+            (_, Subject::Peer(_)) => vec![(Figure::TotalCpu, SAME)],
+            (Self::Backlog, _) => vec![(Figure::PostgresCpu, SAME), (Figure::Commits, SAME)],
+            (Self::SlowBacklog, _) => vec![(Figure::PostgresCpu, THIRD), (Figure::Commits, THIRD)],
+            (Self::Steady, _) => vec![
+                (Figure::SendCpu, SAME),
+                (Figure::ReceiptCpu, THIRD),
+                (Figure::DelayP50, SAME),
+            ],
+            (Self::Failover, _) => vec![(Figure::Commits, Max(0.2))],
+            (Self::Outbox, _) => vec![(Figure::RepeatedReads, Max(5.0))],
+            (Self::Mail, _) => vec![(Figure::PostgresCpu, MaxRatio(0.5))],
+            (Self::Idle, _) => vec![(Figure::StatementRate, Max(20.0))],
+            (Self::LongTransaction | Self::FullLedger, _) => vec![(Figure::CpuGrowth, Max(1.25))],
+        }
+    }
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let value = self.to_possible_value().ok_or(fmt::Error)?;
+        f.write_str(value.get_name())
+    }
+}
