@@ -97,7 +97,7 @@ impl Ledger {
             sqlx::query_scalar!(
                 r#"select (select coalesce(sum(size), 0) from attachment where notification_id = e.id) as "size!"
                  from entry e
-                 where due_at <= now() and phase = 'queued' and channel = $1
+                 where due_at <= now() and (phase = 'queued') is true and channel = $1
                     and (doubt_since is null or provider <> all($2)) and delivery is null
                  order by due_at limit $3"#,
                 channel,

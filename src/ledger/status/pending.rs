@@ -38,8 +38,9 @@ impl Ledger {
             sqlx::query_as!(
                 PendingWork,
                 // Unlike `exists`, `order by` keeps to the indexes even if one channel has most of the table.
+                // `is true` rules out `entry_phase`, through which each channel would read every scheduled row.
                 r#"select
-                    (select true from entry where channel = c.name and due_at <= now() and phase = 'queued'
+                    (select true from entry where channel = c.name and due_at <= now() and (phase = 'queued') is true
                         order by due_at limit 1) is not null as "has_due_rows!",
                     case when c.due then
                         (select true from stream where channel = c.name and look_at <= now()

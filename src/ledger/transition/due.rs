@@ -307,7 +307,7 @@ impl Ledger {
             let due = sqlx::query_scalar!(
                 r#"select count(*) as "due!" from (
                     select from entry
-                    where due_at <= now() and phase = 'queued' and channel = $1
+                    where due_at <= now() and (phase = 'queued') is true and channel = $1
                         and (doubt_since is null or provider <> all($3)) and delivery is null
                     limit $2
                 ) due"#,
