@@ -21,6 +21,9 @@ use crate::domain::event::{CONTENT_TYPE, EncodedEvent};
 /// The approximate number of events published and confirmed together.
 const BATCH_SIZE: u32 = 1000;
 
+/// After this long a pass publishes nothing more, because the lease might end before another confirm times out.
+const MAX_PASS: Duration = Duration::from_secs(10);
+
 /// Notifications have priority on the CPU, the database and the broker, so each pass is followed by a pause of up to
 /// this many times its duration.
 const PAUSE_FACTOR: f64 = 9.0;
@@ -103,7 +106,11 @@ impl ExchangeSink<'_> {
         publisher: &Publisher,
     ) -> Result<Option<Duration>, EventSendError> {
         let (events, settings) = (self.events, self.settings);
+        let pass = Instant::now();
         let has_retried = self.retry_refused(publisher).await?;
+        if has_retried && pass.elapsed() > MAX_PASS {
+            return Ok(Some(Duration::ZERO));
+        }
         let topical = events.read_topics(Exchange, settings, BATCH_SIZE).await?;
         let (topical_rows, topical): (Vec<i64>, Vec<EncodedEvent>) = topical.into_iter().unzip();
         if !topical.is_empty() {
@@ -112,6 +119,9 @@ impl ExchangeSink<'_> {
                 .ledger
                 .delete_recipient_events(Exchange, &topical_rows))
             .await?;
+            if pass.elapsed() > MAX_PASS {
+                return Ok(Some(Duration::ZERO));
+            }
         }
         let began = Instant::now();
         let (rows, encoded) = events.read(Exchange, settings, BATCH_SIZE).await?;

@@ -71,6 +71,7 @@ impl ReleaseOutcome {
     }
 }
 
+#[expect(clippy::large_enum_variant, reason = "there is one per command")]
 enum Destination<'a> {
     Broker(Connection, Publisher),
     Ledger(&'a DirectIntake),
