@@ -23,7 +23,8 @@ impl KeyQuery {
     /// The channel and the key. `query` is the undecoded query.
     ///
     /// Generated clients write a space as `+`, and people leave a plus sign as it is. Guessing could cancel the wrong
-    /// notification, so a key with `+` is accepted only if exactly one of the two spellings is in the ledger.
+    /// notification, so a key with `+` is accepted only if exactly one of the two spellings is in the ledger, or
+    /// else in the quarantine.
     pub(super) async fn resolve(
         self,
         api: &Api,
@@ -48,9 +49,13 @@ impl KeyQuery {
         let spellings = [key, literal].map(|key| (notification_id(&channel, &key), key));
         let ids = spellings.iter().map(|(id, _)| *id).collect();
         let rows = api.ledger.rows_by_id(ids).await?;
-        let mut existing = spellings
-            .into_iter()
-            .filter(|(id, _)| rows.iter().any(|row| row.id == *id));
+        let mut known: Vec<_> = rows.iter().map(|row| row.id).collect();
+        if known.is_empty() {
+            for (id, _) in &spellings {
+                known.extend(api.ledger.quarantine_status(*id).await?.map(|_| *id));
+            }
+        }
+        let mut existing = spellings.into_iter().filter(|(id, _)| known.contains(id));
         let found = match (existing.next(), existing.next()) {
             (Some((_, key)), None) => return Ok((channel, key)),
             (Some(_), Some(_)) => "both spellings exist",

@@ -51,8 +51,10 @@ async fn a_quarantined_message_is_reported_once_and_never_masks_the_notification
     assert_eq!(listener.next().await.routing_key, "sms.sent");
     valid["text"] = json!("a conflict");
     publisher.json("sms", &valid).await;
-    publisher.json("sms", &json!({ "key": "marker" })).await;
-    assert_eq!(listener.next().await.key(), "marker");
+    publisher.json("sms", &json!({ "key": "a marker" })).await;
+    assert_eq!(listener.next().await.key(), "a marker");
+    let with_plus = Http::new().get(&url.replace("=one", "=a+marker")).await;
+    assert_eq!(with_plus.json()["quarantine_state"], "held");
     assert_eq!(world.quarantine().await.len(), 3);
     assert_eq!(Http::new().get(&url).await.json()["phase"], "sent");
     worker.stop().await;
