@@ -1,5 +1,7 @@
 //! `nuncio list`.
 
+use std::collections::BTreeMap;
+
 use chrono::{DateTime, Utc};
 use clap::Args;
 use serde::Serialize;
@@ -28,7 +30,7 @@ use crate::output::{format, json};
 pub struct ListArgs {
     /// Only stuck notifications: parked, past their lease, or on a channel that is not configured. Lists the oldest
     /// first and counts them by cause. Also reports delivery health: undelivered, refused and bounced messages, missing
-    /// receipts, backlogs that will expire, and the last reconciliation.
+    /// receipts, backlogs that will expire, late events, and the last reconciliation.
     #[arg(long, conflicts_with_all = ["phase", "delivery"])]
     pub stuck: bool,
     /// Show at most this many.
@@ -101,6 +103,14 @@ fn render(listing: &Listing, names: &ConfiguredNames, stuck: bool) -> String {
         None => (status.queues.error.as_ref())
             .map(|error| format!("Dead letters could not be counted: {error}\n")),
     });
+    out.extend(status.events.iter().map(|late| {
+        format!(
+            "Events are late: {} waiting for the {}, the oldest for {}. `nuncio events list` shows why.\n",
+            format::number(late.events),
+            late.destination.as_str(),
+            format::duration(late.oldest)
+        )
+    }));
     let has_other_problems = !out.is_empty();
     out.extend(render_table(
         "",
@@ -308,6 +318,8 @@ struct StuckJson<'a> {
     dead_letters: Option<Vec<DeadLettersJson<'a>>>,
     restarting: Vec<CrashLoop<'a>>,
     health: &'a [HealthFinding],
+    /// The number of waiting events, by destination.
+    late_events: BTreeMap<&'static str, i64>,
 }
 
 #[derive(Serialize)]
@@ -374,6 +386,9 @@ impl<'a> ListJson<'a> {
                 dead_letters,
                 restarting: crash_loops(&status.processes),
                 health: &listing.findings,
+                late_events: (status.events.iter())
+                    .map(|late| (late.destination.as_str(), late.events))
+                    .collect(),
             }),
         }
     }

@@ -22,9 +22,6 @@ use crate::ops::workers::crash_loops;
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
 
-/// Events are normally delivered within a second; this allows for a broker restart.
-const LATE_EVENT_SECONDS: u64 = 60;
-
 /// What [`find`] checks, as shown to operators.
 pub(super) const CHECKS: [&str; 13] = [
     "notifications in doubt or parked",
@@ -305,7 +302,8 @@ fn late_events(waiting: &EventBacklog) -> Option<StatusProblem> {
         format::number(waiting.events),
         format::duration(waiting.oldest)
     );
-    (waiting.oldest.as_secs() > LATE_EVENT_SECONDS)
+    waiting
+        .is_late()
         .then(|| StatusProblem::new(false, "Events are late", message))
 }
 

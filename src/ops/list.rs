@@ -67,7 +67,11 @@ pub(crate) async fn read(
     if with_orphans {
         sections.extend([StatusSection::Orphans, StatusSection::Health]);
     }
+    if with_dead_letters && filter.channel.is_none() {
+        sections.push(StatusSection::Events);
+    }
     let mut status = StatusSnapshot::read(ledger, names, &filter, &sections).await?;
+    status.events.retain(|backlog| backlog.is_late());
     status.backlogs.retain(|backlog| {
         (status.stuck.iter()).any(|one| one.provider == backlog.provider && one.past_lease > 0)
     });

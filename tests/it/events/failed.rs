@@ -48,6 +48,12 @@ async fn an_operator_lists_retries_and_drops_events_that_the_webhook_rejects() {
     let postpone = "update webhook_event set due_at = now() + interval '1 day'";
     execute(&world, postpone.into()).await;
 
+    let age = "update webhook_event set at = at - interval '2 minutes'";
+    execute(&world, age.into()).await;
+    let stuck = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
+    let stuck: Value = serde_json::from_str(&stuck.stdout).expect("JSON");
+    assert_eq!(stuck["late_events"]["webhook"], 4);
+
     let listed = events(
         &world,
         &config,
