@@ -103,7 +103,11 @@ impl OutboxTable {
             let (host, port) = (options.get_host(), options.get_port());
             return format!("the database at {host}:{port} accepts no connection");
         }
-        let code = error.as_database_error().and_then(|error| error.code());
+        let Some(error) = error.as_database_error() else {
+            return error.to_string();
+        };
+        // sqlx would append the line in Postgres's source code.
+        let (code, error) = (error.code(), error.message());
         let (outbox, table) = (&self.outbox, &self.name);
         match code.as_deref() {
             // Undefined table or schema.
