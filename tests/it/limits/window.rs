@@ -57,7 +57,7 @@ async fn outside_the_window_a_message_waits_for_the_opening_in_its_own_zone_or_e
     assert_eq!(
         row.due_at
             .unwrap()
-            .duration_trunc(TimeDelta::minutes(1))
+            .duration_round(TimeDelta::minutes(1))
             .unwrap(),
         opens
     );
