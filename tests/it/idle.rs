@@ -1,5 +1,6 @@
 //! Idle channels run no statements of their own.
 
+use chrono::{DateTime, TimeDelta, Utc};
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
@@ -13,8 +14,7 @@ const RECORD_STATEMENTS: &str = "
     create function log_statement() returns trigger language plpgsql
         as 'begin insert into statement_log values (tg_table_name); return null; end';
     create trigger log after update on entry execute function log_statement();
-    create trigger log after insert on content_expiry execute function log_statement();
-    create trigger log after update on heartbeat execute function log_statement();";
+    create trigger log after insert on content_expiry execute function log_statement();";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_channels_share_one_poll_that_finds_a_due_row() {
@@ -33,8 +33,14 @@ async fn idle_channels_share_one_poll_that_finds_a_due_row() {
         let count = sqlx::query_scalar("select count(*) from statement_log where name = $1");
         count.bind(table).fetch_one(pool).await.unwrap()
     };
-    wait_until("the worker has idled for a while", async || {
-        (count("heartbeat").await >= 4).then_some(())
+    // A worker writes several heartbeats while it starts, so their number says nothing.
+    let heartbeat = async || -> DateTime<Utc> {
+        let at = sqlx::query_scalar("select at from heartbeat");
+        at.fetch_one(pool).await.unwrap()
+    };
+    let started = heartbeat().await;
+    wait_until("the worker has idled for several polls", async || {
+        (heartbeat().await - started > TimeDelta::seconds(3)).then_some(())
     })
     .await;
     // Each channel makes two claims at its start.
