@@ -33,25 +33,30 @@ async fn idle_channels_share_one_poll_that_finds_a_due_row() {
         let count = sqlx::query_scalar("select count(*) from statement_log where name = $1");
         count.bind(table).fetch_one(pool).await.unwrap()
     };
-    // A worker writes several heartbeats while it starts, so their number says nothing.
     let heartbeat = async || -> DateTime<Utc> {
         let at = sqlx::query_scalar("select at from heartbeat");
         at.fetch_one(pool).await.unwrap()
     };
-    let started = heartbeat().await;
-    wait_until("the worker has idled for several polls", async || {
-        (heartbeat().await - started > TimeDelta::seconds(3)).then_some(())
-    })
-    .await;
-    // Each channel makes two claims at its start.
-    let claims = count("entry").await;
-    assert!(claims <= 3 * CHANNELS, "{claims}");
+    let idle = async || {
+        let started = heartbeat().await;
+        wait_until("the worker has idled for several polls", async || {
+            (heartbeat().await - started > TimeDelta::seconds(3)).then_some(())
+        })
+        .await;
+    };
+    idle().await;
     assert_eq!(count("content_expiry").await, 0);
 
+    // No channel claims anything before the ledger has its first row.
     let mut message = body("sms-7", "later");
     message["send_at"] = "2126-02-01T09:00:00Z".into();
     world.publisher(&config).await.json("sms-7", &message).await;
     world.row_when("stored", "sms-7", "later", |_| true).await;
+    idle().await;
+    // Polling would make six claims per channel.
+    let claims = count("entry").await;
+    assert!(claims <= 3 * CHANNELS, "{claims}");
+
     let due = sqlx::query("update entry set due_at = now()");
     due.execute(pool).await.unwrap();
     assert_eq!(world.rest(1).await[0].phase, Sent);
