@@ -202,8 +202,11 @@ async fn an_interrupted_demo_ends_its_workers_and_leaves_nothing() {
     let world = World::new().await;
     let demo = Demo::start(&world, &["--messages", "1000", "--kills", "6"]);
     demo.says("killed worker 1").await;
-    // Two workers and a resolver.
-    assert_eq!(workers(&demo.folder).len(), 3);
+    // A new process has no command line until its `exec` is complete.
+    wait_until("two workers and a resolver run", async || {
+        (workers(&demo.folder).len() == 3).then_some(())
+    })
+    .await;
     demo.signal(Signal::INT);
     let (code, stdout, left) = demo.ended().await;
     assert_eq!((code, &*stdout), (Some(130), ""), "{}", left.stderr);

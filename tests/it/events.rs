@@ -150,6 +150,8 @@ async fn a_broker_outage_neither_loses_nor_reorders_events() {
     let mut sender = world.start_as(&config, "events").await;
     sent(&world, "before").await;
     assert_eq!(listener.next().await.event["data"]["key"], "before");
+    // A cut before the publisher confirm would repeat this event.
+    all_sent(&world).await;
 
     proxy.flow(Flow::Refuse);
     proxy.cut();

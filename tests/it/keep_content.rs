@@ -83,13 +83,11 @@ async fn final_content_is_erased_and_duplicates_conflicts_and_metadata_are_still
     let conflict = wait_until("a conflict", async || world.quarantine().await.pop()).await;
     assert_eq!(conflict.reason, "key_conflict");
     assert!(String::from_utf8_lossy(&conflict.body).contains("Another code"));
-    assert_eq!(
-        worker
-            .metrics()
-            .await
-            .sum("nuncio_claims_total", "duplicate"),
-        1.0
-    );
+    let duplicates = wait_until("a duplicate", async || {
+        let metrics = worker.metrics().await;
+        Some(metrics.sum("nuncio_claims_total", "duplicate")).filter(|count| *count > 0.0)
+    });
+    assert_eq!(duplicates.await, 1.0);
 
     let found = json_of(
         &world,

@@ -55,10 +55,15 @@ async fn a_stop_in_mid_send_loses_nothing_and_sends_nothing_twice() {
         .collect();
     assert!(in_doubt.is_empty(), "{in_doubt:?}");
     assert!(rows.iter().filter(|row| row.phase == Sent).count() >= 2 * CONCURRENCY);
-    let mut left = 0;
-    for channel in ["once", "least"] {
-        left += world.broker.ready(&config.queue(channel)).await.0 as usize;
-    }
+    // A quorum queue requeues unacked deliveries some time after their channel has closed.
+    let left = wait_until("the rest is back in the queues", async || {
+        let mut left = 0;
+        for channel in ["once", "least"] {
+            left += world.broker.ready(&config.queue(channel)).await.0 as usize;
+        }
+        (rows.len() + left >= 2 * MESSAGES).then_some(left)
+    })
+    .await;
     assert_eq!(
         rows.len() + left,
         2 * MESSAGES,

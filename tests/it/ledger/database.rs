@@ -215,9 +215,14 @@ async fn a_database_that_turned_read_only_acks_nothing_and_loses_nothing() {
         "do $$ begin
             execute format('alter database %I set default_transaction_read_only = on',
                 current_database());
-        end $$;
-        select pg_terminate_backend(pid) from pg_stat_activity
-        where datname = current_database() and application_name = 'nuncio';",
+        end $$;",
+    )
+    .await;
+    // After the commit: a session that starts before it would be writable.
+    execute(
+        &world,
+        "select pg_terminate_backend(pid) from pg_stat_activity
+        where datname = current_database() and application_name = 'nuncio'",
     )
     .await;
     // One that only ever asks, on its only session.

@@ -8,7 +8,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::sandbox::Fault;
 use serde_json::json;
 
-use super::super::harness::{Channel, Config, Gives, World, body, recipient};
+use super::super::harness::{Channel, Config, Gives, Row, World, body, recipient};
 use super::execute;
 
 fn sms(world: &World) -> Config {
@@ -35,7 +35,7 @@ async fn a_scheduled_message_is_stored_and_sent_once_when_due() {
         publisher.json("sms", &message).await;
         publisher.json("sms", &message).await;
     }
-    let is_sent = |row: &super::super::harness::Row| row.phase == Phase::Sent;
+    let is_sent = |row: &Row| row.phase == Phase::Sent;
     world.row_when("is sent", "sms", "past", is_sent).await;
     world.row_when("is sent", "sms", "soon", is_sent).await;
     let arrived = world.sandbox.so_far(World::reference("sms", "soon")).await;
@@ -61,7 +61,9 @@ async fn a_scheduled_message_is_stored_and_sent_once_when_due() {
 #[tokio::test(flavor = "multi_thread")]
 async fn attempts_end_at_the_cap_and_age_ends_them_earlier() {
     let world = World::new().await;
-    let config = sms(&world);
+    // Its retries wait until the test makes them due.
+    let slow = Channel::new("slow", AtMostOnce, Gives::Nothing);
+    let config = sms(&world).channel(slow.line(r#"retry = { first = "1h", longest = "1h" }"#));
     let publisher = world.publisher(&config).await;
     let refusals = || vec![Fault::Refuse503; 9];
     world
@@ -77,10 +79,10 @@ async fn attempts_end_at_the_cap_and_age_ends_them_earlier() {
     publisher.send("sms", "capped").await;
     publisher.send("sms", "in doubt").await;
     for (key, send_at) in [("too old", 0), ("never begun", 3600)] {
-        let mut message = body("sms", key);
+        let mut message = body("slow", key);
         message["send_at"] = json!(Utc::now() + TimeDelta::seconds(send_at));
-        message["expires_at"] = json!(Utc::now() + TimeDelta::hours(2));
-        publisher.json("sms", &message).await;
+        message["expires_at"] = json!(Utc::now() + TimeDelta::hours(3));
+        publisher.json("slow", &message).await;
     }
     let failed = world
         .row_when("failed", "sms", "capped", |r| r.phase == Phase::Failed)
@@ -96,19 +98,22 @@ async fn attempts_end_at_the_cap_and_age_ends_them_earlier() {
         .row_when("in doubt", "sms", "in doubt", |r| r.doubt_cause.is_some())
         .await;
 
-    // Both are too old when their next turn comes; one of them has been tried, and nothing left.
+    // Both have expired when they are next due. One of them has been refused once.
+    let waiting = [("too old", 1), ("never begun", 0)];
+    for (key, sends) in waiting {
+        let is_queued = |row: &Row| (row.phase, row.sends) == (Phase::Queued, sends);
+        world.row_when("queued", "slow", key, is_queued).await;
+    }
     execute(
         &world,
-        "update entry set expires_at = now() - interval '1 s', due_at = now()
-         where key in ('never begun') and phase = 'queued'",
+        "update entry set expires_at = now() - interval '1 s', due_at = now() where channel = 'slow'",
     )
     .await;
-    let row = world
-        .row_when("expired", "sms", "never begun", |r| {
-            r.phase == Phase::Expired
-        })
-        .await;
-    assert_eq!(row.sends, 0);
+    for (key, sends) in waiting {
+        let is_expired = |row: &Row| row.phase == Phase::Expired;
+        let row = world.row_when("expired", "slow", key, is_expired).await;
+        assert_eq!(row.sends, sends);
+    }
     worker.kill().await;
     execute(
         &world,

@@ -191,7 +191,11 @@ async fn rows_in_doubt_on_a_paused_channel_are_looked_up_but_not_replayed() {
     world.let_pass(Duration::from_secs(120)).await;
     world.reconcile(&config, &[]).await;
     assert_eq!(world.row("repeats", "a").await.phase, Sent);
+    // If the kill came before an ack, a worker has to drop the copy in the queue.
+    resume(&world, &config, &["--channel", "looks"]).await;
+    let worker = world.start_as(&config, "worker").await;
     world.audit(&config).await;
+    worker.stop().await;
 }
 
 #[tokio::test]

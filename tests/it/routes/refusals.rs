@@ -274,7 +274,7 @@ async fn an_account_error_that_comes_and_goes_fails_no_message() {
     let mut codes = keys("codes", usize::MAX);
     let phase = wait_until("it is final", async || {
         send_and_wait(&world, &publisher, "codes", &codes.next()?.1).await;
-        Some(world.row("codes", "unlucky").await.phase).filter(|phase| phase.is_final())
+        Some(world.find("codes", "unlucky").await?.phase).filter(|phase| phase.is_final())
     });
     assert_eq!(phase.await, Phase::Sent);
 }
