@@ -107,6 +107,10 @@ impl BulkPlan {
         if groups.len() > MAX_GROUPS {
             table.add_row([format!("and {} more", groups.len() - MAX_GROUPS)]);
         }
+        // The number that `--expect` needs.
+        if groups.len() > 1 {
+            table.add_row(["total", "", "", &self.changes.len().to_string()]);
+        }
         table
     }
 

@@ -223,6 +223,9 @@ fn a_campaign_is_cancelled_as_it_was_shown_with_one_command() {
             (one.stream, one.seq) = (Some(format!("to/{n}")), Some(1));
             ids.push(h.accept(one).await);
         }
+        // The plan counts by minute, and also has the total.
+        let earlier = "update entry set accepted_at = accepted_at - interval '5 minutes' where key like 'c/1_'";
+        sqlx::query(earlier).execute(&h.pool).await.unwrap();
         let line = ["--channel", "sms", "--metadata", "campaign=spring"];
         let (done, told) = cancelled(&h, &[&line[..], &["--dry-run"]].concat()).await;
         assert_eq!(done.unwrap(), 0, "{told}");
