@@ -185,7 +185,7 @@ impl Ledger {
                 r#"select exists (
                     select from (
                         select sends, send_at, expires_at from entry
-                        where due_at <= now() and phase = 'queued' and channel = $1
+                        where due_at <= now() and (phase = 'queued') is true and channel = $1
                         order by due_at limit 1000
                     ) due where sends = 0 and (send_at is not null or expires_at <= now())
                  ) as "found!""#,

@@ -89,7 +89,7 @@ impl Ledger {
                     select count(*) as waiting, min(due_at) as since,
                         count(*) filter (where expires_at < now() + interval '1 hour') as expiring
                     from (select due_at, expires_at from entry
-                        where channel = c.name and due_at <= now() and phase = 'queued'
+                        where channel = c.name and due_at <= now() and (phase = 'queued') is true
                         order by due_at limit $2::bigint + 1) due
                 ) w
                 cross join lateral (

@@ -33,7 +33,7 @@ impl Ledger {
                     select array_agg(minutes) as minutes, array_agg(count) as counts from (
                         select greatest(ceil(extract(epoch from expires_at - now()) / 60), 0)::bigint as minutes, count(*)
                         from (select expires_at from entry
-                            where channel = c.name and due_at <= now() and phase = 'queued'
+                            where channel = c.name and due_at <= now() and (phase = 'queued') is true
                             order by due_at limit $3) due
                         where expires_at < now() + interval '1 day' group by 1) grouped
                  ) w

@@ -46,7 +46,7 @@ impl Ledger {
                     count(*) filter (where expires_at <= $2) as "expire!"
                  from unnest($1::text[]) c(name) left join lateral (
                     (select due_at, accepted_at, expires_at from entry
-                    where channel = c.name and due_at <= greatest(now(), $2) and phase = 'queued'
+                    where channel = c.name and due_at <= greatest(now(), $2) and (phase = 'queued') is true
                     order by due_at limit $3)
                     union all
                     -- In line in their streams.

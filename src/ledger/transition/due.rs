@@ -336,7 +336,7 @@ impl Ledger {
                     select fingerprint from closed_provider c, run_members(c.provider) m where m.channel = $1
                  ), due as not materialized (
                     select id, attempt, due_at, expires_at, content from entry
-                    where due_at <= now() and phase = 'queued' and channel = $1
+                    where due_at <= now() and (phase = 'queued') is true and channel = $1
                         and (doubt_since is null or provider <> all($2)) and delivery is null
                  )
                  select id as "id!", attempt as "attempt!" from (

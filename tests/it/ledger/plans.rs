@@ -271,6 +271,40 @@ async fn what_waits_for_its_time_is_in_nobodys_way() {
     assert!(text.contains("entry_tried"), "{counts:#}");
 }
 
+/// Through `entry_phase`, each search would read every scheduled row of every channel.
+#[tokio::test(flavor = "multi_thread")]
+async fn searches_for_due_rows_ignore_the_phase_index_when_statistics_show_no_queued_rows() {
+    let world = World::new().await;
+    execute(
+        &world,
+        "insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, request_hash,
+            owner, due_at)
+         select gen_random_uuid(), 'sms', n, '+44', '{}', 'sending', 1, 1, 'p', '\\x00', gen_random_uuid(),
+            now() - interval '1 minute'
+         from generate_series(1, 1000) n;
+         analyze entry",
+    )
+    .await;
+    let mut session = world.database.session().await;
+    let as_the_ledger = sqlx::raw_sql("set enable_seqscan = off");
+    as_the_ledger.execute(&mut session).await.expect("set");
+    for part in [
+        "as \"has_due_rows!\"",
+        "with due as",
+        "due as not materialized",
+        "where sends = 0 and (send_at",
+        "as \"expire!\"",
+        "w.minutes, w.counts",
+        "limit $2::bigint + 1) due",
+    ] {
+        let found = indexes(&mut session, &statement(part), 1).await;
+        assert!(
+            found.contains("entry_open") && !found.contains("entry_phase"),
+            "{part}: {found:?}"
+        );
+    }
+}
+
 /// Says which indexes a user may build.
 const BENCHMARK: &str = include_str!("../../../docs/operations/benchmark.md");
 
