@@ -13,6 +13,7 @@ use crate::cli::terminal::{Confirmation, Terminal};
 use crate::domain::event::Destination;
 use crate::ledger::Ledger;
 use crate::ledger::event::failed::{FailedEvent, FailedEventFilter};
+use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::events::{self, EventAction, MAX_PLANNED};
 use crate::ops::{OpsError, operator};
 use crate::output::progress::Progress;
@@ -104,6 +105,7 @@ impl EventFilterArgs {
 
 pub(super) async fn run(
     ledger: &Ledger,
+    names: &ConfiguredNames,
     args: &EventsArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
@@ -112,25 +114,43 @@ pub(super) async fn run(
             filter,
             limit,
             json,
-        } => list(ledger, &filter.with_ids(&[]), *limit, *json, terminal).await,
+        } => {
+            list(
+                ledger,
+                names,
+                &filter.with_ids(&[]),
+                *limit,
+                *json,
+                terminal,
+            )
+            .await
+        }
         EventsCommand::Retry(selection) => {
-            change(ledger, selection, EventAction::Retry, terminal).await
+            change(ledger, names, selection, EventAction::Retry, terminal).await
         }
         EventsCommand::Drop { selection, reason } => {
-            change(ledger, selection, EventAction::Drop { reason }, terminal).await
+            change(
+                ledger,
+                names,
+                selection,
+                EventAction::Drop { reason },
+                terminal,
+            )
+            .await
         }
     }
 }
 
 async fn list(
     ledger: &Ledger,
+    names: &ConfiguredNames,
     filter: &FailedEventFilter,
     limit: u32,
     json: bool,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
     let backlog = events::backlog(ledger, filter.destination).await?;
-    let plan = events::plan(ledger, filter, limit).await?;
+    let plan = events::plan(ledger, names, filter, limit).await?;
     if json {
         let report = json!({ "backlog": backlog, "failed": plan.events, "more": plan.has_more });
         return terminal.print_json(&report).map(|()| DONE);
@@ -175,6 +195,7 @@ async fn list(
 
 async fn change(
     ledger: &Ledger,
+    names: &ConfiguredNames,
     args: &EventSelectionArgs,
     action: EventAction<'_>,
     terminal: &mut Terminal<'_>,
@@ -183,7 +204,7 @@ async fn change(
         EventAction::Retry => ("retry", "Scheduled a retry of", "retried"),
         EventAction::Drop { .. } => ("drop", "Dropped", "dropped"),
     };
-    let plan = events::plan(ledger, &args.filter.with_ids(&args.ids), MAX_PLANNED).await?;
+    let plan = events::plan(ledger, names, &args.filter.with_ids(&args.ids), MAX_PLANNED).await?;
     let (summary, planned) = (summarize(&plan.events), plural(plan.events.len(), "event"));
     let (count, mut text) = if args.dry_run {
         let text = format!("{summary}Would {verb} {planned}.\n");

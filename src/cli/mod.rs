@@ -270,12 +270,7 @@ async fn command(cli: Cli) -> ExitCode {
             })
             .await
         }
-        Command::Events(args) => {
-            with_ledger(outline(), async |ledger, _, terminal| {
-                events::run(ledger, &args, terminal).await
-            })
-            .await
-        }
+        Command::Events(args) => on_ledger!(events::run, &args),
         Command::Restored(args) => {
             with_ledger(outline(), async |ledger, _, terminal| {
                 restored::run(ledger, &args, terminal).await

@@ -61,6 +61,20 @@ pub struct EncodedEvent {
 /// The media type of a CloudEvent in structured mode.
 pub const CONTENT_TYPE: &str = "application/cloudevents+json";
 
+/// Every CloudEvent type, without the prefix `nuncio.`.
+pub fn types() -> impl Iterator<Item = String> {
+    let phases = Phase::ALL.into_iter();
+    let phases = phases.filter(|phase| !matches!(phase, Phase::Queued | Phase::Sending));
+    let statuses = (phases.map(Phase::as_str)).chain(Delivery::ALL.map(Delivery::as_str));
+    let others = [
+        "notification.quarantined",
+        "suppression.added",
+        "suppression.removed",
+        "reply.received",
+    ];
+    (statuses.map(|status| format!("notification.{status}"))).chain(others.map(String::from))
+}
+
 /// What has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatusChange {

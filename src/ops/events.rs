@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::{OpsError, names};
 use crate::domain::event::Destination;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::event::failed::{FailedEvent, FailedEventFilter};
+use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::{Ledger, LedgerError};
 
 /// The most events that one plan holds, about 15 MB.
@@ -58,13 +60,18 @@ pub(crate) async fn backlog(
     Ok(all.collect())
 }
 
-/// Selects up to `limit` failed events, oldest first.
+/// Selects up to `limit` failed events, oldest first. An unknown channel or type is an error.
 pub(crate) async fn plan(
     ledger: &Ledger,
+    configured: &ConfiguredNames,
     filter: &FailedEventFilter,
     limit: u32,
-) -> Result<EventPlan, LedgerError> {
+) -> Result<EventPlan, OpsError> {
     let mut events = ledger.failed_events(filter, limit + 1).await?;
+    if events.is_empty() {
+        names::require_event_type(filter.kind.as_deref())?;
+        names::require_exist(ledger, configured, filter.channel.as_deref(), None).await?;
+    }
     let mut unknown = filter.ids.clone();
     unknown.retain(|id| events.iter().all(|event| event.id != *id));
     let has_more = events.len() > limit as usize;

@@ -2,6 +2,7 @@
 
 use super::OpsError;
 use crate::config::{Channel, Config};
+use crate::domain::event;
 use crate::intake::REASONS;
 use crate::ledger::Ledger;
 use crate::ledger::query::notifications::Filter;
@@ -60,6 +61,17 @@ pub(crate) async fn require_exist_in_quarantine(
             None => error,
         }
     })
+}
+
+/// Checks that an event type exists. Its leading words are optional, as in `delivered`.
+pub(crate) fn require_event_type(name: Option<&str>) -> Result<(), OpsError> {
+    let ends_with =
+        |name: &str, kind: &str| format!(".nuncio.{kind}").ends_with(&format!(".{name}"));
+    if name.is_none_or(|name| event::types().any(|kind| ends_with(name, &kind))) {
+        return Ok(());
+    }
+    let short = event::types().map(|kind| kind.replace("notification.", ""));
+    require_known("event type", name, &short.collect::<Vec<_>>())
 }
 
 /// The configured channel with this name.

@@ -69,11 +69,14 @@ async fn an_operator_lists_retries_and_drops_events_that_the_webhook_rejects() {
     insta::assert_snapshot!(failed["error"], @r#""the webhook responded with status 422""#);
     for filter in [
         "--type delivered",
-        "--channel mail",
+        "--type nuncio.reply.received",
         "--destination exchange",
     ] {
         let listed = events(&world, &config, &format!("list {filter}"), 0).await;
         assert_eq!(listed["failed"], json!([]), "{filter}");
+    }
+    for typo in ["--type deliverd", "--type ent", "--channel smss"] {
+        events(&world, &config, &format!("list {typo}"), 64).await;
     }
 
     let drop = "drop --by ann --reason obsolete";
