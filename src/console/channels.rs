@@ -48,6 +48,7 @@ struct StartPage<'a> {
     urgent: usize,
     troubles: Vec<StatusProblem>,
     looked_at: &'static [&'static str],
+    has_broker: bool,
     channels: Vec<ChannelView<'a>>,
     delivery: DeliveryView,
     groups: Vec<FigureRow>,
@@ -79,6 +80,7 @@ struct ChannelView<'a> {
     #[serde(flatten)]
     counts: &'a ChannelCounts,
     paused: Option<PauseJson<'a>>,
+    has_broker: bool,
     queue: Option<&'a String>,
     in_queue: Option<u32>,
     most: i64,
@@ -199,6 +201,7 @@ impl Console {
             urgent,
             troubles: problems,
             looked_at: &CHECKS,
+            has_broker: self.queues.broker.is_enabled(),
             channels: status.channels.iter().map(view).collect(),
             groups: provider_rows(&delivery, &self.names.channels, &self.names),
             delivery,
@@ -232,6 +235,7 @@ impl Console {
         ChannelView {
             counts,
             paused: outages.pause(PauseTarget::Channel, channel).map(Into::into),
+            has_broker: self.queues.broker.is_enabled(),
             queue: self.names.queues.get(channel),
             in_queue: status.queues.waiting(channel),
             most: MAX_COUNTED,

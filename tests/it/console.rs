@@ -35,7 +35,7 @@ fn person(name: &str, role: &str) -> String {
     format!("[console.tokens.{name}]\nsha256 = \"{hash}\"\nrole = \"{role}\"\n")
 }
 
-async fn address(worker: &mut Worker) -> SocketAddr {
+pub async fn address(worker: &mut Worker) -> SocketAddr {
     let line = worker.says("console listening").await;
     let (_, address) = line
         .split_once("address=")

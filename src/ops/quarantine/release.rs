@@ -33,6 +33,8 @@ use crate::output::format;
 
 const MAX_IN_FLIGHT: usize = 32;
 
+const NO_LONGER_HELD: &str = "it was released or dropped in the meantime";
+
 pub(crate) struct ReleaseRequest<'a> {
     pub broker: &'a Broker,
     /// Takes the messages if the broker is disabled.
@@ -79,7 +81,7 @@ enum Destination<'a> {
 
 enum ReleaseFailure {
     /// Affects only this message.
-    Unchanged(&'static str),
+    Unchanged(String),
     /// Affects every message of its queue.
     Queue(PublishError),
     /// Ends the run.
@@ -189,19 +191,21 @@ async fn release_one(
     let fatal = |error: LedgerError| ReleaseFailure::Fatal(error.to_string());
     let held = ledger.held_message(row.id).await.map_err(fatal)?;
     let Some((message, seen)) = held else {
-        let why = "it was released or dropped in the meantime";
-        return Err(ReleaseFailure::Unchanged(why));
+        return Err(ReleaseFailure::Unchanged(NO_LONGER_HELD.to_owned()));
     };
     destination.publish(channel, message, new_since).await?;
     let as_new = if new_since.is_some() { ", as new" } else { "" };
     let detail = format!("published again to channel {channel}{as_new}");
     let marked = ledger.mark_released(row.id, seen, action, &detail).await;
-    match marked.map_err(fatal)? {
-        true => Ok(()),
-        false => Err(ReleaseFailure::Unchanged(
-            "it was published again, but returned because it is still bad, or another operator released it too",
-        )),
+    if marked.map_err(fatal)? {
+        return Ok(());
     }
+    let current = ledger.quarantined_by_id(&[row.id]).await.map_err(fatal)?;
+    let why = match current.first().filter(|row| row.state == "held") {
+        Some(row) => format!("it was rejected again: {}", format::text(&row.detail, "")),
+        None => NO_LONGER_HELD.to_owned(),
+    };
+    Err(ReleaseFailure::Unchanged(why))
 }
 
 impl<'a> Destination<'a> {

@@ -88,6 +88,23 @@ async fn every_command_works_without_a_broker_or_says_that_it_needs_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_console_shows_queues_only_with_a_broker() {
+    let world = World::new().await;
+    let mut config = sms(&world);
+    config.end += "[console]\nlisten = \"127.0.0.1:0\"\n";
+    for (config, has_broker) in [(config.clone(), true), (without_broker(config), false)] {
+        let mut worker = world.start_as(&config, "console").await;
+        let address = crate::console::address(&mut worker).await;
+        for path in ["/", "/channels/sms"] {
+            let page = Http::new().get(&format!("http://{address}{path}")).await;
+            assert_eq!(page.status, 200);
+            assert_eq!(page.text.contains("In RabbitMQ"), has_broker, "{path}");
+        }
+        worker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn scheduled_messages_and_gap_timeouts_do_not_wait_for_a_queue() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing)
@@ -124,14 +141,12 @@ async fn a_release_stores_valid_messages_in_the_ledger_and_keeps_the_others_held
     worker.stop().await;
 
     let config = without_broker(sms(&world));
-    run(
-        &world,
-        &config,
-        "quarantine release --all --yes --by ann",
-        3,
-    )
-    .await;
+    let release = "quarantine release --all --yes --by ann";
+    let released = run(&world, &config, release, 3).await;
     let quarantine = world.quarantine().await;
+    let held = quarantine.iter().find(|one| one.state == "held");
+    let cause = &held.expect("one is held").detail;
+    assert!(released.stdout.contains(cause), "{cause}: {released:?}");
     let mut states: Vec<_> = (quarantine.iter().map(|one| (&*one.reason, &*one.state))).collect();
     states.sort_unstable();
     assert_eq!(
