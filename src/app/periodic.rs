@@ -13,7 +13,6 @@ use crate::ledger::Ledger;
 use crate::ledger::query::notifications::Filter;
 use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::status::processes::ProcessInfo;
-use crate::ops::status::{StatusSection, StatusSnapshot};
 use crate::resolver::{Resolver, Scheduler};
 use crate::telemetry::metrics::Metrics;
 
@@ -21,6 +20,9 @@ use crate::telemetry::metrics::Metrics;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Refreshing the gauges takes at most 1/`COUNT_SHARE` of the time.
 pub(super) const COUNT_SHARE: u32 = 20;
+
+/// Orphans appear only after a change of configuration, and Postgres plans their query again each time.
+const ORPHANS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How often this process records its presence.
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(5);
@@ -52,11 +54,12 @@ pub(super) async fn monitor_ledger(
         }
     };
     let counting = async {
+        let mut no_orphans_at = None;
         loop {
             let mut pause = READINESS_POLL;
             if health.ledger.load(Ordering::Relaxed) {
                 let began = Instant::now();
-                refresh_gauges(&ledger, &names, &metrics).await;
+                refresh_gauges(&ledger, &names, &metrics, &mut no_orphans_at).await;
                 pause = HEARTBEAT_INTERVAL.max(began.elapsed() * COUNT_SHARE);
             } else {
                 metrics.update_ledger_gauges(None, &[]);
@@ -72,20 +75,30 @@ pub(super) async fn monitor_ledger(
 }
 
 /// Refreshes the gauges. Sections fail independently, so one slow query does not hide the other's gauges.
-async fn refresh_gauges(ledger: &Ledger, names: &ConfiguredNames, metrics: &Metrics) {
-    let (mut status, all) = (StatusSnapshot::default(), Filter::default());
-    for (section, what) in [
-        (StatusSection::OpenRows, "open notifications"),
-        (
-            StatusSection::Orphans,
-            "notifications of channels that are not configured",
-        ),
-    ] {
-        if let Err(error) = status.load(ledger, names, &all, section).await {
-            tracing::warn!(%error, "cannot count {what}");
+/// `no_orphans_at` is when the last count of orphans found none.
+async fn refresh_gauges(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    metrics: &Metrics,
+    no_orphans_at: &mut Option<Instant>,
+) {
+    // The counts would otherwise read every row of these batches.
+    ledger.delete_finished_batches(true).await;
+    let open_rows = (ledger.open_rows().await)
+        .inspect_err(|error| tracing::warn!(%error, "cannot count open notifications"));
+    let mut orphans = Vec::new();
+    if no_orphans_at.is_none_or(|at| at.elapsed() >= ORPHANS_INTERVAL) {
+        match ledger.orphans(names, &Filter::default()).await {
+            Ok(found) => {
+                *no_orphans_at = found.is_empty().then(Instant::now);
+                orphans = found;
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot count notifications of channels that are not configured");
+            }
         }
     }
-    metrics.update_ledger_gauges(status.open_rows.as_ref(), &status.orphans);
+    metrics.update_ledger_gauges(open_rows.ok().as_ref(), &orphans);
 }
 
 /// Records this process's presence periodically, so that a crash loop can be traced to its host.

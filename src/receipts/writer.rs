@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, timeout_at};
 
 use super::record::ReceiptRecorder;
 use crate::ledger::LedgerError;
@@ -13,9 +13,11 @@ use crate::ledger::receipt::IncomingReceipt;
 /// Requests per statement.
 const MAX_BATCH: usize = 100;
 
-/// The time between writes while requests overlap. A write costs Postgres as much as ten more receipts in it. Longer
-/// would hold a provider's concurrent requests below the listener's rate limit.
-const WRITE_INTERVAL: Duration = Duration::from_millis(10);
+/// How long overlapping requests wait to share a write, which costs Postgres as much as ten more receipts in it.
+const MAX_LINGER: Duration = Duration::from_millis(50);
+
+/// A pause between requests that ends the wait. The provider may be waiting for responses before it posts more.
+const MAX_GAP: Duration = Duration::from_millis(10);
 
 /// The write failed, and the provider has to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -53,25 +55,32 @@ impl ReceiptWriter {
 /// Groups requests into batches.
 struct Batches<T> {
     inbox: mpsc::Receiver<T>,
-    /// When the previous batch was taken, and its size.
-    previous: (Instant, usize),
+    previous_size: usize,
 }
 
 impl<T> Batches<T> {
     fn new(inbox: mpsc::Receiver<T>) -> Self {
-        let previous = (Instant::now(), 0);
-        Self { inbox, previous }
+        Self {
+            inbox,
+            previous_size: 0,
+        }
     }
 
     /// `None` once all senders are gone. A provider that posts one request at a time never waits.
     async fn next(&mut self) -> Option<Vec<T>> {
-        let (taken_at, size) = self.previous;
-        if size > 1 || (size == 1 && !self.inbox.is_empty()) {
-            sleep_until(taken_at + WRITE_INTERVAL).await;
-        }
+        let overlap = self.previous_size + self.inbox.len() > 1;
         let mut batch = Vec::new();
         self.inbox.recv_many(&mut batch, MAX_BATCH).await;
-        self.previous = (Instant::now(), batch.len());
+        let deadline = Instant::now() + MAX_LINGER;
+        while overlap && batch.len() < MAX_BATCH {
+            let capacity = MAX_BATCH - batch.len();
+            let more = self.inbox.recv_many(&mut batch, capacity);
+            let until = deadline.min(Instant::now() + MAX_GAP);
+            if !matches!(timeout_at(until, more).await, Ok(1..)) {
+                break;
+            }
+        }
+        self.previous_size = batch.len();
         (!batch.is_empty()).then_some(batch)
     }
 }
@@ -122,15 +131,28 @@ mod tests {
         for (size, overlapped, waits) in [(1, false, false), (1, true, true), (2, false, true)] {
             let (requests, inbox) = mpsc::channel(MAX_BATCH);
             let mut batches = Batches::new(inbox);
-            // The interval never ends in this test.
-            batches.previous = (Instant::now() + Duration::from_secs(3600), size);
+            batches.previous_size = size;
             if overlapped {
                 requests.try_send(()).expect("capacity");
             }
+            // No timer fires, because the test does not yield to the runtime.
             let mut next = std::pin::pin!(batches.next());
             assert_eq!(next.as_mut().now_or_never(), None);
             requests.try_send(()).expect("capacity");
             assert_eq!(next.now_or_never().is_none(), waits, "{size}, {overlapped}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_pause_between_requests_ends_the_wait() {
+        let (requests, inbox) = mpsc::channel(MAX_BATCH);
+        let mut batches = Batches::new(inbox);
+        for request in [1, 2] {
+            requests.try_send(request).expect("capacity");
+        }
+        let mut next = std::pin::pin!(batches.next());
+        assert_eq!(next.as_mut().now_or_never(), None);
+        tokio::time::sleep(2 * MAX_GAP).await;
+        assert_eq!(next.now_or_never(), Some(Some(vec![1, 2])));
     }
 }

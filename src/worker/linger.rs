@@ -14,7 +14,7 @@ use super::LINGER;
 
 /// An outcome waits for at most its response time divided by this. A smaller divisor saves more statements, and lowers
 /// the throughput of a channel whose slots are all in use.
-const RESPONSE_TIME_DIVISOR: u32 = 8;
+const RESPONSE_TIME_DIVISOR: u32 = 3;
 
 /// Bounds the wait behind a slow provider, and so the extra time in which a crash leaves an accepted message in doubt.
 const MAX_LINGER: Duration = Duration::from_millis(25);
@@ -126,7 +126,7 @@ mod tests {
     fn an_outcome_waits_long_only_for_a_small_batch_of_slow_responses() {
         let millis = |count| Some(Duration::from_millis(count));
         for (gathered, in_flight, fastest, wait) in [
-            (1, 63, millis(80), millis(10)),
+            (1, 63, millis(60), millis(20)),
             (1, 63, millis(5000), Some(MAX_LINGER)),
             (1, 4096, millis(2), Some(LINGER)),
             (1, 63, None, Some(LINGER)),

@@ -12,8 +12,7 @@ use crate::ledger::restore::detection::VerifiedLedger;
 use crate::ledger::transition::Move;
 use crate::ledger::{Ledger, LedgerError};
 
-/// How many finished batches are deleted per statement, to amortize its cost. Until then, counts of open rows also
-/// read them.
+/// How many finished batches are deleted per statement, to amortize its cost.
 const DELETE_BATCH_SIZE: usize = 50;
 
 /// A claim held by this process.

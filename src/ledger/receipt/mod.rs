@@ -1,5 +1,6 @@
 //! Recording delivery receipts on notifications.
 
+pub(super) mod arrival;
 pub mod unmatched;
 
 use std::collections::HashMap;

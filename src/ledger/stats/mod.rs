@@ -250,39 +250,4 @@ impl Ledger {
         }
         Ok(sums)
     }
-
-    /// When each provider last pushed a receipt to a process of this or a later version.
-    pub async fn last_receipts(&self) -> Result<Vec<(String, DateTime<Utc>)>, LedgerError> {
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"select provider, max(at) as "at!" from last_receipt group by 1 order by 1"#
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let rows = rows.await?.into_iter();
-        Ok(rows.map(|row| (row.provider, row.at)).collect())
-    }
-
-    /// Records that these providers have pushed receipts. Writes at most every five seconds.
-    pub async fn record_receipt_arrival(&self, providers: &[&str]) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "with renewed as (
-                    update last_receipt set at = now() where ctid = any(array(
-                        select ctid from last_receipt
-                        where provider = any((select $1::text[])::text[]) and at < now() - interval '5 seconds'
-                        for update skip locked))
-                 )
-                 insert into last_receipt (provider, at)
-                 select name, now() from unnest((select $1)) name
-                 where not exists (select from last_receipt where provider = name)",
-                providers as &[&str],
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
-        Ok(())
-    }
 }

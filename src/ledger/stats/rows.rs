@@ -84,14 +84,20 @@ impl Ledger {
                     -- Up to 70 bytes of text are one segment.
                     case when starts_with(recipient, '+') and strpos(recipient, '@') = 0
                         and octet_length(content) > 70 + length('{"text":""}') then content end as content,
-                    array(select position from stats_change where notification_id = e.id) as "changes!"
+                    -- The first test runs once, and usually spares each row its lookup.
+                    case when exists (select from stats_change)
+                        then array(select position from stats_change where notification_id = e.id)
+                        else '{}' end as "changes!"
                 from (
                     select * from entry where accepted_at >= $1 and accepted_at < $2
                     union all
                     select * from entry where id = any($3)
                 ) e
-                left join lateral notification_error(id, attempt, phase::text, settled_at, delivery::text, delivery_at)
-                    error on true
+                left join lateral (
+                    select * from notification_error(id, attempt, phase::text, settled_at, delivery::text, delivery_at)
+                    -- Skips the function's sort for accepted first claims, which are most rows.
+                    where phase <> 'sending' or delivery is not null offset 0
+                ) error on true
                 "#,
                 since,
                 until,

@@ -39,6 +39,7 @@ impl Ledger {
                 PendingWork,
                 // Unlike `exists`, `order by` keeps to the indexes even if one channel has most of the table.
                 // `is true` rules out `entry_phase`, through which each channel would read every scheduled row.
+                // Subqueries keep the plan cached: see `schema::session`.
                 r#"select
                     (select true from entry where channel = c.name and due_at <= now() and (phase = 'queued') is true
                         order by due_at limit 1) is not null as "has_due_rows!",
@@ -51,7 +52,8 @@ impl Ledger {
                         or (select true from entry where channel = c.name and waits_since is not null
                             order by stream, seq limit 1) is not null
                     else false end as "has_streams!"
-                 from unnest($1::text[], $2::bool[], $3::bool[]) with ordinality c(name, due, leftovers, position)
+                 from unnest((select $1::text[]), (select $2::bool[]), (select $3::bool[]))
+                    with ordinality c(name, due, leftovers, position)
                  order by c.position"#,
                 &names as &[&str],
                 &due,

@@ -23,7 +23,6 @@ use crate::ledger::query::stuck::StuckGroup;
 use crate::ledger::status::backlog::Backlog;
 use crate::ledger::status::channel_stats::ChannelCounts;
 use crate::ledger::status::expiry::ChannelExpiry;
-use crate::ledger::status::health::OpenRows;
 use crate::ledger::status::missing_template::MissingTemplate;
 use crate::ledger::status::orphans::{ConfiguredNames, Orphans};
 use crate::ledger::status::processes::ProcessRecord;
@@ -46,7 +45,6 @@ pub(crate) enum StatusSection {
     /// Depends on `Outages`, which must be loaded first.
     Blocked,
     Channels,
-    OpenRows,
     Stuck,
     Backlogs,
     MissingTemplates,
@@ -65,7 +63,6 @@ pub(crate) struct StatusSnapshot {
     /// What is waiting on the channels that the outages stop.
     pub blocked: Vec<WaitingCounts>,
     pub channels: Vec<ChannelCounts>,
-    pub open_rows: Option<OpenRows>,
     pub stuck: Vec<StuckGroup>,
     pub backlogs: Vec<Backlog>,
     pub missing_templates: Vec<MissingTemplate>,
@@ -96,8 +93,8 @@ impl StatusSnapshot {
         Ok(status)
     }
 
-    /// Reads one section. It stays empty on failure.
-    pub(crate) async fn load(
+    /// Reads one section.
+    async fn load(
         &mut self,
         ledger: &Ledger,
         names: &ConfiguredNames,
@@ -116,7 +113,6 @@ impl StatusSnapshot {
             StatusSection::Channels => {
                 self.channels = ledger.channel_counts(&names.channels).await?
             }
-            StatusSection::OpenRows => self.open_rows = Some(ledger.open_rows().await?),
             StatusSection::Stuck => self.stuck = ledger.stuck_groups(filter).await?,
             // Channels share a provider's limits, so its whole backlog determines the time left.
             StatusSection::Backlogs => self.backlogs = ledger.backlog(&names.channels).await?,

@@ -7,6 +7,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::ledger::claim::{ClaimTerms, NewClaim};
 use nuncio::ledger::receipt::IncomingReceipt;
+use nuncio::ledger::status::pending::StreamCheck;
 use nuncio::ledger::transition::due::DueQuery;
 use nuncio::receipts::record::ReceiptRecorder;
 use nuncio::telemetry::metrics::Metrics;
@@ -37,7 +38,7 @@ async fn queue(world: &World, terms: ClaimTerms, keys: impl Iterator<Item = u32>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn single_receipts_reuse_the_plans_of_their_statements() {
+async fn polls_and_single_receipts_reuse_their_plans_and_rarely_report_an_arrival() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let sent = claim("sent");
@@ -47,9 +48,9 @@ async fn single_receipts_reuse_the_plans_of_their_statements() {
     // Only a session can see its own prepared statements.
     execute(
         &world,
-        "create table planned as select statement, custom_plans from pg_prepared_statements limit 0;
+        "create table planned as select statement, custom_plans, generic_plans from pg_prepared_statements limit 0;
          create function record_plans() returns trigger language plpgsql as $$ begin
-            insert into planned select statement, custom_plans from pg_prepared_statements;
+            insert into planned select statement, custom_plans, generic_plans from pg_prepared_statements;
             return null;
          end $$;
          create trigger record_plans after update on entry execute function record_plans()",
@@ -72,11 +73,54 @@ async fn single_receipts_reuse_the_plans_of_their_statements() {
         let provider = "sms".into();
         let batch = [IncomingReceipt { provider, receipt }];
         recorder.receive(&batch).await.expect("recorded");
+        let poll = recorder.ledger.pending_work(&[("sms", StreamCheck::Skip)]);
+        poll.await.expect("polled");
     }
     // Postgres plans the first five executions in any case.
     let most = number(&world, "select max(custom_plans) from planned").await;
     assert_eq!(most, 5);
+    let reports = "select max(custom_plans + generic_plans) from planned where statement like '%last_receipt%'";
+    assert!(number(&world, reports).await < 20);
     recorder.ledger.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_worker_deletes_a_finished_batch_without_waiting_for_more() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let config = world.config().channel(channel);
+    let publisher = world.publisher(&config).await;
+    // A resolver would delete it when its lease expires.
+    let worker = world.start_as(&config, "worker").await;
+    publisher.send("sms", "a").await;
+    world.rest(1).await;
+    wait_until("the batch is deleted", async || {
+        (number(&world, "select count(*) from claim_batch").await == 0).then_some(())
+    })
+    .await;
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn workers_that_read_ahead_in_one_backlog_send_each_row_once() {
+    // More than twice what a worker claims before it reads ahead.
+    const ROWS: u32 = 3000;
+    let world = World::new().await;
+    queue(&world, terms(), 0..ROWS).await;
+    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).concurrency(64);
+    let config = world.config().channel(channel);
+    let workers = tokio::join!(world.start(&config), world.start(&config));
+    wait_until("all are sent", async || {
+        let sent = number(&world, "select count(*) from entry where phase = 'sent'").await;
+        (sent == i64::from(ROWS)).then_some(())
+    })
+    .await;
+    tokio::join!(workers.0.stop(), workers.1.stop());
+    assert_eq!(
+        number(&world, "select max(attempt)::bigint from entry").await,
+        1
+    );
+    assert_eq!(world.sandbox.summary().await["requests"], ROWS);
 }
 
 #[tokio::test(flavor = "multi_thread")]
