@@ -181,7 +181,10 @@ async fn list(
         ]);
     }
     if backlog.is_empty() {
-        text += "No events are waiting.\n";
+        text += &match filter.destination {
+            Some(destination) => format!("No events are waiting for the {destination}.\n"),
+            None => "No events are waiting.\n".to_owned(),
+        };
     } else if plan.events.is_empty() {
         text += "No failed events match.\n";
     } else {
@@ -228,7 +231,10 @@ async fn change(
         (changed, format!("{done} {}.\n", plural(changed, "event")))
     };
     for id in &plan.unknown {
-        text += &format!("{}: no such failed event.\n", format::name(id));
+        text += &format!(
+            "{}: no failed event matches this id and the filters.\n",
+            format::name(id)
+        );
     }
     if plan.has_more {
         text += "More events match than one run handles: run it again.\n";

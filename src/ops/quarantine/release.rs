@@ -33,8 +33,6 @@ use crate::output::format;
 
 const MAX_IN_FLIGHT: usize = 32;
 
-const NO_LONGER_HELD: &str = "it was released or dropped in the meantime";
-
 pub(crate) struct ReleaseRequest<'a> {
     pub broker: &'a Broker,
     /// Takes the messages if the broker is disabled.
@@ -191,7 +189,8 @@ async fn release_one(
     let fatal = |error: LedgerError| ReleaseFailure::Fatal(error.to_string());
     let held = ledger.held_message(row.id).await.map_err(fatal)?;
     let Some((message, seen)) = held else {
-        return Err(ReleaseFailure::Unchanged(NO_LONGER_HELD.to_owned()));
+        let why = "it was released or dropped in the meantime";
+        return Err(ReleaseFailure::Unchanged(why.to_owned()));
     };
     destination.publish(channel, message, new_since).await?;
     let as_new = if new_since.is_some() { ", as new" } else { "" };
@@ -203,7 +202,10 @@ async fn release_one(
     let current = ledger.quarantined_by_id(&[row.id]).await.map_err(fatal)?;
     let why = match current.first().filter(|row| row.state == "held") {
         Some(row) => format!("it was rejected again: {}", format::text(&row.detail, "")),
-        None => NO_LONGER_HELD.to_owned(),
+        None => {
+            "it was published again, but another operator released or dropped it in the meantime"
+                .to_owned()
+        }
     };
     Err(ReleaseFailure::Unchanged(why))
 }
