@@ -51,13 +51,6 @@ $$;
 comment on function notification_error is
     'The reason and the provider''s error code of a notification in this state. No row unless the state is a failure.';
 
-create table if not exists last_receipt (
-    provider text not null,
-    at       timestamptz not null
-);
-alter table last_receipt replica identity full;
-comment on table last_receipt is 'When each provider last pushed a receipt. Up to five seconds behind.';
-
 create table if not exists stats_rollup (
     -- The length of the period that begins `at`: a minute, an hour or a day.
     seconds      integer not null,

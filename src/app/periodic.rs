@@ -58,6 +58,9 @@ pub(super) async fn monitor_ledger(
         loop {
             let mut pause = READINESS_POLL;
             if health.ledger.load(Ordering::Relaxed) {
+                // The counts would otherwise read every row of these batches. Not timed: a stalled commit must not
+                // prolong the pause.
+                ledger.delete_finished_batches(true).await;
                 let began = Instant::now();
                 refresh_gauges(&ledger, &names, &metrics, &mut no_orphans_at).await;
                 pause = HEARTBEAT_INTERVAL.max(began.elapsed() * COUNT_SHARE);
@@ -82,8 +85,6 @@ async fn refresh_gauges(
     metrics: &Metrics,
     no_orphans_at: &mut Option<Instant>,
 ) {
-    // The counts would otherwise read every row of these batches.
-    ledger.delete_finished_batches(true).await;
     let open_rows = (ledger.open_rows().await)
         .inspect_err(|error| tracing::warn!(%error, "cannot count open notifications"));
     let mut orphans = Vec::new();

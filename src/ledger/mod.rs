@@ -57,7 +57,6 @@ use crate::config::Config;
 use crate::domain::consent::ConsentRules;
 use claim::batch::FinishedBatches;
 pub use error::LedgerError;
-use receipt::arrival::ReportedArrivals;
 use restore::detection::{RestoreDetector, VerifiedLedger};
 use status::processes::ProcessId;
 use suppression::key::KeyRing;
@@ -78,7 +77,6 @@ pub struct Ledger {
     key_ring: Arc<KeyRing>,
     consent: Arc<ConsentRules>,
     done_records: Arc<FinishedBatches>,
-    receipt_arrivals: Arc<ReportedArrivals>,
     detector: Arc<RestoreDetector>,
     /// See [`Ledger::pin`].
     pinned: Option<Arc<VerifiedLedger>>,
@@ -107,7 +105,6 @@ impl Ledger {
             key_ring: Arc::default(),
             consent: Arc::default(),
             done_records: Arc::default(),
-            receipt_arrivals: Arc::default(),
             detector: life,
             pinned: None,
             longest_lease: Duration::ZERO,

@@ -37,17 +37,6 @@ pub struct ReceiptRecorder {
 impl ReceiptRecorder {
     /// Handles receipts from a webhook. Those that match no row are stored for retry.
     pub async fn receive(&self, batch: &[IncomingReceipt]) -> Result<(), LedgerError> {
-        // An inbound text does not show that delivery reports are arriving.
-        let is_report =
-            |of: &&IncomingReceipt| !matches!(of.receipt.beyond, ReceiptScope::Inbound(_));
-        let mut providers: Vec<&str> = batch
-            .iter()
-            .filter(is_report)
-            .map(|of| &*of.provider)
-            .collect();
-        providers.sort_unstable();
-        providers.dedup();
-        self.ledger.record_receipt_arrival(&providers).await?;
         self.apply_side_effects(batch).await?;
         let present = self.without_superseded(batch).await?;
         let batch: &[IncomingReceipt] = &present;
@@ -56,6 +45,8 @@ impl ReceiptRecorder {
             let names_none = of.receipt.reference.is_none() && of.receipt.provider_id.is_none();
             names_none && of.receipt.beyond != ReceiptScope::Nothing
         };
+        let is_report =
+            |of: &IncomingReceipt| !matches!(of.receipt.beyond, ReceiptScope::Inbound(_));
         for event in batch
             .iter()
             .filter(|of| is_about_recipient(of) && is_report(of))

@@ -144,6 +144,19 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_steady_stream_of_requests_does_not_wait_for_a_full_batch() {
+        let (requests, inbox) = mpsc::channel(MAX_BATCH);
+        let mut batches = Batches::new(inbox);
+        batches.previous_size = 2;
+        tokio::spawn(async move {
+            while requests.send(()).await.is_ok() {
+                tokio::time::sleep(MAX_GAP / 5).await;
+            }
+        });
+        assert!(batches.next().await.expect("a batch").len() < MAX_BATCH);
+    }
+
+    #[tokio::test]
     async fn a_pause_between_requests_ends_the_wait() {
         let (requests, inbox) = mpsc::channel(MAX_BATCH);
         let mut batches = Batches::new(inbox);

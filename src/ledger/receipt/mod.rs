@@ -1,6 +1,5 @@
 //! Recording delivery receipts on notifications.
 
-pub(super) mod arrival;
 pub mod unmatched;
 
 use std::collections::HashMap;

@@ -138,8 +138,9 @@ impl Ledger {
             let since = cursor.counted_until;
             let end = self.run(async |connection| {
                 sqlx::query_scalar!(
+                    // Statistics lag behind new rows. Given the offset, Postgres would read and sort the whole range.
                     "select accepted_at from entry where accepted_at > $1 and accepted_at < $2
-                     order by accepted_at offset $3 limit 1",
+                     order by accepted_at offset (select $3::bigint) limit 1",
                     since,
                     until,
                     COUNT_BATCH,

@@ -84,7 +84,7 @@ impl Ledger {
                     -- Up to 70 bytes of text are one segment.
                     case when starts_with(recipient, '+') and strpos(recipient, '@') = 0
                         and octet_length(content) > 70 + length('{"text":""}') then content end as content,
-                    -- The first test runs once, and usually spares each row its lookup.
+                    -- `exists` runs once, and usually avoids a lookup per row.
                     case when exists (select from stats_change)
                         then array(select position from stats_change where notification_id = e.id)
                         else '{}' end as "changes!"

@@ -80,7 +80,7 @@ impl Ledger {
         Ok(false)
     }
 
-    /// Deletes rollups that are older than their resolution's retention, and providers without receipts for as long.
+    /// Deletes rollups that are older than their resolution's retention.
     pub async fn prune_stats(&self) -> Result<(), LedgerError> {
         let now = self.now().await?;
         for resolution in RESOLUTIONS {
@@ -88,15 +88,6 @@ impl Ledger {
             self.delete_rollups(resolution.seconds, range, false)
                 .await?;
         }
-        self.run(async |connection| {
-            sqlx::query!(
-                "delete from last_receipt where at < $1",
-                DAY.kept_since(now)
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
         Ok(())
     }
 

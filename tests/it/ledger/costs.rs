@@ -38,7 +38,7 @@ async fn queue(world: &World, terms: ClaimTerms, keys: impl Iterator<Item = u32>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn polls_and_single_receipts_reuse_their_plans_and_rarely_report_an_arrival() {
+async fn polls_and_single_receipts_reuse_their_plans() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let sent = claim("sent");
@@ -48,9 +48,9 @@ async fn polls_and_single_receipts_reuse_their_plans_and_rarely_report_an_arriva
     // Only a session can see its own prepared statements.
     execute(
         &world,
-        "create table planned as select statement, custom_plans, generic_plans from pg_prepared_statements limit 0;
+        "create table planned as select statement, custom_plans from pg_prepared_statements limit 0;
          create function record_plans() returns trigger language plpgsql as $$ begin
-            insert into planned select statement, custom_plans, generic_plans from pg_prepared_statements;
+            insert into planned select statement, custom_plans from pg_prepared_statements;
             return null;
          end $$;
          create trigger record_plans after update on entry execute function record_plans()",
@@ -79,8 +79,6 @@ async fn polls_and_single_receipts_reuse_their_plans_and_rarely_report_an_arriva
     // Postgres plans the first five executions in any case.
     let most = number(&world, "select max(custom_plans) from planned").await;
     assert_eq!(most, 5);
-    let reports = "select max(custom_plans + generic_plans) from planned where statement like '%last_receipt%'";
-    assert!(number(&world, reports).await < 20);
     recorder.ledger.close().await;
 }
 

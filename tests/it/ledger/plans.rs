@@ -305,6 +305,19 @@ async fn searches_for_due_rows_ignore_the_phase_index_when_statistics_show_no_qu
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_statistics_collector_finds_the_end_of_a_step_without_sorting_all_new_rows() {
+    let world = World::new().await;
+    execute(&world, PAST.trim_end_matches("analyze entry;")).await;
+    let mut session = world.database.session().await;
+    let as_the_ledger = sqlx::raw_sql("set enable_seqscan = off");
+    as_the_ledger.execute(&mut session).await.expect("set");
+    let step = statement("order by accepted_at offset");
+    let arguments = |_| "'2020-01-01', '2020-01-02', 2000".to_owned();
+    let plan = plan_for(&mut session, &step, arguments).await;
+    assert!(!plan.to_string().contains(r#""Sort""#), "{plan:#}");
+}
+
 /// Says which indexes a user may build.
 const BENCHMARK: &str = include_str!("../../../docs/operations/benchmark.md");
 

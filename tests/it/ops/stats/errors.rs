@@ -82,12 +82,10 @@ fn a_receipt_that_arrives_before_its_notification_keeps_its_code() {
         by_provider_id.receipt.reference = None;
         by_provider_id.receipt.provider_id = Some("SM-1".into());
         let by_reference = receipt(notification_id("sms", "b"), Undelivered, Some("30005"));
-        assert_eq!(h.ledger.last_receipts().await.unwrap(), []);
         recorder
             .receive(&[by_provider_id, by_reference])
             .await
             .unwrap();
-        assert_eq!(h.ledger.last_receipts().await.unwrap()[0].0, "gateway");
         let rows = [h.sent("a").await, h.sending("b").await];
         execute(&h.pool, "update receipt set look_at = now()").await;
         for (id, code) in rows.into_iter().zip(["30003", "30005"]) {
