@@ -312,7 +312,7 @@ async fn the_statistics_collector_finds_the_end_of_a_step_without_sorting_all_ne
     let mut session = world.database.session().await;
     let as_the_ledger = sqlx::raw_sql("set enable_seqscan = off");
     as_the_ledger.execute(&mut session).await.expect("set");
-    let step = statement("order by accepted_at offset");
+    let step = statement("where accepted_at > $1 and accepted_at < $2");
     let arguments = |_| "'2020-01-01', '2020-01-02', 2000".to_owned();
     let plan = plan_for(&mut session, &step, arguments).await;
     assert!(!plan.to_string().contains(r#""Sort""#), "{plan:#}");
