@@ -1,5 +1,6 @@
 //! Compatibility with each release in `tests/releases`: its ledger, its program and its interface.
 
+mod brokerless;
 mod ledger;
 mod old_program;
 mod surface;
@@ -34,6 +35,9 @@ const NOT_RESTORED: &str = "
     do $$ begin
         if to_regclass('heartbeat') is not null then
             update heartbeat set identity = ledger_identity(), written_by = default;
+        end if;
+        if to_regclass('stats_state') is not null then
+            update stats_state set trigger_oid = (select oid from pg_trigger where tgname = 'stats_change');
         end if;
     end $$;";
 
@@ -84,7 +88,24 @@ const SECOND: Release = Release {
     ],
 };
 
-const RELEASES: [Release; 2] = [FIRST, SECOND];
+pub const THIRD: Release = Release {
+    commit: "5bacbaa",
+    stopped_at: "2026-12-26 08:09:28+00",
+    // They have no queues.
+    channels: &[],
+    commands: &[
+        "list",
+        "explain lost",
+        "find +442079460201",
+        "stats --by channel",
+        "events list",
+        "quarantine list",
+        "plan",
+        "providers",
+    ],
+};
+
+const RELEASES: [Release; 3] = [FIRST, SECOND, THIRD];
 
 impl Release {
     fn path(&self, file: &str) -> PathBuf {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sqlx::postgres::PgRow;
 use sqlx::{Connection as _, Row as _};
 
-use super::{FIRST, RELEASES, SECOND};
+use super::{FIRST, RELEASES, SECOND, THIRD};
 use crate::harness::{World, wait_until};
 
 pub async fn entries(world: &World) -> Vec<PgRow> {
@@ -143,7 +143,7 @@ async fn what_it_left_open_is_settled_sent_in_time_or_decided() {
 
 #[tokio::test]
 async fn every_request_that_it_made_is_rendered_to_the_same_bytes() {
-    for (release, at_least) in RELEASES.iter().zip([101, 28]) {
+    for (release, at_least) in [(FIRST, 101), (SECOND, 28), (THIRD, 4)] {
         let world = World::new().await;
         release.restore(&world).await;
         let url = |name: &str| {
@@ -156,11 +156,20 @@ async fn every_request_that_it_made_is_rendered_to_the_same_bytes() {
                 }
             ))
         };
-        let config =
-            nuncio::config::load(&release.path("nuncio.toml"), &url).expect("it is accepted");
+        let mut file = release.read("nuncio.toml");
+        let is_third = release.commit == THIRD.commit;
+        if is_third {
+            // The port that it ran with, as its stored templates show.
+            file = file.replace(":20025", ":24714");
+        }
+        let config = nuncio::config::parse("nuncio.toml", &file, &url).expect("it is accepted");
+        let ledger = crate::ledger::open(&world, 1);
         let mut compared = 0;
         for entry in entries(&world).await {
-            if entry.get::<&str, _>("recipient").is_empty() {
+            let content: &[u8] = entry.get("content");
+            if entry.get::<&str, _>("recipient").is_empty()
+                || content.starts_with(br#"{"content_erased":"#)
+            {
                 // Erased, or cancelled before it arrived.
                 continue;
             }
@@ -168,24 +177,33 @@ async fn every_request_that_it_made_is_rendered_to_the_same_bytes() {
             let channel = config.channels.iter().find(|c| &*c.name == name);
             let channel = channel.expect("its channel is configured");
             let provider = config.providers.iter().find(|p| &*p.name == provider);
-            let notification = Notification {
+            let mut notification = Notification {
                 id: entry.get("id"),
                 channel: Arc::from(name),
                 key: entry.get("key"),
                 to: entry.get("recipient"),
-                content: serde_json::from_slice(entry.get("content")).expect("content is JSON"),
+                content: serde_json::from_slice(content).expect("content is JSON"),
                 send_at: None,
                 expires_at: entry.get("expires_at"),
                 occurred_at: None,
                 stream: None,
                 seq: None,
             };
+            let content = &mut notification.content;
+            if let Some(headers) = content.metadata.remove("\u{1}headers") {
+                content.headers = serde_json::from_str(&headers).expect("headers are JSON");
+            }
+            if !content.attachments.is_empty() {
+                let is_whole = ledger.load_attachments(&mut content.attachments).await;
+                assert!(is_whole.expect("the files can be read"));
+            }
             let generation = u32::try_from(entry.get::<i32, _>("generation")).expect("above zero");
             let message = Message::new(channel, &notification, generation);
-            let request = provider
-                .expect("its provider is configured")
-                .of_first_release()
-                .request(&message);
+            let provider = provider.expect("its provider is configured");
+            let request = match is_third {
+                true => provider.request(&message),
+                false => provider.of_first_release().request(&message),
+            };
             let hash = request.expect("it has a form").hash();
             let key = &notification.key;
             assert_eq!(
@@ -218,15 +236,17 @@ async fn a_backup_that_takes_long_does_not_hold_up_the_new_schema() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_of_the_last_release_can_be_restored_over_the_upgraded_ledger() {
-    let world = World::new().await;
-    SECOND.restore(&world).await;
-    let (config, backup) = (SECOND.config(&world), world.database.dump().await);
-    let migrate = async || {
-        let ended = world.nuncio(&config, &["migrate"]).await;
-        assert_eq!(ended.code, Some(0), "{ended:?}");
-    };
-    migrate().await;
-    world.database.restore(&backup).await;
-    migrate().await;
+async fn a_backup_of_a_release_can_be_restored_over_the_upgraded_ledger() {
+    for release in [SECOND, THIRD] {
+        let world = World::new().await;
+        release.restore(&world).await;
+        let (config, backup) = (release.config(&world), world.database.dump().await);
+        let migrate = async || {
+            let ended = world.nuncio(&config, &["migrate"]).await;
+            assert_eq!(ended.code, Some(0), "{ended:?}");
+        };
+        migrate().await;
+        world.database.restore(&backup).await;
+        migrate().await;
+    }
 }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use nuncio::domain::event::Destination;
 use nuncio::ledger::status::health::{InDoubt, OpenRows};
+use nuncio::telemetry::metrics::http::ByOperation;
 use nuncio::telemetry::metrics::{
-    ByProvider, ByProviderCause, ByProviderReason, ByProviderResult, ByReason, Metrics, channel,
-    events, result,
+    ByApi, ByProvider, ByProviderCause, ByProviderReason, ByProviderResult, ByReason, Metrics,
+    channel, events, result,
 };
 use serde_json::Value;
 
@@ -155,6 +156,19 @@ fn metrics() -> String {
         .get_or_create(&by_provider)
         .inc();
     metrics.unread_answers.get_or_create(&by_provider).inc();
+    let (provider, api) = ("p".into(), "send".into());
+    let by_api = ByApi { provider, api };
+    for gauge in [
+        &metrics.provider_rate_limit,
+        &metrics.provider_concurrency_limit,
+    ] {
+        gauge.get_or_create(&by_api).set(1.0);
+    }
+    metrics.health.set_findings(std::iter::empty());
+    metrics.http.listener("intake").open.inc();
+    let (route, method) = ("/", "GET");
+    let (requests, _) = metrics.http.request(ByOperation { route, method }, 200);
+    requests.inc();
     metrics.dead_letters.replace([(by_channel.clone(), 1)]);
     metrics.channel_paused_by_hand.replace([(by_channel, 1)]);
     let webhook = events::destination(Destination::Webhook);
