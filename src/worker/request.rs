@@ -129,7 +129,7 @@ pub fn report_unclassified(
         tracing::error!(
             provider = %provider.name,
             status = response.status,
-            "no rule matches the response {body:?}; messages that get it are not resent until a matching rule is configured"
+            "no rule matches the response {body:?}; until a matching rule is configured, messages that get it are resent only if that cannot cause a duplicate"
         );
     }
 }

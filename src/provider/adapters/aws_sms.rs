@@ -119,7 +119,7 @@ impl Adapter for AwsSms {
             ("ValidationException", _) if error.is_about("DestinationPhoneNumber") => {
                 response.invalid(&detail)
             }
-            ("ValidationException", _) => response.refused(&detail),
+            _ if error.is_invalid_request() => response.refused(&detail),
             ("ResourceNotFoundException", _)
                 if ["phone-number", "sender-id", "pool"].contains(&&*error.resource) =>
             {

@@ -11,6 +11,7 @@ use super::{aws_sms, bird, brevo, infobip, mailgun, postmark, resend, ses, twili
 async fn a_refusal_has_the_vendors_code_or_else_its_http_status() {
     let rejected = json!({ "groupId": 5, "id": 52, "name": "REJECTED_DESTINATION" });
     let blocked = "DESTINATION_COUNTRY_BLOCKED";
+    let too_large = "RequestEntityTooLargeException";
     let sendgrid = "kind = \"sendgrid\"\napi_key = \"env:KEY\"";
     #[rustfmt::skip]
     let table = [
@@ -25,6 +26,16 @@ async fn a_refusal_has_the_vendors_code_or_else_its_http_status() {
         (aws_sms::SETTINGS, 400, json!({ "__type": "ValidationException" }), "ValidationException"),
         (postmark::SETTINGS, 422, json!({ "ErrorCode": 300 }), "300"),
         (postmark::SETTINGS, 413, json!({ "ErrorCode": 0 }), "http_413"),
+        (postmark::SETTINGS, 422, json!({ "ErrorCode": 411 }), "411"),
+        (postmark::SETTINGS, 422, json!({ "ErrorCode": 4711 }), "4711"),
+        (postmark::SETTINGS, 415, json!({}), "http_415"),
+        (postmark::SETTINGS, 413, json!("<html>"), "http_413"),
+        (mailgun::SETTINGS, 413, json!("<html>"), "http_413"),
+        (sendgrid, 413, json!("<html>"), "http_413"),
+        (brevo::SETTINGS, 400, json!({ "code": "bad_request" }), "bad_request"),
+        (resend::SETTINGS, 451, json!({ "name": "security_error" }), "security_error"),
+        (ses::SETTINGS, 413, json!({ "__type": too_large }), too_large),
+        (aws_sms::SETTINGS, 400, json!({ "__type": "ValidationError" }), "ValidationError"),
         (resend::SETTINGS, 422, json!({ "name": "validation_error" }), "validation_error"),
         (brevo::SETTINGS, 400, json!({ "code": "invalid_parameter" }), "invalid_parameter"),
         (ses::SETTINGS, 400, json!({ "__type": "MessageRejected" }), "MessageRejected"),

@@ -139,6 +139,10 @@ async fn every_bird_event_is_mapped() {
             "rejected recipient_opted_out",
             "undelivered recipient_opted_out opted_out",
         ),
+        (
+            "rejected insufficient_balance, failed insufficient_balance",
+            "undelivered insufficient_balance account",
+        ),
         ("received", ""),
     ];
     check(&table, async |kind, code, _| {

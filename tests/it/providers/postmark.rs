@@ -105,7 +105,10 @@ async fn postmarks_errors_are_about_the_message_the_account_or_the_moment() {
         (error(422, 400), "refused"), // a sender of the message's own
         (error(429, 429), "throttled"),
         (error(500, 0), "server_error"),
-        (error(422, 4711), "unintelligible"),
+        (error(422, 411), "refused"),
+        (error(422, 4711), "refused"),
+        (error(422, 100), "not_processed"),
+        (error(422, 0), "unintelligible"),
         (Fault::Refuse(Reply::text(200, "<html>")), "unintelligible"),
         (Fault::LoseRequest, "connection_lost"),
     ];

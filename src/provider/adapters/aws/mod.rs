@@ -256,6 +256,21 @@ impl AwsError {
         format!("{} {} {}", self.name, self.reason, self.message)
     }
 
+    /// Whether it is one of the errors by which all services refuse an invalid request.
+    #[must_use]
+    pub fn is_invalid_request(&self) -> bool {
+        matches!(
+            &*self.name,
+            "InvalidParameterCombination"
+                | "InvalidParameterValue"
+                | "MalformedHttpRequestException"
+                | "MissingParameter"
+                | "RequestEntityTooLargeException"
+                | "ValidationError"
+                | "ValidationException"
+        )
+    }
+
     /// Classifies the errors that all services share. `None` for any other.
     #[must_use]
     pub fn not_sent(&self) -> Option<NotSent> {

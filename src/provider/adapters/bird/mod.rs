@@ -281,6 +281,10 @@ fn parse_status(status: &str, error: Option<BirdDeliveryError>) -> Option<Receip
     Some(Receipt {
         opted_out: code == "recipient_opted_out",
         text: sanitize(&code, 100),
+        beyond: match &*code {
+            "insufficient_balance" => ReceiptScope::Account,
+            _ => ReceiptScope::Nothing,
+        },
         ..status_receipt(delivery, &code)
     })
 }

@@ -231,15 +231,13 @@ impl Adapter for Brevo {
                 response.unknown(Doubt::ReplayedFailure, &message)
             }
             (429, _) => response.not_sent(NotSent::Throttled, &message),
-            (402, _) | (_, "unauthorized" | "not_enough_credits" | "account_under_validation") => {
-                response.not_sent(NotSent::Account, &message)
-            }
+            (402, _)
+            | (_, "unauthorized" | "not_enough_credits" | "account_under_validation")
+            | (400, "permission_denied") => response.not_sent(NotSent::Account, &message),
             (400, "invalid_parameter") if is_about_the_sender(&message) => {
                 response.bad_sender(&message)
             }
-            (400, "invalid_parameter" | "missing_parameter" | "out_of_range") => {
-                response.refused(&message)
-            }
+            (400 | 406 | 422, _) if !code.is_empty() => response.refused(&message),
             _ => response.undocumented(&message),
         };
         outcome.with_error_code(code)

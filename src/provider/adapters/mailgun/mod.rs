@@ -175,7 +175,8 @@ impl Adapter for Mailgun {
             400 if detail.contains("not allowed to send") => {
                 response.not_sent(NotSent::Account, detail)
             }
-            400 | 413 if text.is_some() => response.refused(detail),
+            400 if text.is_some() => response.refused(detail),
+            413 => response.refused(detail),
             _ => response.undocumented(detail),
         }
     }

@@ -168,6 +168,7 @@ impl Adapter for Postmark {
     fn outcome(&self, response: &Response) -> Outcome {
         let Some(text) = response.json::<PostmarkResponse<'_>>() else {
             return match response.status {
+                413 => response.invalid(""),
                 429 => response.not_sent(NotSent::Throttled, ""),
                 _ => response.undocumented(""),
             };
@@ -175,7 +176,7 @@ impl Adapter for Postmark {
         let detail = format!("{} {}", text.error_code, text.message);
         let outcome = match (response.status, text.error_code) {
             (200, 0) => response.accepted(text.message_id.as_deref()),
-            (429, _) => response.not_sent(NotSent::Throttled, &detail),
+            (429, _) | (422, 429) => response.not_sent(NotSent::Throttled, &detail),
             // The sender is unknown or unconfirmed.
             (422, 400 | 401) => response.bad_sender(&detail),
             // Bad token; no credits; account not approved; no such message stream, or one that is archived.
@@ -184,8 +185,11 @@ impl Adapter for Postmark {
             }
             // The address is inactive after an earlier bounce, complaint or unsubscription.
             (422, 406) => response.opted_out(&detail),
-            // An invalid address or body.
-            (422, 300..=399 | 402 | 403 | 409) | (413, _) => response.invalid(&detail),
+            // An invalid address or body, or a forbidden type of attachment.
+            (422, 300..=399 | 402 | 403 | 409 | 411) | (413, _) => response.invalid(&detail),
+            // Maintenance.
+            (422, 100) => response.not_sent(NotSent::NotProcessed, &detail),
+            (415, _) | (422, 1..) => response.refused(&detail),
             _ => response.undocumented(&detail),
         };
         outcome.with_error_code(&text.error_code.to_string())

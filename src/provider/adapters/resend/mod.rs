@@ -171,7 +171,7 @@ impl Adapter for Resend {
             }
             // An invalid API key, or one without permission.
             (401 | 403, _) => response.not_sent(NotSent::Account, &detail),
-            (400 | 422, _) => response.refused(&detail),
+            (400 | 422, _) | (451, "security_error") => response.refused(&detail),
             _ => response.undocumented(&detail),
         };
         outcome.with_error_code(&error.name)

@@ -211,6 +211,7 @@ impl Adapter for Ses {
             "MessageRejected" if message.contains("not verified") => response.bad_sender(&message),
             "BadRequestException" => response.invalid(&message),
             "MessageRejected" => response.refused(&message),
+            _ if error.is_invalid_request() => response.refused(&message),
             _ => response.undocumented(&message),
         };
         outcome.with_error_code(&error.name)
