@@ -60,7 +60,7 @@
 //! - infrastructure: [`http`], [`telemetry`], [`ledger`]
 //! - configuration: [`config`], [`provider`], [`section`], [`output`]
 //! - decisions: [`domain`]
-//! - no dependencies: [`reconnect`], [`signals`], [`duration`]
+//! - no dependencies: [`reconnect`], [`signals`], [`duration`], [`time_zone`]
 
 #![recursion_limit = "256"] // The futures of commands nest too deeply for the default.
 #![warn(clippy::print_stdout, clippy::print_stderr)] // They panic on a closed pipe: use `output::terminal`.
@@ -95,4 +95,5 @@ pub mod sandbox;
 pub mod section;
 pub mod signals;
 pub mod telemetry;
+pub mod time_zone;
 pub mod worker;

@@ -2,6 +2,7 @@
 
 mod broker;
 mod providers;
+mod time_zones;
 
 use serde::{Serialize, Serializer};
 
@@ -11,6 +12,7 @@ use crate::ledger::{Ledger, LedgerError};
 use crate::ops::status::outages::PauseJson;
 use crate::outbox;
 use crate::provider::guarantees::describe_capability;
+use crate::time_zone;
 
 const NO_TIMELINES: &str = "the database reports no usable WAL timeline, as on Amazon Aurora and Neon. A point-in-time \
     recovery, a restored snapshot, clone or branch, and a failover to a lagging replica are not detected unless a worker \
@@ -26,6 +28,8 @@ pub struct CheckReport {
     pub(crate) tests: Vec<ConnectionTest>,
     pub(crate) not_tested: Vec<NotTested>,
     pub(crate) warnings: Vec<String>,
+    pub(crate) tzdata_version: &'static str,
+    pub(crate) tzdata_source: &'static str,
     /// Pauses set by operators. They do not fail the check.
     #[serde(rename = "paused", serialize_with = "pauses")]
     pub(crate) pauses: Vec<Pause>,
@@ -87,6 +91,8 @@ pub async fn run(config: &Config, offline: bool) -> CheckReport {
             .map(|channel| guarantees(channel))
             .collect(),
         warnings: config.warnings.clone(),
+        tzdata_version: &time_zone::database().version,
+        tzdata_source: &time_zone::database().source,
         ..CheckReport::default()
     };
     if offline {
@@ -193,6 +199,7 @@ async fn database(config: &Config, report: &mut CheckReport) -> Result<(), Strin
             ));
         }
     }
+    report.warnings.extend(time_zones::warning(&ledger).await);
     let missing = ledger.missing_indexes().await.map_err(|e| e.to_string())?;
     if !missing.is_empty() {
         let missing = missing.join(", ");

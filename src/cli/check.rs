@@ -44,6 +44,8 @@ fn render(report: &CheckReport) -> String {
             lines.extend(in_doubt.map(|line| format!("           {line}")));
         }
     }
+    let (version, source) = (report.tzdata_version, report.tzdata_source);
+    lines.push(format!("tzdata   {version} ({source})"));
     lines.extend(report.tests.iter().map(|test| match &test.error {
         None => format!("ok       {}", test.what),
         Some(error) => format!("failed   {}: {error}", test.what),

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use chrono::{NaiveDate, Weekday};
-use chrono_tz::{TZ_VARIANTS, Tz};
 use toml_span::value::ValueInner;
 
 use crate::domain::notification::Kind;
@@ -14,6 +13,7 @@ use crate::duration;
 use crate::provider::Provider;
 use crate::section::Section;
 use crate::section::values::{nearest, one_or_more, regions, string, type_name};
+use crate::time_zone::{self, TimeZone};
 
 /// The ledger keeps one array element for each message that counts.
 const MAX_PER_RECIPIENT: u32 = 1000;
@@ -156,10 +156,10 @@ fn date(value: ValueInner<'_>) -> Result<NaiveDate, String> {
     })
 }
 
-fn time_zone(value: ValueInner<'_>) -> Result<Tz, String> {
+fn time_zone(value: ValueInner<'_>) -> Result<TimeZone, String> {
     let name = string(value)?;
-    name.parse().map_err(|_| {
-        let close = nearest(&name, TZ_VARIANTS.iter().map(|zone| zone.name()));
+    TimeZone::named(&name).ok_or_else(|| {
+        let close = nearest(&name, time_zone::database().names());
         let example = close.unwrap_or("Europe/Berlin");
         format!("expected an IANA time zone, such as {example:?}, found {name:?}")
     })

@@ -102,6 +102,14 @@ pub struct ReportOrigin<'a> {
     pub provider: &'a str,
     /// For an inbound text: our number.
     pub number: Option<&'a str>,
+    /// The channels whose messages to this person named that number as their own `from`.
+    pub texted_by: &'a [String],
+}
+
+/// A sender without the plus sign and separators, which providers and producers write differently.
+#[must_use]
+pub fn normalize_sender(sender: &str) -> String {
+    sender.replace(|c: char| !c.is_alphanumeric(), "")
 }
 
 /// The consent settings of all channels. A report that cannot be attributed applies to all messages.
@@ -116,6 +124,12 @@ impl ConsentRules {
         channels
             .filter_map(|one| one.consent.category.as_deref())
             .collect()
+    }
+
+    /// Whether any channel limits a STOP to its category.
+    #[must_use]
+    pub fn limits_any_stop(&self) -> bool {
+        self.0.iter().any(|one| one.consent.limits_stop)
     }
 
     /// [`Consent::scope`] of a channel.
@@ -156,9 +170,10 @@ impl ConsentRules {
         categories.chain([None]).collect()
     }
 
-    /// The provider's channels; if some of them send from the number, only those.
+    /// The provider's channels, or only those that have the number as their default if there are any; and the channels
+    /// that texted the person from it.
     fn candidates(&self, origin: ReportOrigin<'_>) -> Vec<&ChannelConsent> {
-        let number = origin.number.map(|number| number.trim_start_matches('+'));
+        let number = origin.number.map(normalize_sender);
         let (mut all, mut from_number) = (Vec::new(), Vec::new());
         for channel in self.0.iter().filter(|one| one.kind == origin.kind) {
             let mut senders = channel.senders.iter();
@@ -167,17 +182,22 @@ impl ConsentRules {
                 continue;
             };
             all.push(channel);
-            if number.is_some()
-                && from.as_deref().map(|from| from.trim_start_matches('+')) == number
-            {
+            if number.is_some() && from.as_deref().map(normalize_sender) == number {
                 from_number.push(channel);
             }
         }
-        if from_number.is_empty() {
+        let mut candidates = if from_number.is_empty() {
             all
         } else {
             from_number
+        };
+        // If no channel uses the provider, the report cannot be attributed.
+        if !candidates.is_empty() {
+            let texted =
+                |one: &&ChannelConsent| origin.texted_by.iter().any(|name| **name == *one.name);
+            candidates.extend(self.0.iter().filter(texted));
         }
+        candidates
     }
 }
 
@@ -290,6 +310,7 @@ mod tests {
                 kind: Kind::Sms,
                 provider,
                 number,
+                texted_by: &[],
             };
             assert_eq!(
                 rules.opt_out_scopes(origin, OptedOut),

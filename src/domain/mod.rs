@@ -8,6 +8,7 @@ pub mod breaker;
 pub mod capability;
 pub mod change;
 pub mod consent;
+pub mod control_headers;
 pub mod country;
 pub mod email_headers;
 pub mod error_code;

@@ -84,7 +84,7 @@ pub struct Content {
     pub headers: BTreeMap<String, String>,
     /// The recipient's time zone, kept only on channels with a `send_window`. Compared and stored like `headers`.
     #[serde(skip)]
-    pub time_zone: Option<chrono_tz::Tz>,
+    pub time_zone: Option<crate::time_zone::TimeZone>,
 }
 
 impl Content {

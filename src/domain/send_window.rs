@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, Utc, Weekday};
-use chrono_tz::Tz;
 
 use super::wall_clock;
+use crate::time_zone::TimeZone;
 
 /// A channel's `send_window`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,15 +19,19 @@ pub struct SendWindow {
     /// Dates on which it does not open, such as public holidays.
     pub except: BTreeSet<NaiveDate>,
     /// The zone for messages without their own.
-    pub time_zone: Tz,
+    pub time_zone: TimeZone,
 }
 
 impl SendWindow {
     /// When it opens next for a recipient in `zone`, or `None` if it is open at `now`.
     #[must_use]
-    pub fn next_opening(&self, now: DateTime<Utc>, zone: Option<Tz>) -> Option<DateTime<Utc>> {
+    pub fn next_opening(
+        &self,
+        now: DateTime<Utc>,
+        zone: Option<TimeZone>,
+    ) -> Option<DateTime<Utc>> {
         let zone = zone.unwrap_or(self.time_zone);
-        let today = now.with_timezone(&zone).date_naive();
+        let today = wall_clock::local(now, zone).date();
         // Yesterday's window may still be open. `except` is finite, so the search ends.
         let dates = today.pred_opt().unwrap_or(today).iter_days();
         let (opens, _) = dates
@@ -38,7 +42,7 @@ impl SendWindow {
         (now < opens).then_some(opens)
     }
 
-    fn on(&self, date: NaiveDate, zone: Tz) -> Option<(DateTime<Utc>, DateTime<Utc>)> {
+    fn on(&self, date: NaiveDate, zone: TimeZone) -> Option<(DateTime<Utc>, DateTime<Utc>)> {
         let last_date = match self.closes > self.opens {
             true => date,
             false => date.succ_opt()?,
@@ -65,7 +69,6 @@ pub fn parse_hours(text: &str) -> Option<(NaiveTime, NaiveTime)> {
 #[cfg(test)]
 mod tests {
     use chrono::TimeDelta;
-    use chrono_tz::{America::New_York, Europe::Berlin, TZ_VARIANTS};
 
     use super::*;
 
@@ -81,11 +84,11 @@ mod tests {
             closes,
             days: days.to_vec(),
             except: ["2026-12-25".parse().expect("a date")].into(),
-            time_zone: Berlin,
+            time_zone: TimeZone::named("Europe/Berlin").expect("a zone"),
         }
     }
 
-    fn opening(window: &SendWindow, now: &str, zone: Option<Tz>) -> String {
+    fn opening(window: &SendWindow, now: &str, zone: Option<TimeZone>) -> String {
         let now = format!("{now}:00Z").parse().expect("a time");
         let opening = window.next_opening(now, zone);
         opening.map_or("open".into(), |at| at.format("%FT%R").to_string())
@@ -93,14 +96,15 @@ mod tests {
 
     #[test]
     fn it_opens_at_the_next_allowed_local_time() {
+        let new_york = TimeZone::named("America/New_York");
         let weekdays = window("08:00-21:00", &WEEK[..5]);
         for (now, zone, expected) in [
             ("2026-12-22T06:59", None, "2026-12-22T07:00"),
             ("2026-12-22T07:00", None, "open"),
             ("2026-12-22T19:59", None, "open"),
             ("2026-12-22T20:00", None, "2026-12-23T07:00"),
-            ("2026-12-22T20:00", Some(New_York), "open"),
-            ("2026-12-22T07:00", Some(New_York), "2026-12-22T13:00"),
+            ("2026-12-22T20:00", new_york, "open"),
+            ("2026-12-22T07:00", new_york, "2026-12-22T13:00"),
             // A holiday, then a weekend.
             ("2026-12-24T20:00", None, "2026-12-28T07:00"),
             // Daylight saving time begins in between.
@@ -133,11 +137,12 @@ mod tests {
     #[test]
     fn it_is_open_at_every_opening_in_every_zone() {
         let mut random = fastrand::Rng::with_seed(1);
+        let zones: Vec<&str> = crate::time_zone::database().names().collect();
         for _ in 0..5000 {
             let (from, length) = (random.u32(..24), random.u32(1..24));
             let hours = format!("{from:02}:30-{:02}:30", (from + length) % 24);
             let window = window(&hours, &WEEK[random.usize(..7)..]);
-            let zone = random.choice(TZ_VARIANTS);
+            let zone = TimeZone::named(zones[random.usize(..zones.len())]);
             let now = DateTime::UNIX_EPOCH + TimeDelta::minutes(random.i64(29_000_000..31_000_000));
             if let Some(opens) = window.next_opening(now, zone) {
                 assert!(now < opens && opens < now + TimeDelta::days(16));

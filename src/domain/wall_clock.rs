@@ -1,23 +1,66 @@
-//! Converts local times to UTC across daylight saving transitions.
-//!
-//! The zones and their rules are compiled in, so that every worker of one version reads a time the
-//! same way, whatever its machine has installed.
+//! Converts between local times and UTC across daylight saving transitions.
 
-use chrono::{DateTime, MappedLocalTime, NaiveDateTime, TimeZone as _, Utc};
-use chrono_tz::{GapInfo, Tz};
+use chrono::{DateTime, FixedOffset, MappedLocalTime, NaiveDateTime, Utc};
+use jiff::Timestamp;
+use jiff::tz::{AmbiguousOffset, Offset};
+
+use crate::time_zone::TimeZone;
 
 /// The moment at which a zone's clocks show `local`. An ambiguous time is its first occurrence; a skipped time is the
 /// end of the gap.
 ///
 /// `None` outside the supported range of years.
 #[must_use]
-pub fn moment(local: NaiveDateTime, zone: Tz) -> Option<DateTime<Utc>> {
-    let shown = match zone.from_local_datetime(&local) {
-        MappedLocalTime::Single(once) => once,
-        MappedLocalTime::Ambiguous(first, _) => first,
-        MappedLocalTime::None => GapInfo::new(&local, &zone)?.end?,
+pub fn moment(local: NaiveDateTime, zone: TimeZone) -> Option<DateTime<Utc>> {
+    match offsets(local, zone) {
+        AmbiguousOffset::Unambiguous { offset } | AmbiguousOffset::Fold { before: offset, .. } => {
+            to_utc(local, offset)
+        }
+        AmbiguousOffset::Gap { after, .. } => {
+            let before_gap = timestamp(to_utc(local, after)?);
+            let transition = zone.rules.following(before_gap).next()?;
+            DateTime::from_timestamp(transition.timestamp().as_second(), 0)
+        }
+    }
+}
+
+/// Every moment at which a zone's clocks show `local`.
+#[must_use]
+pub fn occurrences(local: NaiveDateTime, zone: TimeZone) -> MappedLocalTime<DateTime<Utc>> {
+    let found = match offsets(local, zone) {
+        AmbiguousOffset::Unambiguous { offset } => {
+            to_utc(local, offset).map(MappedLocalTime::Single)
+        }
+        AmbiguousOffset::Fold { before, after } => (to_utc(local, before)
+            .zip(to_utc(local, after)))
+        .map(|(first, second)| MappedLocalTime::Ambiguous(first, second)),
+        AmbiguousOffset::Gap { .. } => None,
     };
-    Some(shown.to_utc())
+    found.unwrap_or(MappedLocalTime::None)
+}
+
+/// What a zone's clocks show at a moment.
+#[must_use]
+pub fn local(at: DateTime<Utc>, zone: TimeZone) -> NaiveDateTime {
+    let offset = FixedOffset::east_opt(zone.rules.to_offset(timestamp(at)).seconds());
+    let local = offset.and_then(|offset| at.naive_utc().checked_add_offset(offset));
+    local.unwrap_or(at.naive_utc())
+}
+
+fn offsets(local: NaiveDateTime, zone: TimeZone) -> AmbiguousOffset {
+    let local = Offset::UTC.to_datetime(timestamp(local.and_utc()));
+    zone.rules.to_ambiguous_timestamp(local).offset()
+}
+
+fn to_utc(local: NaiveDateTime, offset: Offset) -> Option<DateTime<Utc>> {
+    let offset = FixedOffset::east_opt(offset.seconds())?;
+    Some(local.checked_sub_offset(offset)?.and_utc())
+}
+
+/// Saturates, because jiff's range ends before 9999-12-31, which producers use for "never".
+fn timestamp(at: DateTime<Utc>) -> Timestamp {
+    let second = at.timestamp().max(Timestamp::MIN.as_second());
+    Timestamp::from_second(second).unwrap_or(Timestamp::MAX)
 }
 
 #[cfg(test)]
@@ -25,7 +68,7 @@ mod tests {
     use super::*;
 
     fn utc(local: &str, zone: &str) -> String {
-        let zone = zone.parse().expect("a zone");
+        let zone = TimeZone::named(zone).expect("a zone");
         let moment = moment(local.parse().expect("a time"), zone);
         moment.map_or("none".into(), |at| at.format("%F %T").to_string())
     }
@@ -109,10 +152,14 @@ mod tests {
     #[test]
     fn extreme_years_do_not_panic() {
         for local in [NaiveDateTime::MIN, NaiveDateTime::MAX] {
-            for zone in [chrono_tz::Pacific::Kiritimati, chrono_tz::Pacific::Midway] {
-                let _ = moment(local, zone);
+            for zone in ["Pacific/Kiritimati", "Pacific/Midway"] {
+                let _ = moment(local, TimeZone::named(zone).expect("a zone"));
             }
         }
         assert_eq!(utc("9999-07-01T12:00:00", "UTC"), "9999-07-01 12:00:00");
+        assert_eq!(
+            utc("9999-12-31T23:59:59", "Europe/Berlin"),
+            "9999-12-31 22:59:59"
+        );
     }
 }

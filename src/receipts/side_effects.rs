@@ -68,6 +68,11 @@ impl ReceiptRecorder {
         };
         let mut report = report(incoming, &from);
         report.origin.number = text.to.as_deref();
+        let texted_by = match text.keyword.and(report.origin.number) {
+            Some(number) => self.ledger.channels_that_texted(&from, number).await?,
+            None => Vec::new(),
+        };
+        report.origin.texted_by = &texted_by;
         // A redelivery is applied again, in case the first attempt failed, but keeps its time.
         let arrival = self
             .ledger
@@ -152,6 +157,7 @@ fn report<'a>(incoming: &'a IncomingReceipt, address: &'a str) -> RecipientRepor
             kind: Kind::of(address),
             provider: &incoming.provider,
             number: None,
+            texted_by: &[],
         },
         address,
         at: incoming.receipt.at,

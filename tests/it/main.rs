@@ -60,6 +60,7 @@ mod sandbox;
 mod shutdown;
 mod stalled;
 mod suppression;
+mod time_zones;
 mod tools;
 mod trace;
 mod unread;

@@ -9,7 +9,6 @@ use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
-use chrono_tz::Tz;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 
 use self::providers::{PROVIDERS, ProviderTemplate, SANDBOX};
@@ -18,6 +17,7 @@ use super::{fail, print};
 use crate::domain::country;
 use crate::domain::notification::Kind;
 use crate::output::terminal::shell_quote;
+use crate::time_zone::TimeZone;
 
 /// Marks the values that only the user knows.
 const EDIT_MARK: &str = "# EDIT";
@@ -56,7 +56,7 @@ pub(super) struct InitArgs {
     regions: Vec<String>,
     /// Time zone of the hours in which marketing SMS are sent, such as Europe/Berlin.
     #[arg(long, value_name = "ZONE", default_value = "UTC", value_parser = time_zone)]
-    time_zone: Tz,
+    time_zone: TimeZone,
     /// Run without RabbitMQ, and accept notifications over HTTP.
     #[arg(long)]
     no_broker: bool,
@@ -68,9 +68,8 @@ pub(super) struct InitArgs {
     print: bool,
 }
 
-fn time_zone(name: &str) -> Result<Tz, &'static str> {
-    name.parse()
-        .map_err(|_| "expected an IANA time zone, such as Europe/Berlin")
+fn time_zone(name: &str) -> Result<TimeZone, &'static str> {
+    TimeZone::named(name).ok_or("expected an IANA time zone, such as Europe/Berlin")
 }
 
 pub(super) fn run(path: &Path, mut args: InitArgs) -> ExitCode {
@@ -194,7 +193,7 @@ mod tests {
                 no_broker,
                 provider,
                 regions,
-                time_zone: Tz::Europe__Berlin,
+                time_zone: time_zone("Europe/Berlin").expect("a zone"),
                 force: false,
                 print: false,
             });

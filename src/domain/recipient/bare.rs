@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use crate::domain::notification::Kind;
 use crate::domain::sanitize::is_invisible;
 
 /// Of German, English, French and typewritten texts.
@@ -15,6 +16,15 @@ const QUOTES: [(char, char); 7] = [
     ('«', '»'),
 ];
 
+/// The schemes that are stripped, and the kind of channel that each names.
+const SCHEMES: [(&str, Option<Kind>); 4] = [
+    ("mailto:", Some(Kind::Email)),
+    ("tel:", Some(Kind::Sms)),
+    ("sms:", Some(Kind::Sms)),
+    ("whatsapp:", None),
+];
+
+const OTHER_MEDIUM: &str = "has a scheme for another medium than this channel's, such as whatsapp: for SMS: remove the scheme, or use another channel";
 const TWO: &str = "is not a single recipient but several: give one only, such as ann@example.org or +442079460018";
 const BACKWARDS: &str =
     "contains a character that shows it backwards (U+202E): type it again instead of copying it";
@@ -27,6 +37,11 @@ const LINK: &str = "is a link with more than an address: give the address only, 
 /// # Errors
 /// If stripping could change the recipient. The error says what to write instead.
 pub(super) fn bare(text: &str) -> Result<Cow<'_, str>, &'static str> {
+    bare_for(None, text)
+}
+
+/// Like [`bare`]. With a `kind`, the scheme of any other medium is an error.
+pub(super) fn bare_for(kind: Option<Kind>, text: &str) -> Result<Cow<'_, str>, &'static str> {
     // Nearly all messages have nothing to leave out.
     if (text.bytes()).all(|byte| byte.is_ascii_alphanumeric() || b"+@.-_".contains(&byte)) {
         return Ok(Cow::Borrowed(text));
@@ -36,9 +51,9 @@ pub(super) fn bare(text: &str) -> Result<Cow<'_, str>, &'static str> {
     }
     if text.contains(is_mark) {
         let visible: String = text.chars().filter(|c| !is_mark(*c)).collect();
-        return without_wrapping(&visible).map(|bare| Cow::Owned(bare.to_owned()));
+        return without_wrapping(kind, &visible).map(|bare| Cow::Owned(bare.to_owned()));
     }
-    without_wrapping(text).map(Cow::Borrowed)
+    without_wrapping(kind, text).map(Cow::Borrowed)
 }
 
 /// Soft hyphens are copied from web pages. Joiners are kept, since some scripts need them.
@@ -46,21 +61,22 @@ fn is_mark(c: char) -> bool {
     c == '\u{ad}' || is_invisible(c)
 }
 
-fn without_wrapping(text: &str) -> Result<&str, &'static str> {
+fn without_wrapping(kind: Option<Kind>, text: &str) -> Result<&str, &'static str> {
     let mut bare = trimmed(text);
     let mut had_apostrophe = false;
     loop {
         let inner = if let Some(inner) = in_quotes(bare) {
             inner
-        } else if let Some(inner) = without_scheme(bare, "mailto:") {
-            if inner.contains(['?', '%']) {
+        } else if let Some((inner, medium)) = SCHEMES
+            .iter()
+            .find_map(|(scheme, medium)| Some((without_scheme(bare, scheme)?, *medium)))
+        {
+            if kind.is_some() && kind != medium {
+                return Err(OTHER_MEDIUM);
+            }
+            if medium == Some(Kind::Email) && inner.contains(['?', '%']) {
                 return Err(LINK);
             }
-            inner
-        } else if let Some(inner) = ["tel:", "sms:", "whatsapp:"]
-            .iter()
-            .find_map(|scheme| without_scheme(bare, scheme))
-        {
             inner
         } else if let Some(inner) = bare.strip_prefix('=').filter(|rest| rest.starts_with('"')) {
             // ="+442079460018", by which spreadsheets keep a number as text

@@ -11,7 +11,7 @@ use rlibphonenumber::Region;
 use super::mailbox;
 use super::notification::Kind;
 
-use bare::bare;
+use bare::{bare, bare_for};
 pub use phone::{is_mobile_number, is_premium_rate, load_plans, parts, phone, region};
 
 /// The canonical form of a recipient: E.164 for a phone number, [`mailbox::address`] for email.
@@ -30,6 +30,21 @@ pub fn read(
         Kind::Sms => phone(text, region),
         Kind::Email => mailbox::address(&bare(text)?, smtputf8),
     }
+}
+
+/// Like [`read`], for a new message: a scheme that names another medium, such as `whatsapp:`, is rejected. In an
+/// opt-out list or a log, it still identifies the person.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_new(
+    kind: Kind,
+    text: &str,
+    region: Option<Region>,
+    smtputf8: bool,
+) -> Result<String, &'static str> {
+    bare_for(Some(kind), text)?;
+    read(kind, text, region, smtputf8)
 }
 
 #[cfg(test)]

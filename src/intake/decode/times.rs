@@ -1,10 +1,10 @@
 //! Parses a message's times, with an offset or as local times in a time zone.
 
 use chrono::{DateTime, NaiveDateTime, Utc};
-use chrono_tz::Tz;
 
 use super::{Rejection, reject_field};
 use crate::domain::wall_clock;
+use crate::time_zone::TimeZone;
 
 /// Zero values, which count as absent: Go's and .NET's (also when converted from a zone east of UTC), and the Unix
 /// epoch.
@@ -35,7 +35,7 @@ pub(crate) struct MessageTimes {
     pub(crate) expires_at: Option<DateTime<Utc>>,
     pub(crate) occurred_at: Option<DateTime<Utc>>,
     /// The zone in which the channel's `send_window` applies.
-    pub(crate) window_zone: Option<Tz>,
+    pub(crate) window_zone: Option<TimeZone>,
 }
 
 /// A parsed time, with or without an offset.
@@ -73,14 +73,15 @@ impl TimeFields<'_> {
     }
 }
 
-fn zone(name: &str) -> Result<Tz, Rejection> {
-    name.parse().or_else(|_| {
-        reject_field(
+fn zone(name: &str) -> Result<TimeZone, Rejection> {
+    match TimeZone::named(name) {
+        Some(zone) => Ok(zone),
+        None => reject_field(
             "bad_time",
             "time_zone",
             "\"time_zone\" is not an IANA time zone name, such as Europe/Berlin",
-        )
-    })
+        ),
+    }
 }
 
 fn written(name: &str, text: Option<&str>) -> Result<Option<ParsedTime>, Rejection> {
@@ -139,7 +140,7 @@ pub(crate) fn instant(text: &str) -> Option<DateTime<Utc>> {
 fn moment(
     name: &str,
     written: Option<ParsedTime>,
-    zone: Option<Tz>,
+    zone: Option<TimeZone>,
 ) -> Result<Option<DateTime<Utc>>, Rejection> {
     let moment = match (written, zone) {
         (None, _) => return Ok(None),

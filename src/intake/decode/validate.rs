@@ -6,7 +6,7 @@ use super::{MAX_NAME_BYTES, Rejection, VERSION, reject, reject_field, stream_key
 use crate::config::Channel;
 use crate::domain::notification::{Content, Kind, Notification};
 use crate::domain::segments::segments;
-use crate::domain::{email_headers, identity, mailbox, recipient};
+use crate::domain::{control_headers, email_headers, identity, mailbox, recipient};
 
 /// The notification, without attachments. `fallback_key` applies if the message has no `key` field.
 pub(super) fn accept(
@@ -58,7 +58,7 @@ pub(super) fn accept(
         );
     }
     let smtputf8 = channel.smtputf8();
-    let to = match recipient::read(channel.kind, &wire.to, channel.default_region, smtputf8) {
+    let to = match recipient::read_new(channel.kind, &wire.to, channel.default_region, smtputf8) {
         Ok(to) => to,
         Err(error) => return reject_field("bad_recipient", "to", format!("\"to\" {error}")),
     };
@@ -92,6 +92,9 @@ pub(super) fn accept(
         Ok(headers) => headers,
         Err(error) => return reject("bad_content", error),
     };
+    if let Err(error) = control_headers::check(&content.headers) {
+        return reject_field("bad_content", "headers", error);
+    }
     Ok(Notification {
         id: identity::notification_id(&channel.name, &key),
         channel: channel.name.clone(),

@@ -9,11 +9,15 @@ use crate::domain::email_headers;
 use crate::domain::notification::Content;
 use crate::domain::segments::segments;
 use crate::ledger::retention::tombstone::{ErasedContent, Tombstone};
+use crate::time_zone::TimeZone;
 
 /// The metadata key under which email headers are stored, as JSON. The first release rejects content with unknown
 /// fields and would send an empty email; this way it only omits the headers. Store any new field the same way.
 const HEADERS: &str = "\u{1}headers";
 const TIME_ZONE: &str = "\u{1}time_zone";
+/// The metadata key under which `keep_content` leaves the keyed hash of an SMS's own sender. The index
+/// `entry_own_sender` matches its ending.
+pub(crate) const ERASED_SENDER: &str = "\u{1}from";
 
 /// A hash of the recipient and the content, without metadata and headers.
 pub(crate) fn hash(to: &str, content: &Content) -> [u8; 32] {
@@ -69,7 +73,8 @@ pub(crate) fn read_for_sending(bytes: &[u8]) -> (Content, Option<Undecodable>) {
 /// Decodes what [`stored`] wrote. Erased content has at most its metadata.
 pub(crate) fn read_content(bytes: &[u8]) -> Result<Content, Undecodable> {
     let Ok(mut content) = serde_json::from_slice::<Content>(bytes) else {
-        if let Some(ErasedContent { metadata, .. }) = ErasedContent::read(bytes) {
+        if let Some(ErasedContent { mut metadata, .. }) = ErasedContent::read(bytes) {
+            metadata.remove(ERASED_SENDER);
             return Ok(Content {
                 metadata,
                 ..Content::default()
@@ -86,8 +91,9 @@ pub(crate) fn read_content(bytes: &[u8]) -> Result<Content, Undecodable> {
         content.headers = headers;
         content.metadata.remove(HEADERS);
     }
+    content.metadata.remove(ERASED_SENDER);
     let zone = content.metadata.remove(TIME_ZONE);
-    content.time_zone = zone.and_then(|zone| zone.parse().ok());
+    content.time_zone = zone.and_then(|zone| TimeZone::named(&zone));
     Ok(content)
 }
 

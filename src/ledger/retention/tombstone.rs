@@ -9,8 +9,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::domain::consent::normalize_sender;
 use crate::domain::notification::{Content, Kind};
 use crate::domain::segments::segments;
+use crate::ledger::claim::content::ERASED_SENDER;
 use crate::ledger::suppression::key::ListKey;
 
 /// The keyed hashes, in hexadecimal.
@@ -73,7 +75,16 @@ pub(crate) struct ErasedContent {
 }
 
 impl ErasedContent {
-    pub fn of(key: &ListKey, to: &str, content: Content) -> Self {
+    pub fn of(key: &ListKey, to: &str, mut content: Content) -> Self {
+        if let Some(from) = content
+            .from
+            .as_deref()
+            .filter(|_| Kind::of(to) == Kind::Sms)
+        {
+            content
+                .metadata
+                .insert(ERASED_SENDER.into(), hash_sender(key, from));
+        }
         let text = content.text.as_deref();
         Self {
             content_erased: Tombstone::of(key, to, &content),
@@ -92,6 +103,11 @@ impl ErasedContent {
         // Serializing strings and numbers cannot fail.
         serde_json::to_vec(self).unwrap_or_default()
     }
+}
+
+/// The keyed hash of an SMS's own sender, by which a later STOP to that number finds the channel.
+pub(crate) fn hash_sender(key: &ListKey, from: &str) -> String {
+    hex::encode(key.hash(&format!("\0from\0{}", normalize_sender(from))))
 }
 
 /// A hash of what makes two messages the same: see [`Content::has_same_fields`].

@@ -17,7 +17,7 @@ struct ConcurrentIndex {
     statement: &'static str,
 }
 
-static INDEXES: [ConcurrentIndex; 4] = [
+static INDEXES: [ConcurrentIndex; 5] = [
     ConcurrentIndex {
         name: "entry_tried",
         statement: include_str!("../../../migrations/long/entry_tried.sql"),
@@ -34,6 +34,10 @@ static INDEXES: [ConcurrentIndex; 4] = [
         name: BY_RECEIPT,
         statement: include_str!("../../../migrations/long/history_receipt.sql"),
     },
+    ConcurrentIndex {
+        name: BY_OWN_SENDER,
+        statement: include_str!("../../../migrations/long/entry_own_sender.sql"),
+    },
 ];
 
 /// Optional indexes that spare lists a scan of their time range. They cost each claim more than all others together,
@@ -48,6 +52,9 @@ pub(crate) const BY_METADATA: &str = "entry_metadata";
 
 /// Finds notifications that did not arrive, or were complained about.
 pub(crate) const BY_RECEIPT: &str = "history_receipt";
+
+/// Finds the SMS to a recipient that named their own sender.
+pub(crate) const BY_OWN_SENDER: &str = "entry_own_sender";
 
 /// The indexes with these names.
 fn named(names: &[String]) -> impl Iterator<Item = &'static ConcurrentIndex> {

@@ -9,6 +9,7 @@ use uuid::{Builder, Uuid};
 
 use crate::ledger::schema::schema_version;
 use crate::ledger::{Ledger, LedgerError, seconds};
+use crate::time_zone;
 
 /// How long a process's row is kept after its last heartbeat.
 pub const PROCESS_RETENTION: Duration = Duration::from_secs(3600);
@@ -113,8 +114,8 @@ impl Ledger {
                  ), seen as (
                     update process set seen_at = now() where id = $1 returning 1
                  )
-                 insert into process (id, host, pid, version, roles, started_at, schema_version)
-                 select $1, $2, $3, $4, $5, now() - make_interval(secs => $6), $8
+                 insert into process (id, host, pid, version, roles, started_at, schema_version, tzdata_version)
+                 select $1, $2, $3, $4, $5, now() - make_interval(secs => $6), $8, $9
                  where not exists (select from seen)",
                 self.process.text(),
                 presence.host,
@@ -124,6 +125,7 @@ impl Ledger {
                 seconds(age),
                 seconds(PROCESS_RETENTION),
                 schema_version(),
+                time_zone::database().version,
             )
             .execute(connection)
             .await
@@ -166,6 +168,28 @@ impl Ledger {
                    order by 1"#,
                 seconds(HEARTBEAT_TIMEOUT),
                 schema_version(),
+            )
+            .fetch_all(connection)
+            .await
+        })
+        .await
+    }
+
+    /// Describes the running processes whose time zone data is not `version`.
+    pub async fn processes_with_other_tzdata(
+        &self,
+        version: &str,
+    ) -> Result<Vec<String>, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query_scalar!(
+                // `to_jsonb`, as above.
+                r#"select coalesce(tzdata, 'that of an older nuncio') || ' on ' || host || ' (pid ' || pid || ')' as "process!"
+                   from process p, lateral (select to_jsonb(p) ->> 'tzdata_version' as tzdata) t
+                   where stopped_at is null and seen_at >= now() - make_interval(secs => $1)
+                       and tzdata is distinct from $2
+                   order by 1"#,
+                seconds(HEARTBEAT_TIMEOUT),
+                version,
             )
             .fetch_all(connection)
             .await

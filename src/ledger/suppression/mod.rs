@@ -7,6 +7,7 @@
 pub(crate) mod from_receipts;
 mod inbound;
 pub(crate) mod key;
+mod senders;
 pub(crate) mod unsubscribe;
 
 use std::sync::Arc;

@@ -20,6 +20,18 @@ const ANN: &str = "ann@example.org";
 const NUMBER: &str = "+442079460018";
 const PUBLIC_URL: &str = "https://hooks.example.com";
 
+/// A channel that texts from +15550001111 and receives Twilio's webhooks.
+fn twilio_channel() -> Channel {
+    let mut channel =
+        Channel::new("sms", AtMostOnce, Gives::Nothing).line("from = \"+15550001111\"");
+    channel.service = Some(
+        "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"SWORDFISH\"\ntest_url = \"http://{address}\"\n\
+         receipts = { secret = \"SWORDFISH\" }"
+            .into(),
+    );
+    channel
+}
+
 struct Shop {
     config: Config,
     worker: Worker,
@@ -93,6 +105,27 @@ impl Shop {
             .row_when("is final", channel, key, |row| row.phase.is_final())
             .await
             .phase
+    }
+
+    /// Posts an inbound text as Twilio does. `fields` are sorted by name.
+    async fn post_text(&self, secret: &str, fields: &[(&str, &str)]) -> reqwest::Response {
+        let signed: String = fields
+            .iter()
+            .flat_map(|(name, value)| [*name, *value])
+            .collect();
+        let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
+        let signature = hmac::sign(
+            &key,
+            format!("{PUBLIC_URL}/receipts/sms{signed}").as_bytes(),
+        );
+        let form = url::form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(fields)
+            .finish();
+        let request = Client::new()
+            .post(format!("{}/receipts/sms", self.receipts))
+            .body(form);
+        let request = request.header("x-twilio-signature", STANDARD.encode(signature));
+        request.send().await.unwrap()
     }
 
     async fn next_event(&self, name: &str) -> Value {
@@ -313,18 +346,11 @@ async fn signed_texts_stop_and_start_a_number_and_other_replies_reach_the_webhoo
         crate::providers::fake::Reply::text(200, "")
     })
     .await;
-    let mut channel =
-        Channel::new("sms", AtMostOnce, Gives::Nothing).line("from = \"+15550001111\"");
-    channel.service = Some(
-        "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"SWORDFISH\"\ntest_url = \"http://{address}\"\n\
-         receipts = { secret = \"SWORDFISH\" }"
-            .into(),
-    );
     let events = format!(
         "replies = true\n[events.webhook]\nurl = \"{}\"\nsecret = \"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\"",
         application.url
     );
-    let shop = Shop::start(&world, vec![channel], &events).await;
+    let shop = Shop::start(&world, vec![twilio_channel()], &events).await;
     for (secret, id, text, status, suppressed) in [
         ("wrong", "SM1", "STOP", 401, false),
         ("SWORDFISH", "SM1", "Stop.", 200, true),
@@ -343,26 +369,7 @@ async fn signed_texts_stop_and_start_a_number_and_other_replies_reach_the_webhoo
             ("MessageSid", id),
             ("SmsStatus", "received"),
         ];
-        let signed: String = fields
-            .iter()
-            .flat_map(|(name, value)| [*name, *value])
-            .collect();
-        let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
-        let signature = hmac::sign(
-            &key,
-            format!("{PUBLIC_URL}/receipts/sms{signed}").as_bytes(),
-        );
-        let form = url::form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(fields)
-            .finish();
-        let request = Client::new()
-            .post(format!("{}/receipts/sms", shop.receipts))
-            .body(form);
-        let response = request
-            .header("x-twilio-signature", STANDARD.encode(signature))
-            .send()
-            .await
-            .unwrap();
+        let response = shop.post_text(secret, &fields).await;
         assert_eq!(response.status().as_u16(), status, "{text}");
         assert_eq!(
             response.headers()["content-type"] == "text/xml",
@@ -383,5 +390,79 @@ async fn signed_texts_stop_and_start_a_number_and_other_replies_reach_the_webhoo
     let first_event = async || posted.lock().unwrap().first().cloned();
     let event = wait_until("the webhook has it", first_event).await;
     assert_eq!(event["data"], reply);
+    shop.worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stop_and_start_also_cover_the_channels_that_texted_the_person_from_that_number() {
+    let world = World::new().await;
+    let limited = |channel: Channel| {
+        let line = format!("category = \"{}\"\nstop_scope = \"category\"", channel.name);
+        channel.line(&line)
+    };
+    let channel =
+        |name| Channel::new(name, AtMostOnce, Gives::Nothing).line("from = \"+15550002222\"");
+    let channels = [
+        twilio_channel(),
+        channel("offers"),
+        channel("erased").line("keep_content = \"0s\""),
+        channel("orders").line("keep_content = \"0s\""),
+    ];
+    let shop = Shop::start(&world, channels.map(limited).into(), "").await;
+    for (channel, key, to, from) in [
+        ("offers", "1", NUMBER, Some("+1 555 000 1111")),
+        ("erased", "2", NUMBER, Some("+15550001111")),
+        ("orders", "3", NUMBER, None),
+        ("orders", "4", NUMBER, Some("+15550003333")),
+        ("orders", "5", "+442079460019", Some("+15550001111")),
+    ] {
+        let mut message = body(channel, key);
+        (message["to"], message["from"]) = (json!(to), json!(from));
+        assert_eq!(shop.call("sender", "notifications", message).await.0, 202);
+        world
+            .row_when("is sent", channel, key, |row| row.phase == Sent)
+            .await;
+    }
+    wait_until("content is erased", async || {
+        let erased =
+            sqlx::query_scalar("select count(*) = 4 from entry where is_content_erased(content)");
+        let is_erased: bool = erased.fetch_one(&world.database.pool).await.unwrap();
+        is_erased.then_some(())
+    })
+    .await;
+
+    for (id, text, categories, phase) in [
+        (
+            "SM1",
+            "STOP",
+            json!(["erased", "offers", "sms"]),
+            Suppressed,
+        ),
+        ("SM2", "START", json!([]), Sent),
+        (
+            "SM3",
+            "STOP",
+            json!(["erased", "offers", "sms"]),
+            Suppressed,
+        ),
+    ] {
+        if id == "SM3" {
+            execute(&world, "drop index entry_own_sender".to_owned()).await;
+        }
+        let fields = [
+            ("Body", text),
+            ("From", NUMBER),
+            ("MessageSid", id),
+            ("SmsStatus", "received"),
+            ("To", "+15550001111"),
+        ];
+        assert_eq!(shop.post_text("SWORDFISH", &fields).await.status(), 200);
+        let (_, found) = shop
+            .call("preferences", "suppressions/check", json!({ "to": NUMBER }))
+            .await;
+        assert_eq!(found["categories"], categories, "{id}");
+        assert_eq!(shop.send(&world, "offers", id, NUMBER).await, phase);
+        assert_eq!(shop.send(&world, "orders", id, NUMBER).await, Sent);
+    }
     shop.worker.stop().await;
 }

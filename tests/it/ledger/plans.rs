@@ -271,6 +271,16 @@ async fn what_waits_for_its_time_is_in_nobodys_way() {
     assert!(text.contains("entry_tried"), "{counts:#}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_finds_the_senders_of_its_recipient_by_index() {
+    let world = World::new().await;
+    execute(&world, PAST).await;
+    let mut session = world.database.session().await;
+    let search = statement("select channel, content from entry");
+    let plan = plan_for(&mut session, &search, |_| "'+44', null".into()).await;
+    assert!(plan.to_string().contains("entry_own_sender"), "{plan:#}");
+}
+
 /// Through `entry_phase`, each search would read every scheduled row of every channel.
 #[tokio::test(flavor = "multi_thread")]
 async fn searches_for_due_rows_ignore_the_phase_index_when_statistics_show_no_queued_rows() {

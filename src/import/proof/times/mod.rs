@@ -9,7 +9,9 @@
 use chrono::{
     DateTime, FixedOffset, LocalResult, NaiveDate, NaiveTime, TimeDelta, TimeZone as _, Utc,
 };
-use chrono_tz::Tz;
+
+use crate::domain::wall_clock;
+use crate::time_zone::TimeZone;
 
 /// The parts of a time that a cell states; the rest may be in another column.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -44,11 +46,11 @@ pub enum Zone {
     /// `+01:00`.
     Offset(FixedOffset),
     /// `Europe/Berlin`.
-    Named(Tz),
+    Named(TimeZone),
 }
 
 impl Zone {
-    pub(super) const UTC: Self = Self::Named(Tz::UTC);
+    pub(super) const UTC: Self = Self::Named(TimeZone::UTC);
 }
 
 /// Parses the value of `--proof-zone`.
@@ -56,8 +58,8 @@ pub(crate) fn zone(text: &str) -> Result<Zone, String> {
     if let Some(offset) = offset(text) {
         return Ok(Zone::Offset(offset));
     }
-    let name = text.trim().parse::<Tz>().map(Zone::Named);
-    name.map_err(|_| "expected a zone such as UTC, +01:00 or Europe/Berlin".to_owned())
+    let name = TimeZone::named(text.trim()).map(Zone::Named);
+    name.ok_or_else(|| "expected a zone such as UTC, +01:00 or Europe/Berlin".to_owned())
 }
 
 impl Date {
@@ -98,9 +100,7 @@ impl TimeParts {
             (Some(offset), _) | (None, Zone::Offset(offset)) => {
                 single(offset.from_local_datetime(&local).map(|at| at.to_utc()))
             }
-            (None, Zone::Named(zone)) => {
-                single(zone.from_local_datetime(&local).map(|at| at.to_utc()))
-            }
+            (None, Zone::Named(zone)) => single(wall_clock::occurrences(local, zone)),
         }
     }
 }

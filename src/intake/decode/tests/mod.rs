@@ -1,6 +1,7 @@
 //! Every kind of bad message, and the good ones that look bad.
 
 mod bytes;
+mod delivery;
 mod fields;
 mod keys;
 mod metadata;

@@ -1,12 +1,13 @@
 //! Lists the emails of a Postmark message stream. The list has no delivery status.
 
-use chrono::{LocalResult, TimeZone};
-use chrono_tz::America::New_York;
+use chrono::LocalResult;
 
 use super::{Postmark, PostmarkRecord};
+use crate::domain::wall_clock;
 use crate::provider::adapters::paging::*;
 use crate::provider::adapters::prelude::*;
 use crate::provider::adapters::span::Span;
+use crate::time_zone::TimeZone;
 
 /// The maximum.
 const PAGE_SIZE: u32 = 500;
@@ -41,8 +42,9 @@ impl LogListing for Postmark {
 
     fn request(&self, query: &PageQuery<'_>) -> Result<Request, String> {
         let (span, offset) = position(query)?;
+        let zone = eastern_time()?;
         let eastern = |at: DateTime<Utc>| {
-            let local = at.with_timezone(&New_York).naive_local();
+            let local = wall_clock::local(at, zone);
             local.format("%Y-%m-%dT%H:%M:%S").to_string()
         };
         // The end is inclusive, so a record in that second is listed twice.
@@ -66,7 +68,7 @@ impl LogListing for Postmark {
         let list: PostmarkListPage<'_> = parse_envelope(response)?;
         // The count itself may stop at the limit.
         let is_full = list.total_count >= MAX_RESULTS;
-        let (before, after) = unambiguous(span.middle());
+        let (before, after) = unambiguous(span.middle())?;
         let half = span.split_at(after).or_else(|| span.split_at(before));
         if is_full && half.is_some() {
             return Ok(LogPage {
@@ -93,21 +95,26 @@ fn position(query: &PageQuery<'_>) -> Result<(Span, usize), String> {
         "" => Some(0),
         offset => offset.parse().ok().filter(|offset| *offset < MAX_RESULTS),
     };
-    let (start, end) = (unambiguous(span.start).0, unambiguous(span.end).1);
+    let (start, end) = (unambiguous(span.start)?.0, unambiguous(span.end)?.1);
     Ok((Span { start, end }, offset.ok_or(INVALID_CURSOR)?))
 }
 
 /// The nearest seconds at or before, and at or after, this one whose Eastern time is unique. One hour occurs twice when
 /// daylight saving time ends.
-fn unambiguous(second: i64) -> (i64, i64) {
+fn unambiguous(second: i64) -> Result<(i64, i64), String> {
+    let zone = eastern_time()?;
     let at = DateTime::from_timestamp(second, 0).unwrap_or_default();
-    match New_York.from_local_datetime(&at.with_timezone(&New_York).naive_local()) {
+    match wall_clock::occurrences(wall_clock::local(at, zone), zone) {
         LocalResult::Ambiguous(first, _) => {
             let repeated = first.timestamp() / HOUR * HOUR;
-            (repeated - 1, repeated + 2 * HOUR)
+            Ok((repeated - 1, repeated + 2 * HOUR))
         }
-        LocalResult::Single(_) | LocalResult::None => (second, second),
+        LocalResult::Single(_) | LocalResult::None => Ok((second, second)),
     }
+}
+
+fn eastern_time() -> Result<TimeZone, &'static str> {
+    TimeZone::named("America/New_York").ok_or("the time zone data lacks America/New_York")
 }
 
 impl PostmarkListItem {

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use chrono::{DateTime, NaiveDateTime, TimeDelta, TimeZone, Utc};
-use chrono_tz::America::New_York;
+use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
+use nuncio::domain::wall_clock;
 use nuncio::provider::listing::LogPage;
+use nuncio::time_zone::TimeZone;
 use serde_json::{Value, json};
 
 use super::{REFERENCE, hour, list, summary, time};
@@ -103,13 +104,10 @@ async fn postmark(times: Vec<DateTime<Utc>>) -> Account {
         let number = |name| seen.asked(name).parse::<usize>().unwrap();
         let (count, offset) = (number("count"), number("offset"));
         assert!(count <= 500 && count + offset <= 10_000);
+        let eastern = TimeZone::named("America/New_York").unwrap();
         let bound = |name| {
             let local: NaiveDateTime = seen.asked(name).parse().unwrap();
-            New_York
-                .from_local_datetime(&local)
-                .latest()
-                .unwrap()
-                .to_utc()
+            wall_clock::occurrences(local, eastern).latest().unwrap()
         };
         let span = bound("fromdate")..=bound("todate");
         let matching = times
@@ -119,7 +117,9 @@ async fn postmark(times: Vec<DateTime<Utc>>) -> Account {
             .filter(|(_, at)| span.contains(at));
         let total = matching.clone().count().min(10_000);
         let emails = matching.skip(offset).take(count).map(|(id, at)| {
-            let at = at.with_timezone(&New_York).to_rfc3339();
+            let local = wall_clock::local(*at, eastern);
+            let hours_west = (at.naive_utc() - local).num_hours();
+            let at = format!("{}-{hours_west:02}:00", local.format("%FT%T%.f"));
             format!(
                 r#"{{"MessageID":"{id}","ReceivedAt":"{at}","Recipients":["ann@example.org"],"Metadata":{{"ref":"{REFERENCE}"}}}}"#
             )

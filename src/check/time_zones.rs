@@ -1,0 +1,18 @@
+//! Whether all processes have the same time zone data.
+
+use crate::ledger::Ledger;
+use crate::time_zone;
+
+/// A warning that names the running processes whose data differs from this one's.
+pub(super) async fn warning(ledger: &Ledger) -> Option<String> {
+    let own = &time_zone::database().version;
+    // The first release's schema has no process registry.
+    let others = ledger.processes_with_other_tzdata(own).await.ok()?;
+    (!others.is_empty()).then(|| {
+        format!(
+            "the time zone data is {own} here, but {}. They may disagree on `send_at` and `send_window`: give \
+             every process the same nuncio and tzdata (or TZDIR), and restart it",
+            others.join(", ")
+        )
+    })
+}

@@ -1,0 +1,50 @@
+//! Finds the channels that texted someone from a number other than their default.
+
+use crate::domain::consent::normalize_sender;
+use crate::ledger::claim::content::{ERASED_SENDER, read_content};
+use crate::ledger::query::notifications::moment_params;
+use crate::ledger::query::time_ranges::TimeRangeCursor;
+use crate::ledger::retention::tombstone::{ErasedContent, hash_sender};
+use crate::ledger::schema::indexes::BY_OWN_SENDER;
+use crate::ledger::{Ledger, LedgerError};
+
+impl Ledger {
+    /// The channels that may have sent `recipient` an SMS whose own `from` was `number`. Empty if no channel limits
+    /// a STOP, since it then covers them all.
+    pub(crate) async fn channels_that_texted(
+        &self,
+        recipient: &str,
+        number: &str,
+    ) -> Result<Vec<String>, LedgerError> {
+        if !self.consent.limits_any_stop() {
+            return Ok(Vec::new());
+        }
+        // Until `nuncio migrate` has built the index, only the newest rows are read: all receipts wait for this.
+        let mut since = None;
+        if self.valid_indexes(&[BY_OWN_SENDER]).await?.is_empty() {
+            let newest = self.next_page(&mut TimeRangeCursor::of(None, None)).await?;
+            (since, _) = moment_params(newest.and_then(|(start, _)| start));
+        }
+        let rows = self.run(async |connection| {
+            sqlx::query!(
+                r#"select channel, content from entry
+                   where recipient = $1 and starts_with(recipient, '+') and position('from":"'::bytea in content) > 0
+                       and sends > 0 and accepted_at >= coalesce($2::timestamptz, '-infinity')"#,
+                recipient,
+                since,
+            )
+            .fetch_all(connection)
+            .await
+        });
+        let rows = rows.await?;
+        let key = self.list_key().await?;
+        let (hash, number) = (hash_sender(&key, number), normalize_sender(number));
+        let is_from_number = |stored: &[u8]| match ErasedContent::read(stored) {
+            Some(erased) => erased.metadata.get(ERASED_SENDER) == Some(&hash),
+            None => (read_content(stored).ok().and_then(|content| content.from))
+                .is_some_and(|from| normalize_sender(&from) == number),
+        };
+        let rows = rows.into_iter().filter(|row| is_from_number(&row.content));
+        Ok(rows.map(|row| row.channel).collect())
+    }
+}
