@@ -24,6 +24,11 @@ pub trait LogListing: Send + Sync {
     /// # Errors
     /// If it is not a page of the log. The message contains no recipient or content.
     fn page(&self, query: &PageQuery<'_>, response: &Response) -> Result<LogPage, String>;
+
+    /// Whether several messages can have one id. Each message then has one record, and its time tells them apart.
+    fn repeats_ids(&self) -> bool {
+        false
+    }
 }
 
 /// What a caller must know to plan a listing and to interpret it.

@@ -77,7 +77,7 @@ impl Resolver {
         log.health().active -= 1;
         let panicked =
             "nuncio panicked while reading the response; this is a bug, see nuncio's log";
-        let Some(mut result) = read.unwrap_or_else(|_| Ok(Some(failed(panicked))))? else {
+        let Some(result) = read.unwrap_or_else(|_| Ok(Some(failed(panicked))))? else {
             return Ok(None);
         };
         let mut failing_for = Duration::ZERO;
@@ -88,22 +88,16 @@ impl Resolver {
             }
             LookupResult::Found(_) | LookupResult::Absent => self.record_success(log, row).await?,
         }
-        if let LookupResult::Found(ids) = &mut result
-            && log.provider.adapter.capability().look_up.is_by_recipient()
+        if log.provider.adapter.capability().look_up.is_by_recipient()
+            && let LookupResult::Found(ids) = result
         {
-            let taken = self
-                .ledger
-                .provider_ids_in_use(&row.provider, ids, row.notification.id)
-                .await?;
-            ids.retain(|id| !taken.contains(id));
-            if ids.is_empty() {
-                result = LookupResult::Absent;
-            }
+            let own = self.own_records(log, row, channel, lease, ids).await?;
+            return Ok(own.map(|result| (result, failing_for)));
         }
         Ok(Some((result, failing_for)))
     }
 
-    async fn read_log(
+    pub(super) async fn read_log(
         &self,
         log: &ProviderLog,
         row: &StaleRow,

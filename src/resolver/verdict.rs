@@ -163,6 +163,11 @@ pub(super) fn describe_evidence(row: &StaleRow, case: &Case) -> String {
             },
             ids.join(", "),
         ),
+        Evidence::LookUp(LookupResult::Absent) if case.capability.look_up.is_by_recipient() => {
+            format!(
+                "asked {provider} for {key}: no message that only this notification explains, {age} after the last attempt{settle}"
+            )
+        }
         Evidence::LookUp(LookupResult::Absent) => {
             format!("asked {provider} for {key}: 0 messages, {age} after the last attempt{settle}")
         }

@@ -19,6 +19,7 @@ pub mod fake;
 mod infobip;
 mod listing;
 mod mailgun;
+mod owners;
 pub mod postmark;
 mod reconcile;
 mod resend;

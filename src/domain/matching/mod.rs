@@ -2,18 +2,20 @@
 //! whole logs all use these rules.
 //!
 //! 1. A send key or a known provider id names a notification: [`identify`].
-//! 2. The other records are grouped with the notifications that they could belong to: [`by_recipient`].
-//! 3. A group proves its notifications only if it has a message for each: [`Pairing`].
-//! 4. Without an operator, doubt ends only on an exact text: [`is_same_text`].
-//!
-//! A lookup leaves steps 1 and 2 to the provider's search, whose results the adapter verifies.
+//! 2. Any other record can belong only to a notification that was claimed or due at its time: [`DueTimes::claimed`].
+//! 3. Such records are grouped with every known request that could explain them, under any provider name and any send
+//!    key: [`by_recipient`].
+//! 4. A group proves its notifications only if it has a message for each request: [`Pairing`].
+//! 5. Without an operator, doubt ends only on an exact text: [`is_same_text`].
 
+mod due;
 mod recipient;
 mod text;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
+pub use self::due::DueTimes;
 pub use self::recipient::{
     Candidate, MatchGroup, RecipientMatches, Senders, UnnamedRecord, by_recipient,
 };

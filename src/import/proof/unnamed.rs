@@ -14,6 +14,7 @@ use super::verdicts::{
 use super::{ExportLine, ExportStatus, Period, ProofFile};
 use crate::domain::matching::{Candidate, Pairing, Senders, UnnamedRecord, by_recipient};
 use crate::ledger::query::row::Row;
+use crate::ledger::reconcile::pages::ComparedRow;
 
 pub(super) fn add_verdicts(
     file: &ProofFile,
@@ -85,7 +86,11 @@ fn candidates<'a>(
     named: &BTreeMap<Uuid, ExportedMessage<'_>>,
 ) -> (Vec<Uuid>, Vec<Candidate<'a>>) {
     let (mut ids, mut all) = (Vec::new(), Vec::new());
-    let mut add = |to: &'a str, id: Uuid, is_in_doubt, (first, last): Period| {
+    let mut add = |to: &'a str, id: Uuid, is_in_doubt, requests: Period| {
+        let due = others.compared.get(&id).map(|row| row.due);
+        let Some((first, last)) = due.unwrap_or_default().claimed(requests) else {
+            return;
+        };
         ids.push(id);
         all.push(Candidate {
             to,
@@ -98,15 +103,32 @@ fn candidates<'a>(
         if !named.contains_key(&row.id) {
             add(&row.recipient, row.id, true, request_period(row));
         }
-        // The file also lists what was sent under an earlier key.
-        if row.generation > 1 {
-            let earlier = (row.accepted_at, request_period(row).0);
-            add(&row.recipient, row.id, false, earlier);
+        // The file also lists what was sent under earlier keys.
+        let resends = others
+            .compared
+            .get(&row.id)
+            .map_or(0, |it| it.first_generation - 1);
+        let earlier = resends.max(u32::from(row.generation > 1)) as usize;
+        let listed = others.earlier_ids(row.id).iter();
+        for _ in listed
+            .filter(|id| others.by_provider_id.contains_key(*id))
+            .count()..earlier
+        {
+            add(
+                &row.recipient,
+                row.id,
+                false,
+                (row.accepted_at, request_period(row).0),
+            );
         }
     }
     let in_doubt: HashSet<Uuid> = rows.iter().map(|row| row.id).collect();
-    for sent in &others.sent {
-        if !named.contains_key(&sent.id) && !in_doubt.contains(&sent.id) {
+    for sent in others.sent.iter().filter(|it| !in_doubt.contains(&it.id)) {
+        let counted = others
+            .compared
+            .get(&sent.id)
+            .map_or(1, ComparedRow::counted_messages);
+        for _ in named.get(&sent.id).map_or(0, |it| it.each.len())..counted {
             add(&sent.to, sent.id, false, sent.between);
         }
     }

@@ -10,6 +10,7 @@ use crate::domain::identity::{generation_of, notification_of};
 use crate::domain::matching::identify;
 use crate::domain::phase::Phase;
 use crate::ledger::query::row::Row;
+use crate::ledger::reconcile::pages::ComparedRow;
 
 /// How long after its request a message may be delivered, where the file has only that time.
 pub(super) const DELIVERED_WITHIN: TimeDelta = TimeDelta::hours(1);
@@ -25,6 +26,22 @@ pub(crate) struct LedgerContext {
     pub(crate) sent: Vec<RequestedNotification>,
     /// The texts or subjects of all notifications to recipients in doubt.
     pub(crate) texts: HashMap<Uuid, String>,
+    /// When those were due, and which messages they have had.
+    pub(crate) compared: HashMap<Uuid, ComparedRow>,
+}
+
+impl LedgerContext {
+    /// The notifications that lines name, and that may have been requeued or closed while in doubt.
+    pub(crate) fn open_ids(&self) -> impl Iterator<Item = Uuid> {
+        let open = self.phases.iter();
+        open.filter(|(_, phase)| matches!(phase, Phase::Queued | Phase::Unconfirmed))
+            .map(|(id, _)| *id)
+    }
+
+    /// The ids of a notification's messages that an operator has resent.
+    pub(super) fn earlier_ids(&self, id: Uuid) -> &[String] {
+        self.compared.get(&id).map_or(&[], |row| &row.earlier_ids)
+    }
 }
 
 /// A notification that the provider has, or may have.
@@ -73,7 +90,7 @@ pub(crate) struct ExportVerdicts {
 pub(super) struct ExportedMessage<'f> {
     first: &'f ExportLine,
     /// By the provider's ids.
-    each: BTreeMap<&'f str, (&'f ExportLine, ExportStatus)>,
+    pub(super) each: BTreeMap<&'f str, (&'f ExportLine, ExportStatus)>,
 }
 
 impl<'f> ExportedMessage<'f> {
@@ -100,7 +117,7 @@ pub(crate) fn verdicts(file: &ProofFile, rows: &[Row], others: &LedgerContext) -
         match identify(line.key, exists, || by_id().copied()) {
             Some(id) => match in_doubt
                 .get(&id)
-                .map(|row| is_current_generation(file, row, line))
+                .map(|row| is_current_generation(file, row, others, line))
             {
                 Some(Some(false)) => {}
                 Some(None) => {
@@ -132,12 +149,20 @@ pub(crate) fn verdicts(file: &ProofFile, rows: &[Row], others: &LedgerContext) -
 
 /// Whether a line is about the generation in doubt. An undelivered notification is resent under its next key, and the
 /// provider lists both. `None` if unknown.
-fn is_current_generation(file: &ProofFile, row: &Row, line: &ExportLine) -> Option<bool> {
+fn is_current_generation(
+    file: &ProofFile,
+    row: &Row,
+    others: &LedgerContext,
+    line: &ExportLine,
+) -> Option<bool> {
     if row.generation == 1 {
         return Some(true);
     }
     if let Some(key) = line.key.filter(|key| notification_of(*key) == row.id) {
         return Some(generation_of(key) >= row.generation);
+    }
+    if (others.earlier_ids(row.id).iter()).any(|id| line.ids.contains(id)) {
+        return Some(false);
     }
     let (first, last) = request_period(row);
     let times = first - file.tolerance..=last + late(file);

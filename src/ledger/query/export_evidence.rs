@@ -1,8 +1,8 @@
-//! What the ledger knows of the messages in a provider's export.
+//! What the ledger knows of the messages in a provider's export or log.
 //!
 //! Sessions run without hash joins, so these statements only follow indexes, and the caller joins in memory.
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
 use crate::domain::phase::Phase;
@@ -10,6 +10,12 @@ use crate::ledger::{Ledger, LedgerError};
 
 /// Rows read by one statement.
 const PAGE: usize = 5000;
+
+/// A notification accepted this close to a record's time may explain it: requests take time, and clocks differ.
+pub(crate) const NEARBY: TimeDelta = TimeDelta::minutes(10);
+
+/// The most rows read on each side of a moment, which bounds the cost of a lookup on a busy ledger.
+const MAX_NEARBY_ROWS: i64 = 20_000;
 
 /// A notification that a provider has, or may have.
 #[derive(Clone, Debug)]
@@ -22,7 +28,9 @@ pub struct Requested {
     pub recipient: String,
     /// Its phase.
     pub phase: Phase,
-    /// The provider's id for it.
+    /// The provider of its last attempt.
+    pub provider: String,
+    /// That provider's id for it.
     pub provider_id: Option<String>,
     /// The provider itself, not an operator, said that it was sent.
     pub is_confirmed: bool,
@@ -31,30 +39,73 @@ pub struct Requested {
 }
 
 impl Ledger {
-    /// The notifications with these provider ids. Only covers providers whose ids are indexed.
-    pub async fn provider_id_owners(
+    /// The notifications that own these records of a provider's log, each given by its id and recipient. Only covers
+    /// providers whose ids are indexed.
+    pub async fn record_owners(
         &self,
         provider: &str,
-        provider_ids: &[String],
+        records: &[(&str, Option<&str>)],
     ) -> Result<Vec<(String, Uuid)>, LedgerError> {
+        let (ids, recipients): (Vec<&str>, Vec<Option<&str>>) = records.iter().copied().unzip();
         self.run(async |connection| {
             sqlx::query!(
-                "select provider_id, notification_id from provider_message
-                 where provider_id = any($2) and (select provider from entry where id = notification_id) = $1",
+                r#"select u.id as "provider_id!", o.id as "owner!"
+                   from unnest($2::text[], $3::text[]) as u(id, recipient), record_owners($1, u.id, u.recipient) o"#,
                 provider,
-                provider_ids,
+                &ids as &[&str],
+                &recipients as &[Option<&str>],
             )
-            .map(|row| (row.provider_id, row.notification_id))
+            .map(|row| (row.provider_id, row.owner))
             .fetch_all(connection)
             .await
         })
         .await
     }
 
-    /// The notifications accepted in a period for which a request was made to this provider.
+    /// This notification, and the requested ones to its recipient that are open, or were accepted at about the time of
+    /// its acceptance or its requests. Recipients have no index.
+    pub async fn requested_nearby(&self, id: Uuid) -> Result<Vec<Uuid>, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query_scalar!(
+                r#"
+                with own as (
+                    select lower(recipient) as recipient, accepted_at, first_request_at, last_request_at
+                    from entry where id = $1
+                ), moments as (
+                    select min(at) as at
+                    from own, unnest(array[accepted_at, first_request_at, last_request_at]) at
+                    group by floor(extract(epoch from at - accepted_at)::float8 / ($2::float8 / 2))
+                )
+                select id as "id!" from (
+                    select near.* from moments, lateral (
+                        (select id, recipient, last_request_at from entry
+                        where accepted_at < at and accepted_at > at - make_interval(secs => $2)
+                        order by accepted_at desc limit $3)
+                        union all
+                        (select id, recipient, last_request_at from entry
+                        where accepted_at >= at and accepted_at < at + make_interval(secs => $2)
+                        order by accepted_at limit $3)) near
+                    union all
+                    select id, recipient, last_request_at from entry where due_at is not null and attempt > 0
+                    union all
+                    select id, recipient, last_request_at from entry where parked_at is not null
+                ) similar_rows
+                where last_request_at is not null and lower(recipient) = (select recipient from own)
+                union select $1
+                "#,
+                id,
+                NEARBY.as_seconds_f64(),
+                MAX_NEARBY_ROWS,
+            )
+            .fetch_all(connection)
+            .await
+        })
+        .await
+    }
+
+    /// The notifications accepted in a period for which a request was made, to any provider.
     pub async fn requested_between(
         &self,
-        provider: &str,
         (start, end): (DateTime<Utc>, DateTime<Utc>),
     ) -> Result<Vec<Requested>, LedgerError> {
         let mut found = Vec::new();
@@ -64,7 +115,8 @@ impl Ledger {
                 sqlx::query!(
                     r#"
                     select id as "id!", channel as "channel!", recipient as "recipient!", phase as "phase!: Phase", provider_id,
-                        accepted_at as "accepted_at!", provider = $1 and (sends > 0 or phase <> 'queued') as "is_wanted!",
+                        accepted_at as "accepted_at!", provider as "provider!",
+                        sends > 0 or phase <> 'queued' or doubt_since is not null as "is_wanted!",
                         coalesce(settled_by not in ('person', 'inferred'), false) as "is_confirmed!",
                         -- The provider also has the earlier generations of a resent notification.
                         coalesce(case when generation = 1 then first_request_at end, accepted_at) as "first!",
@@ -72,11 +124,10 @@ impl Ledger {
                         least(last_request_at, settled_at) as last
                     from notification
                     where id = any(array(
-                        select id from entry where accepted_at between $2 and $4 and (accepted_at > $2 or id > $3)
-                        order by accepted_at, id limit $5
+                        select id from entry where accepted_at between $1 and $3 and (accepted_at > $1 or id > $2)
+                        order by accepted_at, id limit $4
                     ))
                     "#,
-                    provider,
                     at,
                     id,
                     end,
@@ -99,6 +150,7 @@ impl Ledger {
                         channel: row.channel,
                         recipient: row.recipient,
                         phase: row.phase,
+                        provider: row.provider,
                         provider_id: row.provider_id,
                         is_confirmed: row.is_confirmed,
                         between: (row.first, row.last.unwrap_or(row.first).max(row.first)),

@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::runs::RunClaim;
+use crate::domain::matching::DueTimes;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::ledger::claim::content::{read_content, read_segments};
@@ -66,6 +67,8 @@ pub struct ComparedRow {
     pub provider: String,
     /// That provider's id for it.
     pub provider_id: Option<String>,
+    /// The ids of the messages that an operator has resent, where they are known.
+    pub earlier_ids: Vec<String>,
     /// Its delivery status.
     pub delivery: Option<Delivery>,
     /// An attempt's outcome is unknown.
@@ -78,10 +81,20 @@ pub struct ComparedRow {
     pub is_displaced: bool,
     /// When the ledger accepted it.
     pub accepted_at: DateTime<Utc>,
+    /// When it became due.
+    pub due: DueTimes,
     /// The first request under its send key.
     pub first_request_at: Option<DateTime<Utc>>,
     /// The last moment at which a request can have been made.
     pub last_request_at: Option<DateTime<Utc>>,
+}
+
+impl ComparedRow {
+    /// How many messages the ledger accounts for: the first, resends in doubt, and an operator's resends.
+    #[must_use]
+    pub const fn counted_messages(&self) -> usize {
+        (self.possible_duplicates + self.first_generation) as usize
+    }
 }
 
 /// All records of one message, merged.
@@ -144,10 +157,15 @@ impl Ledger {
         let is_split = (start | end) & WITHIN_RECIPIENT != 0;
         Ok(StagedPage {
             records: self.staged_records(claim, start..end).await?,
-            rows: self.compared_rows(claim, start..end).await?,
+            rows: self.read_rows(Some(claim), start..end, &[]).await?,
             is_partial: is_split && self.has_staged_rows(claim, start).await?,
             next: end,
         })
+    }
+
+    /// These notifications, outside any run.
+    pub async fn compared_rows(&self, ids: &[Uuid]) -> Result<Vec<ComparedRow>, LedgerError> {
+        self.read_rows(None, 0..0, ids).await
     }
 
     /// Whether the recipient at this position has any notification.
@@ -173,7 +191,8 @@ impl Ledger {
         self.run(async |connection| {
             sqlx::query_as!(
                 StagedRecord,
-                r#"select case when has_id then identity end as "provider_id?", is_rejected, reference, owner, recipient,
+                r#"select case when has_id then split_part(identity, chr(10), 1) end as "provider_id?",
+                    is_rejected, reference, owner, recipient,
                     content, sender, at, delivery::delivery as "delivery?: Delivery", delivery_at, error_code,
                     opted_out_at, segments, cost_micros, currency
                    from reconcile_record where run = $1 and position >= $2 and position < $3 order by at"#,
@@ -187,10 +206,12 @@ impl Ledger {
         .await
     }
 
-    async fn compared_rows(
+    /// The notifications at these positions of a run, and those with these ids.
+    async fn read_rows(
         &self,
-        claim: RunClaim,
+        claim: Option<RunClaim>,
         positions: Range<i64>,
+        ids: &[Uuid],
     ) -> Result<Vec<ComparedRow>, LedgerError> {
         self.run(async |connection| {
             sqlx::query!(
@@ -202,23 +223,30 @@ impl Ledger {
                     n.generation as "generation!", n.possible_duplicates as "possible_duplicates!",
                     coalesce((select generation from sent_again where notification_id = n.id), 1) as "first_generation!",
                     n.provider as "provider!", n.provider_id as "provider_id?", n.delivery as "delivery?: Delivery",
+                    array(select provider_id from resent_message where notification_id = n.id) as "earlier_ids!",
+                    n.send_at as "send_at?",
+                    (select last_request_at from gap_row where notification_id = n.id and scheduled) as "after_gap?",
                     n.doubt_since is not null as "is_in_doubt!",
                     -- Claims put the last possible request at the end of the lease.
                     coalesce(n.phase = 'sending' and n.last_request_at > now()
                         and coalesce(n.due_at, n.last_request_at) = n.last_request_at, false) as "is_held!",
                     coalesce(n.settled_by = 'answer', false) as "is_answered!",
-                    n.recipient = '' and r.position <> reconcile_position('', n.id::text) as "is_displaced!",
+                    (n.recipient = '' and r.position <> reconcile_position('', n.id::text)) is true as "is_displaced!",
                     n.accepted_at as "accepted_at!", n.first_request_at as "first_request_at?",
                     case when n.last_request_at is not null
                         then least(n.last_request_at, n.settled_at, now()) end as "last_request_at?"
-                from reconcile_row r
+                from (
+                    select notification_id, position from reconcile_row where run = $1 and position >= $2 and position < $3
+                    union all
+                    select distinct unnest($4::uuid[]), null::bigint
+                ) r
                 -- The offset keeps the planner from starting with all of `entry`.
                 cross join lateral (select * from notification where id = r.notification_id offset 0) n
-                where r.run = $1 and r.position >= $2 and r.position < $3
                 "#,
-                claim.id,
+                claim.map(|claim| claim.id),
                 positions.start,
                 positions.end,
+                ids,
             )
             .map(|row| ComparedRow {
                 id: row.id,
@@ -236,6 +264,11 @@ impl Ledger {
                 possible_duplicates: count(row.possible_duplicates),
                 provider: row.provider,
                 provider_id: row.provider_id,
+                earlier_ids: row.earlier_ids,
+                due: DueTimes {
+                    send_at: row.send_at,
+                    after_gap: row.after_gap,
+                },
                 delivery: row.delivery,
                 is_in_doubt: row.is_in_doubt,
                 is_held: row.is_held,

@@ -36,9 +36,9 @@ pub struct ScannedPage {
 /// A record to stage. No string may contain a NUL.
 #[derive(Clone, Debug, Serialize)]
 pub struct NewRecord {
-    /// The provider's id, or a substitute.
+    /// The provider's id, or a substitute. If several messages can have one id, a second line has the time.
     pub identity: String,
-    /// Whether `identity` is the provider's id.
+    /// Whether `identity` starts with the provider's id.
     pub has_id: bool,
     /// See [`crate::domain::log_record::LogRecord::rejected`].
     pub is_rejected: bool,
@@ -142,11 +142,10 @@ impl Ledger {
                         union all
                         -- "is true" keeps the planner from using the primary key, which would read the whole run.
                         select notification_id, position from reconcile_row
-                        where u.has_id and provider_id = u.identity and (run = $1) is true
+                        where u.has_id and provider_id = split_part(u.identity, chr(10), 1) and (run = $1) is true
                         union all
                         select e.id, reconcile_position(e.recipient, e.id::text)
-                        from provider_message m join entry e on e.id = m.notification_id
-                        where u.has_id and m.provider_id = u.identity and e.provider = $3
+                        from record_owners($3, split_part(u.identity, chr(10), 1), u.recipient) e where u.has_id
                         limit 1
                     ) o on true
                     where exists (select from reconcile_run where id = $1 and owner = $2)

@@ -113,6 +113,8 @@ impl Ledger {
                     delete from sent_again s
                     where at < now() - make_interval(secs => $1)
                         and not exists (select from entry where id = s.notification_id)
+                 ), resent as (
+                    delete from resent_message r where not exists (select from entry where id = r.notification_id)
                  ), named as (
                     delete from provider_message where ctid = any(array(
                         select ctid from provider_message m

@@ -113,9 +113,7 @@ impl Ledger {
                         -- so that the next pass sees the receipt.
                         and (n.delivery is null or u.becomes in ('sent', 'sending'))
                         and (u.proof is distinct from 'inferred' or not exists (
-                            select from provider_message m join entry o on o.id = m.notification_id
-                            where m.provider_id = u.provider_id
-                                and o.provider = n.provider and o.id <> n.id))
+                            select from record_owners(n.provider, u.provider_id, n.recipient) o where o.id <> n.id))
                     returning n.id, n.attempt, n.recipient = '' as is_erased
                 ), done as (
                     select u.*, is_erased from u join moved on moved.id = u.id and moved.attempt = u.attempt

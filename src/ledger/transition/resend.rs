@@ -66,6 +66,10 @@ impl Ledger {
                  ), unnamed as (
                     delete from provider_message m using again
                     where m.provider_id = again.was and m.notification_id = again.id
+                 ), remembered as (
+                    insert into resent_message (notification_id, provider_id)
+                    select id, was from again where was is not null
+                    on conflict do nothing
                  ), counted as (
                     insert into sent_again (notification_id, generation)
                     select id, generation from again

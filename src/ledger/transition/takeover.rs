@@ -18,7 +18,7 @@ use crate::ledger::suppression::key::ListKey;
 use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 
 /// A row in doubt that this process has taken over.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct StaleRow {
     /// What may have been sent.
     pub notification: Notification,
@@ -220,29 +220,6 @@ impl Ledger {
             let rows = take(&mut transaction, channels, &ids, lease, nobody, keys, true).await?;
             transaction.rollback().await?;
             Ok(rows)
-        })
-        .await
-    }
-
-    /// Which of a provider's message ids already belong to other notifications. Does not find those [known by our
-    /// key](super::Move::known_by_our_key).
-    pub async fn provider_ids_in_use(
-        &self,
-        provider: &str,
-        ids: &[String],
-        except: Uuid,
-    ) -> Result<Vec<String>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                "select m.provider_id
-                 from provider_message m join entry e on e.id = m.notification_id
-                 where m.provider_id = any($2) and e.provider = $1 and e.id <> $3",
-                provider,
-                ids,
-                except,
-            )
-            .fetch_all(connection)
-            .await
         })
         .await
     }

@@ -1,6 +1,6 @@
 //! Looks up the messages of a provider's export in the ledger.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use chrono::TimeDelta;
 use uuid::Uuid;
@@ -12,6 +12,7 @@ use crate::import::proof::{
     LedgerContext, Period, ProofFile, RequestedNotification, normalize_recipient, request_period,
 };
 use crate::ledger::Ledger;
+use crate::ledger::query::export_evidence::NEARBY;
 use crate::ledger::query::notifications::Filter;
 use crate::ledger::query::row::Row;
 use crate::ops::OpsError;
@@ -21,9 +22,6 @@ const PAGE_SIZE: usize = 10_000;
 
 /// Fewer for content, which may be large.
 const CONTENT_PAGE_SIZE: usize = 500;
-
-/// A notification accepted this close to a line's time may match it: requests take time, and clocks differ.
-const NEARBY: TimeDelta = TimeDelta::minutes(10);
 
 /// Looks up the lines of a file, and what else was sent in its `period`.
 pub(super) async fn gather(
@@ -36,10 +34,31 @@ pub(super) async fn gather(
     let mut others = LedgerContext::default();
     let in_doubt: HashSet<Uuid> = rows.iter().map(|row| row.id).collect();
     let channels: HashSet<&String> = rows.iter().map(|row| &row.channel).collect();
-    let mut provider_ids: HashSet<&String> = file.lines.iter().flat_map(|line| &line.ids).collect();
+    let recipients = rows.iter().map(|row| normalize_recipient(&row.recipient));
+    let recipients: HashSet<String> = recipients.collect();
+    // Each id in the file, with the recipient of its line.
+    let mut provider_ids: HashMap<&str, Option<&str>> = HashMap::new();
+    for line in &file.lines {
+        provider_ids.extend(line.ids.iter().map(|id| (&**id, line.to.as_deref())));
+    }
     for period in search_periods(period, rows, NEARBY + file.tolerance) {
-        for one in ledger.requested_between(provider, period).await? {
-            if let Some(provider_id) = one.provider_id.filter(|id| provider_ids.remove(id)) {
+        for one in ledger.requested_between(period).await? {
+            let (to, is_own) = (
+                normalize_recipient(&one.recipient),
+                one.provider == provider,
+            );
+            // Another provider name may share the account, unless the file would have its id and does not.
+            let may_be_listed = match one.provider_id.as_deref().filter(|_| file.has_ids) {
+                Some(id) => provider_ids.get(id) == Some(&Some(&*to)),
+                None => recipients.contains(&to),
+            };
+            if !is_own && !may_be_listed {
+                continue;
+            }
+            if let Some(provider_id) = one
+                .provider_id
+                .filter(|id| provider_ids.remove(&**id).is_some())
+            {
                 others.by_provider_id.insert(provider_id, one.id);
                 others.phases.insert(one.id, one.phase);
             }
@@ -49,20 +68,21 @@ pub(super) async fn gather(
             ) {
                 others.sent.push(RequestedNotification {
                     id: one.id,
-                    to: normalize_recipient(&one.recipient),
+                    to,
                     between: one.between,
-                    is_control: one.is_confirmed
+                    is_control: is_own
+                        && one.is_confirmed
                         && channels.contains(&one.channel)
                         && !one.recipient.is_empty(),
                 });
             }
         }
     }
-    let provider_ids: Vec<String> = provider_ids.into_iter().cloned().collect();
+    let provider_ids: Vec<_> = provider_ids.into_iter().collect();
     for page in provider_ids.chunks(PAGE_SIZE) {
         others
             .by_provider_id
-            .extend(ledger.provider_id_owners(provider, page).await?);
+            .extend(ledger.record_owners(provider, page).await?);
     }
     let keys = file
         .lines
@@ -82,19 +102,19 @@ pub(super) async fn gather(
                 .map(|one| (one.id, one.phase)),
         );
     }
+    let related = others
+        .sent
+        .iter()
+        .filter(|one| recipients.contains(&one.to));
+    let mut ids: Vec<Uuid> = related.map(|one| one.id).chain(in_doubt).collect();
+    ids.extend(others.open_ids());
+    ids.sort_unstable();
+    ids.dedup();
+    for page in ids.chunks(CONTENT_PAGE_SIZE) {
+        let rows = ledger.compared_rows(page).await?.into_iter();
+        others.compared.extend(rows.map(|row| (row.id, row)));
+    }
     if file.has_texts() {
-        let recipients: HashSet<String> = rows
-            .iter()
-            .map(|row| normalize_recipient(&row.recipient))
-            .collect();
-        let related = others
-            .sent
-            .iter()
-            .filter(|one| recipients.contains(&one.to) && !in_doubt.contains(&one.id));
-        let ids: Vec<Uuid> = related
-            .map(|one| one.id)
-            .chain(in_doubt.iter().copied())
-            .collect();
         let field = if file.has_subjects { "subject" } else { "text" };
         for page in ids.chunks(CONTENT_PAGE_SIZE) {
             others
@@ -132,10 +152,6 @@ pub(super) async fn settled(
     request: &BulkRequest,
     others: &LedgerContext,
 ) -> Result<Vec<Row>, OpsError> {
-    let ids = others
-        .phases
-        .iter()
-        .filter(|(_, phase)| matches!(phase, Phase::Queued | Phase::Unconfirmed));
     let is_selected = |id: &Uuid| {
         request
             .filter
@@ -143,7 +159,7 @@ pub(super) async fn settled(
             .as_ref()
             .is_none_or(|ids| ids.contains(id))
     };
-    let ids: Vec<Uuid> = ids.map(|(id, _)| *id).filter(is_selected).collect();
+    let ids: Vec<Uuid> = others.open_ids().filter(is_selected).collect();
     let mut rows = Vec::new();
     for page in ids.chunks(PAGE_SIZE) {
         let filter = Filter {

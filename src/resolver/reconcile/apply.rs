@@ -22,7 +22,7 @@ use crate::telemetry::metrics::result;
 const WRITE_BATCH: usize = 500;
 
 /// Emails read per statement. Each may have 256 KiB.
-const CONTENT_BATCH: usize = 100;
+pub(super) const CONTENT_BATCH: usize = 100;
 
 impl Run<'_> {
     pub(super) async fn compare(

@@ -60,11 +60,6 @@ struct Slot {
     period: Period,
 }
 
-/// How many messages the ledger accounts for: the first, resends in doubt, and an operator's resends.
-pub(super) fn counted_messages(row: &ComparedRow) -> usize {
-    (row.possible_duplicates + row.first_generation) as usize
-}
-
 pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> {
     let has_ids = page.records.iter().any(|it| it.provider_id.is_some());
     let rows = page.rows.iter().map(|row| {
@@ -147,6 +142,16 @@ impl<'p> Assignment<'p> {
                 is_current: has_its_id || generation >= row.first_generation,
             });
         }
+        for Assigned { links, .. } in &mut self.rows {
+            // A rejection under the id of an accepted message is that of another request, which sent nothing.
+            let accepted = links
+                .iter()
+                .map(|it| it.record)
+                .filter(|it| !it.is_rejected);
+            let accepted: Vec<_> = accepted.map(|it| &it.provider_id).collect();
+            links
+                .retain(|it| !it.record.is_rejected || !accepted.contains(&&it.record.provider_id));
+        }
         left
     }
 
@@ -154,7 +159,9 @@ impl<'p> Assignment<'p> {
     fn open_slots(&self, scope: &Scope, has_ids: bool) -> Vec<Slot> {
         let mut slots = Vec::new();
         for (index, Assigned { row, links, .. }) in self.rows.iter().enumerate() {
-            let (first, last) = request_period(row);
+            let Some((first, last)) = row.due.claimed(request_period(row)) else {
+                continue;
+            };
             let may_be_sent = row.is_in_doubt || matches!(row.phase, Phase::Sent | Phase::Sending);
             // Its record would have its id. The ids in an export may have another format.
             let would_be_named = row.provider_id.is_some()
@@ -162,8 +169,15 @@ impl<'p> Assignment<'p> {
                 && has_ids
                 && !(scope.from_file && row.provider == scope.provider);
             let has_current = links.iter().any(|link| link.is_current);
-            let mut expected = counted_messages(row) - usize::from(!may_be_sent);
-            expected = expected.saturating_sub(links.len());
+            let mut expected = row.counted_messages() - usize::from(!may_be_sent);
+            let is_linked = |id: &&String| {
+                links
+                    .iter()
+                    .any(|it| it.record.provider_id.as_ref() == Some(id))
+            };
+            let unlisted = row.earlier_ids.iter().filter(|id| !is_linked(id));
+            let unlisted = unlisted.filter(|_| has_ids && !scope.from_file).count();
+            expected = expected.saturating_sub(links.len() + unlisted);
             if may_be_sent && !has_current {
                 let capacity = match would_be_named {
                     true => 1,
@@ -172,6 +186,7 @@ impl<'p> Assignment<'p> {
                 expected = expected.saturating_sub(capacity);
                 let was_resent = row.first_generation > 1;
                 let start = row.first_request_at.filter(|_| was_resent).unwrap_or(first);
+                let start = start.max(first);
                 slots.extend((!would_be_named).then_some(Slot {
                     row: index,
                     capacity,
@@ -290,11 +305,13 @@ impl<'p> Assignment<'p> {
     fn link_copies(&mut self, scope: &Scope, records: &[&'p StagedRecord], senders: Senders<'p>) {
         let requested = self.rows.iter().enumerate();
         let requested = requested.filter(|(_, it)| it.row.last_request_at.is_some());
-        let slots = requested.map(|(row, it)| Slot {
-            row,
-            capacity: 0,
-            is_current: it.row.phase.certainly_not_sent(),
-            period: request_period(it.row),
+        let slots = requested.filter_map(|(row, it)| {
+            Some(Slot {
+                row,
+                capacity: 0,
+                is_current: it.row.phase.certainly_not_sent(),
+                period: it.row.due.claimed(request_period(it.row))?,
+            })
         });
         let slots: Vec<Slot> = slots.collect();
         let found = self.group(scope, &slots, records, senders);

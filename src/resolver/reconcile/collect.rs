@@ -130,6 +130,7 @@ impl Run<'_> {
         // A statement can merge each identity only once, so repeats go into later rounds.
         let mut rounds: Vec<Vec<NewRecord>> = Vec::new();
         let mut repeats: HashMap<String, usize> = HashMap::new();
+        let repeats_ids = (self.provider.adapter.listing()).is_some_and(|it| it.repeats_ids());
         for record in page.records {
             state.records += 1;
             if let Some(export) = &mut state.export {
@@ -139,7 +140,7 @@ impl Run<'_> {
             if !state.listed.contains(&record.at) {
                 continue;
             }
-            let record = new_record(record, state.export.map(|_| state.records));
+            let record = new_record(record, state.export.map(|_| state.records), repeats_ids);
             let round = repeats.entry(record.identity.clone()).or_default();
             rounds.resize_with(rounds.len().max(*round + 1), Vec::new);
             rounds[*round].push(record);
@@ -162,13 +163,16 @@ impl Run<'_> {
 }
 
 /// Without an id or reference, each `line` of an export is a message, and equal records of a listing are repeats.
-fn new_record(record: LogRecord, line: Option<u64>) -> NewRecord {
+fn new_record(record: LogRecord, line: Option<u64>, repeats_ids: bool) -> NewRecord {
     let name = |name: &Option<String>| {
         let name = name.as_ref().map(|name| sanitize(name, MAX_NAME));
         name.filter(|name| !name.is_empty())
     };
     let id = name(&record.provider_id);
     let identity = match (&id, record.reference, line) {
+        (Some(id), ..) if repeats_ids && !record.rejected => {
+            format!("{id}\n{}", record.at.timestamp_millis())
+        }
         (Some(id), ..) => id.clone(),
         (None, Some(reference), _) => reference.to_string(),
         (None, None, Some(line)) => format!("line {line}"),

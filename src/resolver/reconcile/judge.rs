@@ -1,6 +1,6 @@
 //! What a notification's messages prove, by the rules for receipts. Pure.
 
-use super::assign::{Assigned, Basis, Link, counted_messages};
+use super::assign::{Assigned, Basis, Link};
 use super::scope::Scope;
 use crate::domain::identity::of_generation;
 use crate::domain::phase::Phase;
@@ -88,7 +88,7 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         false => {
             // Each attempt before the last may have been refused.
             let refusals = links.iter().filter(may_be_refusal).count();
-            let earlier_attempts = (row.sends as usize).saturating_sub(counted_messages(row));
+            let earlier_attempts = (row.sends as usize).saturating_sub(row.counted_messages());
             let elsewhere = usize::from(!is_own && is_sent);
             (messages + elsewhere).saturating_sub(1 + refusals.min(earlier_attempts))
         }
@@ -101,7 +101,7 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         proof: best.filter(|_| effect.proves_sent()),
         receipt: best.and_then(|best| receipt(row, best, &links, effect)),
         extra_copies,
-        uncounted_copies: (extra_copies + 1).saturating_sub(counted_messages(row)),
+        uncounted_copies: (extra_copies + 1).saturating_sub(row.counted_messages()),
         links,
     }
 }

@@ -9,6 +9,7 @@
 //! | report | `tally` | counts, totals and findings |
 //!
 //! The last four steps work on one page of recipients at a time. They are idempotent, so a resumed run repeats them.
+//! `lookup` applies the same matching to the result of one lookup by recipient.
 
 mod apply;
 mod assign;
@@ -17,6 +18,7 @@ mod collect;
 mod continuous;
 mod export;
 mod judge;
+mod lookup;
 mod pager;
 mod scope;
 mod tally;

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
 
-use super::assign::counted_messages;
 use super::judge::{Judgement, Presence};
 use super::scope::{Scope, request_period, sent_at};
 use crate::domain::country;
@@ -176,7 +175,7 @@ impl<'s> Tally<'s> {
                 .len()
                 .max(judged.extra_copies + usize::from(judged.extra_copies > 0))
                 as u64,
-            expected: counted_messages(row) as u64 - u64::from(!is_expected),
+            expected: row.counted_messages() as u64 - u64::from(!is_expected),
             provider_ids: ids,
         });
     }

@@ -7,6 +7,7 @@ use super::judge::{Judgement, judge};
 use super::scope::Scope;
 use super::tally::{MAX_FINDINGS, Tally};
 use crate::domain::identity::{notification_id, of_generation};
+use crate::domain::matching::DueTimes;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::domain::reconciliation::LimitationReason as Reason;
@@ -49,6 +50,8 @@ fn row(key: &str, phase: Phase) -> ComparedRow {
         possible_duplicates: 0,
         provider: "p".into(),
         provider_id: (phase == Phase::Sent).then(|| key.into()),
+        earlier_ids: Vec::new(),
+        due: DueTimes::default(),
         delivery: None,
         is_in_doubt: matches!(phase, Phase::Parked | Phase::Unconfirmed),
         is_held: false,

@@ -324,11 +324,13 @@ async fn a_first_claim_that_is_plainly_sent_reads_as_one_with_more_to_say_does()
     ];
     assert_eq!(differing, two, "only what makes them two");
     // Both are found by the provider's id.
-    let record = ["theirs".to_owned()];
-    for (except, found) in [(Uuid::nil(), 2), (ids[0], 1), (ids[1], 1)] {
-        let bound = ledger.provider_ids_in_use("sms", &record, except).await;
-        assert_eq!(bound.expect("read").len(), found);
-    }
+    let owners = ledger.record_owners("sms", &[("theirs", None)]).await;
+    let owners = owners.expect("read");
+    assert_eq!(owners.len(), 2);
+    assert!(
+        ids.iter()
+            .all(|id| owners.contains(&("theirs".into(), *id)))
+    );
     let again = ledger.apply(&noted).await.expect("answered");
     assert!(again.is_empty(), "what rests is not moved");
 }

@@ -12,7 +12,7 @@ use super::fake::{Book, Fake, Fault, Reply, Seen};
 use crate::harness::{Config, World};
 
 /// Returns the exit code and the provider's report.
-async fn reconcile(world: &World, config: &Config) -> (Option<i32>, Value) {
+pub(super) async fn reconcile(world: &World, config: &Config) -> (Option<i32>, Value) {
     let arguments = ["reconcile", "--full", "--since", "1h", "--json"];
     let ended = world.nuncio(config, &arguments).await;
     let report: Value = serde_json::from_str(&ended.stdout).expect(&ended.stderr);
@@ -24,14 +24,20 @@ fn field(seen: &Seen, name: &str) -> String {
     field.map(|(_, value)| value).unwrap_or_default()
 }
 
-fn twilio_record(to: &str, from: &str, body: &str, status: &str, code: Option<u32>) -> Value {
+pub(super) fn twilio_record(
+    to: &str,
+    from: &str,
+    body: &str,
+    status: &str,
+    code: Option<u32>,
+) -> Value {
     json!({
         "to": to, "from": from, "body": body, "status": status, "error_code": code, "direction": "outbound-api",
         "date_created": Utc::now().to_rfc2822(), "num_segments": "1", "price": "-0.00790", "price_unit": "USD"
     })
 }
 
-fn twilio(book: &mut Book, seen: &Seen) -> Reply {
+pub(super) fn twilio(book: &mut Book, seen: &Seen) -> Reply {
     if seen.method == "POST" {
         let (to, from, body) = (field(seen, "To"), field(seen, "From"), field(seen, "Body"));
         let record = match &*body {
@@ -41,7 +47,9 @@ fn twilio(book: &mut Book, seen: &Seen) -> Reply {
         return Reply::json(201, json!({ "sid": book.take("", &to, record) }));
     }
     let start: usize = seen.asked("PageToken").parse().unwrap_or_default();
-    let page = book.log().iter().rev().skip(start).take(1000).map(|taken| {
+    let to = seen.asked("To");
+    let log = book.log().iter().filter(|it| to.is_empty() || it.to == to);
+    let page = log.rev().skip(start).take(1000).map(|taken| {
         let mut record = taken.request.clone();
         record["sid"] = json!(taken.id);
         record

@@ -61,6 +61,11 @@ impl LogListing for Infobip {
             ..parse_records(&list.results, InfobipListItem::record)
         })
     }
+
+    /// The id is our send key, and Infobip rejects a repeated one only for an undocumented time.
+    fn repeats_ids(&self) -> bool {
+        true
+    }
 }
 
 impl InfobipListItem<'_> {

@@ -24,9 +24,6 @@ struct TwilioListPage<'a> {
 struct TwilioListItem {
     date_created: Timestamp,
     direction: String,
-    status: Option<String>,
-    #[serde(default)]
-    error_code: Value,
     #[serde(default)]
     num_segments: Value,
     #[serde(default)]
@@ -79,12 +76,23 @@ impl LogListing for Twilio {
     }
 }
 
+impl TwilioMessage {
+    /// Whether it may be the record of a refused request, whose codes are 21xxx.
+    pub(super) fn is_rejected(&self) -> bool {
+        self.status == "failed" && scalar(&self.error_code).starts_with("21")
+    }
+}
+
 impl TwilioListItem {
     fn record(self) -> Option<LogRecord> {
         if self.direction == "inbound" {
             return None;
         }
-        let (status, code) = (self.status.unwrap_or_default(), scalar(&self.error_code));
+        let (status, code) = (
+            scalar(&self.message.status),
+            scalar(&self.message.error_code),
+        );
+        let rejected = self.message.is_rejected();
         let body = self.message.body.unwrap_or_default();
         let body = body.trim().strip_prefix(TRIAL).unwrap_or(&body);
         let segments = scalar(&self.num_segments).parse().ok();
@@ -94,8 +102,7 @@ impl TwilioListItem {
             from: self.message.from.or(self.message.messaging_service_sid),
             // An account may redact bodies.
             text: (!body.is_empty()).then(|| body.to_owned()),
-            // Codes 21xxx are also those of refused requests.
-            rejected: status == "failed" && code.starts_with("21"),
+            rejected,
             segments: segments.filter(|count| *count > 0),
             cost: Cost::parse(&scalar(&self.price), &self.price_unit.unwrap_or_default()),
             ..status_record(self.date_created.0, receipts::parse_status(&status, &code))

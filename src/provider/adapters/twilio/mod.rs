@@ -12,6 +12,7 @@ mod receipts;
 
 use chrono::{DateTime, FixedOffset, TimeDelta};
 use secrecy::SecretString;
+use serde_json::Value;
 use url::{Url, form_urlencoded};
 
 use super::prelude::*;
@@ -133,6 +134,10 @@ struct TwilioMessage {
     body: Option<String>,
     /// RFC 2822, to the second.
     date_created: Option<String>,
+    #[serde(default)]
+    status: Value,
+    #[serde(default)]
+    error_code: Value,
 }
 
 #[derive(Deserialize)]
@@ -311,6 +316,7 @@ impl TwilioMessage {
         let body = self.body.as_deref().unwrap_or_default().trim();
         let body = body.strip_prefix(TRIAL).unwrap_or(body);
         Ok(direction == "outbound-api"
+            && !self.is_rejected()
             && senders.contains(&Some(&sender))
             && is_same_text(text, body))
     }

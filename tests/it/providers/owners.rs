@@ -1,0 +1,368 @@
+//! A record without an owner is not necessarily ours, whether a lookup, a listing or a file shows it.
+
+use std::fmt::Write as _;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use nuncio::domain::phase::Phase::{Sending, Sent};
+use nuncio::domain::policy::Policy::AtMostOnce;
+use serde_json::{Value, json};
+
+use super::account::says;
+use super::effects::config;
+use super::fake::{Book, Fake, Fault, Reply, Seen};
+use super::reconcile::{reconcile, twilio, twilio_record};
+use crate::harness::{Channel, Config, Row, World, wait_until};
+
+const ANN: &str = "+442079460011";
+const BOB: &str = "+442079460012";
+const SENDER: &str = "+442079460000";
+const TEXT: &str = "Take your tablets";
+
+#[derive(Clone, Copy, Debug)]
+enum Source {
+    Lookup,
+    Listing,
+    Export,
+    ProofFile,
+}
+
+const SOURCES: [Source; 4] = [
+    Source::Lookup,
+    Source::Listing,
+    Source::Export,
+    Source::ProofFile,
+];
+
+/// The channels `c` and `d`, whose providers have those names and one Twilio account.
+struct Account {
+    world: World,
+    fake: Fake,
+    config: Config,
+}
+
+impl Account {
+    async fn new() -> Self {
+        let (world, fake) = (World::new().await, Fake::serve(twilio).await);
+        let service = format!(
+            "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"token\"\ntest_url = \"{}\"",
+            fake.url
+        );
+        let config = config(&world, "sms", AtMostOnce, service);
+        let second = Channel {
+            name: "d".into(),
+            ..config.channels[0].clone()
+        };
+        let mut config = config.channel(second);
+        config.end.clear();
+        Self {
+            world,
+            fake,
+            config,
+        }
+    }
+
+    async fn publish(&self, message: &Value) {
+        let channel = message["channel"].as_str().unwrap();
+        let publisher = self.world.publisher(&self.config).await;
+        publisher.json(channel, message).await;
+    }
+
+    /// Runs a worker without a resolver until the row meets a condition.
+    async fn work_until(&self, channel: &str, key: &str, condition: impl Fn(&Row) -> bool) {
+        let worker = self.world.start_as(&self.config, "worker").await;
+        let world = &self.world;
+        world
+            .row_when("is processed", channel, key, condition)
+            .await;
+        worker.stop().await;
+    }
+
+    async fn send(&self, message: Value, fault: Option<Fault>) {
+        fault.into_iter().for_each(|fault| self.fake.next(fault));
+        self.publish(&message).await;
+        let [channel, key] = ["channel", "key"].map(|name| message[name].as_str().unwrap());
+        self.work_until(channel, key, has_outcome).await;
+    }
+
+    async fn schedule(&self, key: &str, to: &str) {
+        let mut message = sms("c", key, to);
+        message["send_at"] = json!(Utc::now() + TimeDelta::days(1));
+        self.publish(&message).await;
+        self.work_until("c", key, |_| true).await;
+    }
+
+    async fn resend(&self, key: &str, fault: Fault) {
+        let attempt = self.world.row("c", key).await.attempt.to_string();
+        self.decide(&[key, "--attempt", &attempt, "--resend", "--yes"])
+            .await;
+        self.fake.next(fault);
+        self.work_until("c", key, has_outcome).await;
+    }
+
+    async fn decide(&self, arguments: &[&str]) -> String {
+        let common = ["--channel", "c", "--by", "ann", "--reason", "test"];
+        self.run(&[&["resolve"], arguments, &common].concat()).await
+    }
+
+    async fn run(&self, arguments: &[&str]) -> String {
+        let ended = self.world.nuncio(&self.config, arguments).await;
+        assert!(matches!(ended.code, Some(0..=3)), "{ended:?}");
+        ended.stdout
+    }
+
+    async fn execute(&self, sql: &'static str) {
+        let done = sqlx::raw_sql(sql).execute(&self.world.database.pool);
+        done.await.unwrap();
+    }
+
+    /// Offers the log as evidence about `c`, and returns its sent notifications with their ids.
+    async fn sent_according_to(&self, source: Source) -> Vec<String> {
+        let path = self.world.file(&self.config).with_extension("csv");
+        std::fs::write(&path, self.export()).unwrap();
+        let path = path.to_str().unwrap();
+        let full = ["reconcile", "--full", "--since", "2h", "--provider", "c"];
+        match source {
+            Source::Lookup => self.look_up().await,
+            Source::Listing => drop(self.run(&full).await),
+            Source::Export => drop(self.run(&[&full[..], &["--file", path]].concat()).await),
+            Source::ProofFile => {
+                let plan = self
+                    .decide(&["--proof-file", path, "--dry-run", "--json"])
+                    .await;
+                let count = serde_json::from_str::<Value>(&plan).unwrap()["fit"].to_string();
+                self.decide(&["--proof-file", path, "--yes", "--expect", &count])
+                    .await;
+            }
+        }
+        let rows = self.world.rows().await.into_iter();
+        let sent = rows.filter(|row| row.channel == "c" && row.phase == Sent);
+        sent.map(|row| format!("{} {}", row.key, row.provider_id.unwrap_or_default()))
+            .collect()
+    }
+
+    /// Runs the resolver until it has looked up every row in doubt.
+    async fn look_up(&self) {
+        let resolver = self.world.start_as(&self.config, "resolver").await;
+        for row in self.world.rows().await {
+            wait_until("it is looked up", async || {
+                let history = self.world.history(&row.channel, &row.key).await;
+                let is_asked = history.iter().any(|line| line.detail.starts_with("asked"));
+                (is_asked || row.phase != Sending).then_some(())
+            })
+            .await;
+        }
+        resolver.stop().await;
+    }
+
+    fn export(&self) -> String {
+        let mut file = "Sid,To,Body,Status,SentDate\n".to_owned();
+        for message in self.fake.book().log() {
+            let field = |name: &str| message.request[name].as_str().unwrap();
+            let at = DateTime::parse_from_rfc2822(field("date_created")).unwrap();
+            let (id, to, at) = (&message.id, &message.to, at.to_rfc3339());
+            writeln!(file, "{id},{to},{},{},{at}", field("body"), field("status")).unwrap();
+        }
+        file
+    }
+}
+
+fn sms(channel: &str, key: &str, to: &str) -> Value {
+    json!({ "version": 1, "channel": channel, "key": key, "to": to, "text": TEXT })
+}
+
+fn has_outcome(row: &Row) -> bool {
+    row.phase.is_final() || row.doubt_cause.is_some()
+}
+
+fn is_diverted(row: &Row) -> bool {
+    row.phase == Sending && row.due_at != row.last_request_at
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reminder_lost_in_a_restore_does_not_settle_tomorrows() {
+    for source in SOURCES {
+        let account = Account::new().await;
+        account.schedule("due", BOB).await;
+        account.schedule("tomorrow", ANN).await;
+        let come_due = "update entry set due_at = now(), send_at = now() where key = 'due'";
+        account.execute(come_due).await;
+        let backup = account.world.database.dump().await;
+        account.work_until("c", "due", has_outcome).await;
+        account.send(sms("c", "today", ANN), None).await;
+
+        account.world.database.restore(&backup).await;
+        account.work_until("c", "due", is_diverted).await;
+        let a_day_passes = "update gap_row set last_request_at = now();
+            update entry set last_request_at = now(), due_at = now();
+            update entry set send_at = now() where key = 'tomorrow'";
+        account.execute(a_day_passes).await;
+        account.work_until("c", "tomorrow", is_diverted).await;
+        let sent = account.sent_according_to(source).await;
+        assert_eq!(sent, ["due id-1"], "{source:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_from_before_a_notification_was_due_in_a_gap_does_not_settle_it() {
+    for source in SOURCES {
+        let account = Account::new().await;
+        for (key, to, minutes_ago) in [("before", ANN, 50), ("after", BOB, 25)] {
+            account.schedule(key, to).await;
+            let mut record = twilio_record(to, SENDER, TEXT, "delivered", None);
+            let at = Utc::now() - TimeDelta::minutes(minutes_ago);
+            record["date_created"] = json!(at.to_rfc2822());
+            account.fake.book().take("", to, record);
+        }
+        let came_due = "update entry set accepted_at = now() - interval '1 day',
+            due_at = now() - interval '30 min', send_at = now() - interval '30 min'";
+        account.execute(came_due).await;
+        let gap = ["restored", "--since", "1h", "--until", "10m", "--yes"];
+        account.run(&gap).await;
+        for key in ["before", "after"] {
+            account.work_until("c", key, is_diverted).await;
+        }
+        let sent = account.sent_according_to(source).await;
+        assert_eq!(sent, ["after id-2"], "{source:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operators_resend_is_settled_by_its_own_record_and_not_by_the_undelivered_one() {
+    for source in SOURCES {
+        let account = Account::new().await;
+        account.send(sms("c", "lost", ANN), None).await;
+        account.send(sms("c", "repeated", BOB), None).await;
+        for message in &mut account.fake.book().taken {
+            message.request["status"] = json!("undelivered");
+        }
+        let receipts = "update entry set delivery = 'undelivered', delivery_at = now()";
+        account.execute(receipts).await;
+        account.resend("lost", Fault::LoseRequest).await;
+        account.resend("repeated", Fault::LoseAnswer).await;
+        let sent = account.sent_according_to(source).await;
+        assert_eq!(sent, ["repeated id-3"], "{source:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_is_not_settled_by_an_earlier_message_whose_id_is_unknown_or_that_was_refused() {
+    let account = Account::new().await;
+    account.send(sms("c", "undelivered", ANN), None).await;
+    let receipt = "update entry set delivery = 'undelivered', delivery_at = now()";
+    account.execute(receipt).await;
+    account.resend("undelivered", Fault::LoseRequest).await;
+    // Earlier releases do not keep the id.
+    account.execute("delete from resent_message").await;
+
+    let refusal = says(400, json!({ "code": 21211 }));
+    account.send(sms("c", "refused", BOB), Some(refusal)).await;
+    let record = twilio_record(BOB, SENDER, TEXT, "failed", Some(21211));
+    account.fake.book().take("", BOB, record);
+    account.resend("refused", Fault::LoseRequest).await;
+    for source in SOURCES.into_iter().rev() {
+        assert_eq!(
+            account.sent_according_to(source).await,
+            [""; 0],
+            "{source:?}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_provider_names_on_one_account_do_not_take_each_others_records() {
+    for source in SOURCES {
+        let account = Account::new().await;
+        for (to, fault) in [(ANN, None), (BOB, Some(Fault::LoseAnswer))] {
+            account.send(sms("d", to, to), fault).await;
+            let lost = Some(Fault::LoseRequest);
+            account.send(sms("c", to, to), lost).await;
+        }
+        let (to, lost) = ("+442079460013", Some(Fault::LoseAnswer));
+        account.send(sms("d", "own", to), None).await;
+        account.send(sms("c", "own", to), lost).await;
+        let sent = account.sent_according_to(source).await;
+        assert_eq!(sent, ["own id-4"], "{source:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_attempt_of_a_resent_notification_explains_a_record() {
+    let account = Account::new().await;
+    let first = twilio_record(ANN, SENDER, TEXT, "delivered", None);
+    account.fake.book().take("", ANN, first);
+    account.send(sms("c", "twice", ANN), None).await;
+    let resent = "update entry set possible_duplicates = 1";
+    account.execute(resent).await;
+    let lost = Some(Fault::LoseRequest);
+    account.send(sms("c", "lost", ANN), lost).await;
+    for source in SOURCES.into_iter().rev() {
+        let sent = account.sent_according_to(source).await;
+        assert_eq!(sent, ["twice id-2"], "{source:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_notification_with_another_text_explains_only_a_redacted_record() {
+    for source in SOURCES {
+        let account = Account::new().await;
+        for to in [ANN, BOB] {
+            let mut other = sms("c", &format!("other {to}"), to);
+            other["text"] = json!("Your parcel is here");
+            account.send(other, Some(Fault::LoseRequest)).await;
+            let lost = Some(Fault::LoseAnswer);
+            account.send(sms("c", to, to), lost).await;
+        }
+        account.fake.book().taken[1].request["body"] = json!("");
+        let sent = account.sent_according_to(source).await;
+        assert_eq!(sent, [format!("{ANN} id-1")], "{source:?}");
+    }
+}
+
+/// Accepts every request, as it may once it has forgotten the id.
+fn infobip(book: &mut Book, seen: &Seen) -> Reply {
+    if seen.method == "POST" {
+        let id = &seen.json()["messages"][0]["destinations"][0]["messageId"];
+        let record =
+            json!({ "messageId": id, "sentAt": Utc::now(), "status": { "groupId": 1, "id": 26 } });
+        book.take("", "", record.clone());
+        return Reply::json(200, json!({ "messages": [record] }));
+    }
+    let records: Vec<_> = book.log().iter().map(|it| &it.request).collect();
+    Reply::json(200, json!({ "results": records }))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn infobips_copies_under_one_id_are_told_apart_by_their_time() {
+    let (world, fake) = (World::new().await, Fake::serve(infobip).await);
+    let service = format!(
+        "kind = \"infobip\"\nhost = \"abc12.api.infobip.com\"\napi_key = \"key\"\ntest_url = \"{}\"",
+        fake.url
+    );
+    let mut config = config(&world, "sms", AtMostOnce, service);
+    config.end.clear();
+    let account = Account {
+        world,
+        fake,
+        config,
+    };
+    account.send(sms("c", "one", ANN), None).await;
+    let original = account.fake.book().taken[0].request.clone();
+    let earlier = json!(Utc::now() - TimeDelta::minutes(11));
+    let (mut refusal, mut copy) = (original.clone(), original.clone());
+    refusal["sentAt"] = earlier.clone();
+    refusal["status"] = json!({ "groupId": 5, "id": 12 });
+    copy["sentAt"] = earlier;
+    // The same record on another page, and a request that was refused for lack of credit, are no copies.
+    for (record, code, copies) in [(original, 0, 0), (refusal, 0, 0), (copy, 1, 1)] {
+        account.fake.book().take("", "", record);
+        let (exit, report) = reconcile(&account.world, &account.config).await;
+        let counts = ["matched", "uncounted_copies"].map(|name| &report["counts"][name]);
+        assert_eq!(
+            (exit, json!(counts)),
+            (Some(code), json!([1, copies])),
+            "{report}"
+        );
+    }
+    let row = account.world.row("c", "one").await;
+    assert_eq!(row.provider_id, Some(row.id.to_string()));
+}
