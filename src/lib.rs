@@ -34,7 +34,8 @@
 //!
 //! # Invariants
 //!
-//! 1. No request without a committed claim that has enough lease left for the whole request.
+//! 1. No request without a committed claim that has enough lease left for the whole request. Only the test message of
+//!    `nuncio check --send-to` has no row.
 //! 2. No ack before the ledger has the message, and none that waits for a provider.
 //! 3. Every phase change is a compare-and-set on id, attempt and phase.
 //! 4. Only evidence ends doubt.

@@ -1,5 +1,6 @@
 //! `nuncio check`: describes the guarantees of a configuration and tests its connections.
 
+pub(crate) mod account;
 mod broker;
 mod providers;
 mod time_zones;

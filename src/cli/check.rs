@@ -2,6 +2,8 @@
 
 use std::process::ExitCode;
 
+use super::check_account::{self, AccountArgs};
+use super::on_terminal;
 use crate::check::{self, CheckReport};
 use crate::config::Config;
 use crate::ops::status::outages::describe_pause_with_command;
@@ -12,17 +14,29 @@ use crate::output::terminal::print_result;
 /// If the file is invalid, every error is printed with its line number and the exit code is 64. Otherwise the
 /// connections are tested, including each provider's credentials and log. No message is sent, and anything that cannot
 /// be tested without sending one is listed. The exit code is 1 if a test fails.
+///
+/// With --send-to, each assumption about a provider is reported as confirmed, contradicted or not tested. The exit code
+/// is 1 for a contradiction, and 2 if one that workers rely on could not be tested. Ctrl-C ends the wait and reports
+/// what is known. The JSON has no secrets or recipients. See docs/guides/verify-account.md.
 #[derive(clap::Args, Debug)]
 pub(super) struct CheckArgs {
     /// Validate the file only; do not connect to anything.
     #[arg(long)]
     offline: bool,
+    #[command(flatten)]
+    account: AccountArgs,
     /// Print JSON.
     #[arg(long)]
     json: bool,
 }
 
 pub(super) async fn run(config: &Config, args: &CheckArgs) -> ExitCode {
+    if let Some(to) = &args.account.send_to {
+        return on_terminal(async |terminal| {
+            check_account::run(config, to, &args.account, args.json, terminal).await
+        })
+        .await;
+    }
     let report = check::run(config, args.offline).await;
     let output = match args.json {
         true => serde_json::to_string(&report).unwrap_or_default(),

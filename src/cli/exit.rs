@@ -6,6 +6,8 @@ use crate::ops::OpsError;
 pub const DONE: u8 = 0;
 /// No such notification, decision or quarantined message.
 pub const NOT_FOUND: u8 = 1;
+/// A provider does not behave as the configuration assumes.
+pub const CONTRADICTED: u8 = 1;
 /// The database or the broker is unreachable, or the work is incomplete.
 pub const COULD_NOT: u8 = 2;
 /// Nothing was changed: the row is not in the state that the decision expects.

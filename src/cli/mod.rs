@@ -1,6 +1,7 @@
 //! The command line: arguments, dispatch, prompts, output and exit codes.
 
 mod check;
+mod check_account;
 pub mod decisions;
 mod events;
 pub mod exit;
@@ -363,7 +364,7 @@ async fn with_ledger(
     .await
 }
 
-/// Runs an operator command on this process's standard streams.
+/// Runs an operator command, without connecting to the database first.
 async fn with_terminal(
     outline: Result<Outline, ConfigErrors>,
     run: impl AsyncFnOnce(&Ledger, &Outline, &mut Terminal<'_>) -> Result<u8, OpsError>,
@@ -377,6 +378,11 @@ async fn with_terminal(
         Ok(ledger) => ledger.with_suppression_key(outline.suppression_key.clone()),
         Err(error) => return fail(&error, exit::COULD_NOT),
     };
+    on_terminal(async |terminal| run(&ledger, &outline, terminal).await).await
+}
+
+/// Runs a command on this process's standard streams.
+async fn on_terminal(run: impl AsyncFnOnce(&mut Terminal<'_>) -> Result<u8, OpsError>) -> ExitCode {
     let (mut out, mut input) = (io::stdout().lock(), io::stdin().lock());
     let (interactive, piped) = match io::stdin().is_terminal() {
         true => (Some(&mut input as &mut dyn BufRead), None),
@@ -387,7 +393,7 @@ async fn with_terminal(
         input: interactive.filter(|_| io::stdout().is_terminal()),
         piped,
     };
-    match run(&ledger, &outline, &mut terminal).await {
+    match run(&mut terminal).await {
         Ok(code) => ExitCode::from(code),
         Err(error) => fail(&error, exit::code(&error)),
     }

@@ -13,6 +13,7 @@ mod backlog;
 mod broker;
 mod broker_tls;
 mod cases;
+mod check_account;
 mod claim;
 mod command_line;
 mod console;

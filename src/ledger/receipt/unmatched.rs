@@ -110,6 +110,31 @@ impl Ledger {
         .await
     }
 
+    /// The highest status among a provider's unmatched receipts that have this notification id or provider id, and
+    /// arrived within `age`.
+    pub async fn find_unmatched_receipt(
+        &self,
+        provider: &str,
+        id: Option<Uuid>,
+        provider_id: Option<&str>,
+        age: Duration,
+    ) -> Result<Option<Delivery>, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query_scalar!(
+                r#"select max(delivery) as "delivery: Delivery" from receipt
+                   where provider = $1 and (notification_id = $2 or provider_id = $3)
+                       and received_at > now() - make_interval(secs => $4)"#,
+                provider,
+                id,
+                provider_id,
+                seconds(age),
+            )
+            .fetch_one(connection)
+            .await
+        })
+        .await
+    }
+
     /// Deletes receipts that have now been matched.
     pub async fn delete_unmatched_receipts(&self, numbers: &[i64]) -> Result<(), LedgerError> {
         self.run(async |connection| {

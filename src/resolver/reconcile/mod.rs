@@ -34,7 +34,7 @@ use thiserror::Error;
 
 use self::checkpoint::Checkpoint;
 pub use self::export::ExportPages;
-use self::pager::LogPager;
+pub(crate) use self::pager::LogPager;
 pub(crate) use self::scope::LISTING_MARGIN;
 use self::scope::Scope;
 use self::tally::Tally;

@@ -28,13 +28,13 @@ const MAX_PAUSE: Duration = Duration::from_secs(3600);
 
 /// Reads pages of a provider's log.
 #[derive(Clone, Copy)]
-pub(super) struct LogPager<'a> {
+pub(crate) struct LogPager<'a> {
     /// The HTTP client.
-    pub(super) client: &'a Client,
+    pub(crate) client: &'a Client,
     /// The provider.
-    pub(super) provider: &'a Provider,
+    pub(crate) provider: &'a Provider,
     /// The limiter of its log, which lookups share.
-    pub(super) limiter: &'a Arc<Limiter>,
+    pub(crate) limiter: &'a Arc<Limiter>,
 }
 
 impl LogPager<'_> {
@@ -42,7 +42,7 @@ impl LogPager<'_> {
     ///
     /// # Errors
     /// Why the page cannot be read, without recipients or secrets.
-    pub(super) async fn page(&self, query: &PageQuery<'_>) -> Result<LogPage, String> {
+    pub(crate) async fn page(&self, query: &PageQuery<'_>) -> Result<LogPage, String> {
         let listing = self.provider.adapter.listing();
         let listing = listing.ok_or("the provider's log cannot be listed")?;
         let timeout = self.provider.request_timeout.max(MIN_TIMEOUT);

@@ -23,7 +23,7 @@ fn status(group: u32, id: u32) -> Value {
     json!({ "groupId": group, "groupName": "GROUP", "id": id, "name": "NAME", "description": "words" })
 }
 
-pub(super) fn infobip(book: &mut Book, seen: &Seen) -> Reply {
+pub fn infobip(book: &mut Book, seen: &Seen) -> Reply {
     if seen.header("authorization") != "App api_key" {
         return Reply::json(
             401,

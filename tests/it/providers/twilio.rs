@@ -25,7 +25,7 @@ receipts = { secret = "env:TWILIO_TOKEN" }
 /// As in the log, where the newest is the first. Two on a page.
 const PAGE: usize = 2;
 
-fn twilio(book: &mut Book, seen: &Seen) -> Reply {
+pub fn twilio(book: &mut Book, seen: &Seen) -> Reply {
     // "AC0123:twilio_token"
     if seen.header("authorization") != "Basic QUMwMTIzOnR3aWxpb190b2tlbg==" {
         return Reply::json(

@@ -1,0 +1,346 @@
+//! Sends one test message and collects the evidence, with the functions that workers use.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use tokio::time::{Instant, sleep};
+
+use super::message::TestMessage;
+use super::verdict::{Assessment, Assumption, Copies, Judge, Verdict};
+use super::watch::{MAX_INTERVAL, Observation, Polled, Watcher};
+use crate::domain::capability::ReceiptSupport;
+use crate::domain::matching::MAX_CLOCK_SKEW;
+use crate::domain::outcome::{Doubt, LookupResult, NotSent, Outcome};
+use crate::ledger::Ledger;
+use crate::provider::client::Client;
+use crate::provider::listing::PageQuery;
+use crate::provider::{LookupQuery, log};
+use crate::receipts::REJECTION_REASONS;
+use crate::resolver::reconcile::LogPager;
+use crate::telemetry::metrics::{ByProviderReason, Metrics};
+use crate::worker::limiter::Limiters;
+use crate::worker::request::attempt;
+
+/// How often a request is made again after a response that only asks to wait, and the pause if it names none.
+const MAX_RETRIES: u32 = 5;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The most pages of one listing. Its period is minutes long, but some providers filter by day.
+const MAX_PAGES: u32 = 100;
+
+/// The limit for receipts that have no reference, and therefore no `within`.
+const RECEIPT_LIMIT: Duration = Duration::from_secs(15 * 60);
+
+/// The test of one provider.
+pub(super) struct Probe<'a> {
+    pub message: &'a TestMessage<'a>,
+    pub ledger: &'a Ledger,
+    pub client: &'a Client,
+    pub limiters: &'a Limiters,
+    pub metrics: &'a Metrics,
+    pub watcher: &'a Watcher,
+}
+
+/// An accepted test message.
+struct Sent {
+    provider_id: Option<String>,
+    requested_at: DateTime<Utc>,
+    /// The time of the response, from which its age counts.
+    at: Instant,
+}
+
+impl Probe<'_> {
+    /// Assesses every assumption, in the order of [`Assumption`].
+    pub(super) async fn run(&self) -> Vec<Assessment> {
+        let (judge, capability) = (self.judge(), self.message.provider.adapter.capability());
+        if let Some(blocked) = &self.message.blocked {
+            return judge.not_accepted(&blocked.clone().into());
+        }
+        let requested_at = Utc::now();
+        let log_invents = capability.look_up.proves_absence()
+            && matches!(self.look_up(requested_at).await, LookupResult::Found(_));
+        let first = self.send(false).await;
+        let Outcome::Accepted {
+            provider_id,
+            already: false,
+        } = &first
+        else {
+            return judge.not_accepted(&first);
+        };
+        let sent = Sent {
+            provider_id: provider_id.clone(),
+            requested_at,
+            at: Instant::now(),
+        };
+        let repeat = match capability.dedupe.window() {
+            Some(_) => Some((self.send(true).await, Instant::now())),
+            None => None,
+        };
+        let ((log, in_log), (listing, in_listing), receipt) = tokio::join!(
+            self.test_log(&sent, log_invents),
+            self.test_listing(&sent),
+            self.test_receipt(&sent),
+        );
+        let repeated_key = match repeat {
+            None => Assumption::RepeatedKey.not_applicable("nuncio does not rely on it"),
+            Some((repeat, at)) => {
+                let assess = |copies| judge.repeat(sent.provider_id.as_deref(), &repeat, copies);
+                let by_response = assess(Copies::NoLog);
+                // By recipient, a second record may be any other message.
+                let in_log = in_log.filter(|_| capability.look_up.proves_absence());
+                if by_response.result == Verdict::Contradicted {
+                    by_response
+                } else if let Some(settle) = in_log {
+                    assess(
+                        self.copies(at, settle, async || self.poll_log(&sent).await)
+                            .await,
+                    )
+                } else if let Some(settle) = in_listing {
+                    let poll = async || self.poll_listing(&sent).await;
+                    assess(self.copies(at, settle, poll).await)
+                } else {
+                    by_response
+                }
+            }
+        };
+        vec![judge.accepted(), log, listing, repeated_key, receipt]
+    }
+
+    async fn send(&self, is_repeat: bool) -> Outcome {
+        let (provider, stop) = (self.message.provider, &self.watcher.stop);
+        let not_sent = |cause, text| Outcome::NotSent {
+            cause,
+            retry_after: None,
+            text,
+        };
+        let mut retries = 0;
+        loop {
+            let _permit = match self.limiters.send(&provider.name) {
+                Some(limiter) => stop.run_until_cancelled(limiter.acquire()).await,
+                None => None,
+            };
+            let request = match self.message.request(self.ledger).await {
+                _ if stop.is_cancelled() => return not_sent(NotSent::ShuttingDown, String::new()),
+                Ok(Ok(request)) => request,
+                Ok(Err(blocked)) => return blocked.into(),
+                // The cause under which the gate reports an unreachable ledger.
+                Err(error) => return not_sent(NotSent::LeaseTooShort, error.to_string()),
+            };
+            let result = attempt(self.client, provider, request, self.metrics).await;
+            let outcome = result.outcome.redacted(&self.message.notification);
+            let pause = match outcome {
+                Outcome::NotSent {
+                    cause: NotSent::Throttled,
+                    retry_after,
+                    ..
+                } if retries < MAX_RETRIES => retry_after,
+                Outcome::Unknown {
+                    cause: Doubt::InProgress,
+                    check_after,
+                    ..
+                } if retries < MAX_RETRIES && is_repeat => check_after,
+                Outcome::Accepted { .. }
+                | Outcome::Refused { .. }
+                | Outcome::NotSent { .. }
+                | Outcome::Unknown { .. } => return outcome,
+            };
+            retries += 1;
+            let pause = pause.unwrap_or(RETRY_PAUSE).min(MAX_INTERVAL);
+            stop.run_until_cancelled(sleep(pause)).await;
+        }
+    }
+
+    /// The assessment, and `settle` if the log has the message.
+    async fn test_log(&self, sent: &Sent, invents: bool) -> (Assessment, Option<Duration>) {
+        let lookup = self.message.provider.adapter.capability().look_up;
+        let assessment = match lookup.times() {
+            None => Assumption::Log.not_applicable("the provider has no lookup"),
+            Some(_) if invents => self.judge().invented_record(),
+            Some(_) if lookup.is_by_recipient() && sent.provider_id.is_none() => {
+                Assumption::Log.unidentifiable()
+            }
+            Some((settle, _)) => {
+                let seen = self.watch("log", sent.at, settle, async || self.poll_log(sent).await);
+                let seen = seen.await;
+                let assessment = self.judge().in_log(Assumption::Log, &seen);
+                return (assessment, seen.found_at.map(|_| settle));
+            }
+        };
+        (assessment, None)
+    }
+
+    async fn poll_log(&self, sent: &Sent) -> Polled {
+        let lookup = self.message.provider.adapter.capability().look_up;
+        match self.look_up(sent.requested_at).await {
+            LookupResult::Found(mut ids) => {
+                // Another message to this recipient is no evidence.
+                ids.retain(|id| !lookup.is_by_recipient() || sent.provider_id.as_ref() == Some(id));
+                Ok(ids)
+            }
+            LookupResult::Absent => Ok(Vec::new()),
+            LookupResult::Failed { retry_after, text } => {
+                sleep(retry_after.unwrap_or_default().min(MAX_INTERVAL)).await;
+                Err(text)
+            }
+        }
+    }
+
+    async fn look_up(&self, from: DateTime<Utc>) -> LookupResult {
+        let provider = self.message.provider;
+        let _permit = match self.limiters.log(&provider.name) {
+            Some(limiter) => Some(limiter.acquire().await),
+            None => None,
+        };
+        let query = LookupQuery {
+            message: self.message.message(),
+            from,
+            until: Utc::now(),
+        };
+        log::look_up(self.client, provider, &query).await
+    }
+
+    /// The assessment, and `settle` if the listing has the message.
+    async fn test_listing(&self, sent: &Sent) -> (Assessment, Option<Duration>) {
+        let listing = self.message.provider.adapter.listing();
+        let assessment = match listing.map(|listing| listing.properties()) {
+            None => Assumption::Listing.not_applicable("the provider's log cannot be listed"),
+            Some(log) if log.is_paid => Assumption::Listing.not_applicable(
+                "the provider bills listings, so only `nuncio reconcile --full` makes one",
+            ),
+            Some(log) if !log.has_reference && sent.provider_id.is_none() => {
+                Assumption::Listing.unidentifiable()
+            }
+            Some(log) => {
+                let poll = async || self.poll_listing(sent).await;
+                let seen = self.watch("listing", sent.at, log.settle, poll).await;
+                let assessment = self.judge().in_log(Assumption::Listing, &seen);
+                return (assessment, seen.found_at.map(|_| log.settle));
+            }
+        };
+        (assessment, None)
+    }
+
+    /// The ids of the message and its copies, once a record names it as reconciliation requires.
+    async fn poll_listing(&self, sent: &Sent) -> Polled {
+        let (provider, send_key) = (self.message.provider, self.message.message().send_key);
+        let listing = provider.adapter.listing();
+        let (listing, limiter) = (listing.zip(self.limiters.log(&provider.name)))
+            .ok_or("the provider's log cannot be listed")?;
+        let pager = LogPager {
+            client: self.client,
+            provider,
+            limiter,
+        };
+        let period = sent.requested_at - MAX_CLOCK_SKEW..Utc::now();
+        let (mut ids, mut is_named, mut cursor) = (BTreeSet::new(), false, None::<String>);
+        let mut is_complete = true;
+        for _ in 0..MAX_PAGES {
+            let query = PageQuery {
+                period: &period,
+                cursor: cursor.as_deref(),
+            };
+            let page = pager.page(&query).await?;
+            is_complete &= !page.truncated;
+            let records = page
+                .records
+                .into_iter()
+                .filter(|it| period.contains(&it.at));
+            // A rejected record under another id is the repeat, which was not sent.
+            for record in records.filter(|it| !it.rejected || it.provider_id == sent.provider_id) {
+                let names_it = match listing.properties().has_reference {
+                    true => record.reference == Some(send_key),
+                    false => record.provider_id == sent.provider_id,
+                };
+                is_named |= names_it;
+                if names_it || record.text.as_ref() == Some(&self.message.text) {
+                    ids.insert(record.provider_id.unwrap_or_else(|| send_key.to_string()));
+                }
+            }
+            cursor = page.next;
+            if cursor.is_none() {
+                break;
+            }
+        }
+        match is_named {
+            true => Ok(ids.into_iter().collect()),
+            false if is_complete && cursor.is_none() => Ok(Vec::new()),
+            false => Err("the period has more records than can be listed".into()),
+        }
+    }
+
+    /// Reads a log again once a copy from the repeat would be in it.
+    async fn copies(
+        &self,
+        repeated: Instant,
+        settle: Duration,
+        poll: impl AsyncFn() -> Polled,
+    ) -> Copies {
+        let name = format!("a second copy in the log of {}", self.message.provider.name);
+        if !self.watcher.wait_for_age(&name, repeated, settle).await {
+            return Copies::Unknown;
+        }
+        let seen = self.watcher.watch(name, repeated, settle, poll).await;
+        seen.found_at
+            .map_or(Copies::Unknown, |_| Copies::Ids(seen.entries))
+    }
+
+    async fn test_receipt(&self, sent: &Sent) -> Assessment {
+        let provider = self.message.provider;
+        let support = provider.adapter.capability().receipts;
+        // A receipt must have what workers would match it by.
+        let by_id = (None, sent.provider_id.as_deref());
+        let required = match support {
+            ReceiptSupport::None => {
+                return Assumption::Receipt.not_applicable("receipts are not configured");
+            }
+            ReceiptSupport::ById if by_id.1.is_none() => {
+                return Assumption::Receipt.unidentifiable();
+            }
+            ReceiptSupport::ById => by_id,
+            ReceiptSupport::ByReference { .. } => (Some(self.message.notification.id), None),
+        };
+        let find = async |(id, provider_id)| {
+            let age = sent.at.elapsed() + provider.request_timeout + MAX_INTERVAL;
+            let found = (self.ledger).find_unmatched_receipt(&provider.name, id, provider_id, age);
+            let found = found.await.map_err(|error| error.to_string())?;
+            Polled::Ok(found.iter().map(ToString::to_string).collect())
+        };
+        let limit = support.settle_within().unwrap_or(RECEIPT_LIMIT);
+        let seen = self.watch("receipt", sent.at, limit, async || find(required).await);
+        let seen = seen.await;
+        let lacks_reference = required != by_id
+            && find(by_id).await.is_ok_and(|found| !found.is_empty())
+            && find(required).await.is_ok_and(|found| found.is_empty());
+        let rejected = REJECTION_REASONS.into_iter().find(|reason| {
+            let label = ByProviderReason {
+                provider: (&provider.name).into(),
+                reason: (*reason).into(),
+            };
+            self.metrics.receipts_refused.get_or_create(&label).get() > 0
+        });
+        self.judge().receipt(&seen, lacks_reference, rejected)
+    }
+
+    async fn watch(
+        &self,
+        source: &str,
+        sent: Instant,
+        limit: Duration,
+        poll: impl AsyncFn() -> Polled,
+    ) -> Observation {
+        let name = format!("the {source} of {}", self.message.provider.name);
+        self.watcher.watch(name, sent, limit, poll).await
+    }
+
+    fn judge(&self) -> Judge<'_> {
+        let message = self.message;
+        Judge {
+            provider: &message.provider.name,
+            kind: message.provider_kind(),
+            channel: &message.channel.name,
+            dedupe: message.provider.adapter.capability().dedupe,
+            send_key: message.message().send_key.to_string(),
+        }
+    }
+}

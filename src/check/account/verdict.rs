@@ -1,0 +1,420 @@
+//! What observations confirm or contradict, and which settings to change. Pure.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::watch::Observation;
+use crate::domain::capability::Dedupe;
+use crate::domain::outcome::{Doubt, NotSent, Outcome, describe, label};
+use crate::section::values::format_duration;
+
+/// What nuncio relies on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Assumption {
+    Accepted,
+    Log,
+    Listing,
+    RepeatedKey,
+    Receipt,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Verdict {
+    Confirmed,
+    Contradicted,
+    /// The evidence does not decide it.
+    #[serde(rename = "not_tested")]
+    Inconclusive,
+    /// Workers do not rely on it with this configuration.
+    #[serde(rename = "not_tested")]
+    NotApplicable,
+}
+
+/// The verdict on one assumption.
+#[derive(Debug, Serialize)]
+pub(crate) struct Assessment {
+    pub assumption: Assumption,
+    pub result: Verdict,
+    /// The evidence and the remedy, in nuncio's own words only.
+    pub detail: String,
+    /// The configuration keys to change. Empty for a contradiction if the adapter itself is wrong.
+    pub settings: Vec<String>,
+    /// The age of the message when it was found.
+    seconds: Option<f64>,
+    /// The age by which it must be found.
+    limit_seconds: Option<f64>,
+    /// An error message from elsewhere. It is not shared, because a provider may echo anything in it.
+    #[serde(skip)]
+    pub quote: String,
+}
+
+/// What a log showed, `settle` after the repeat.
+pub(super) enum Copies {
+    /// No log has the message.
+    NoLog,
+    /// The log was not read that late.
+    Unknown,
+    Ids(Vec<String>),
+}
+
+/// Assesses the test of one provider.
+pub(super) struct Judge<'a> {
+    pub provider: &'a str,
+    pub kind: &'a str,
+    pub channel: &'a str,
+    pub dedupe: Dedupe,
+    pub send_key: String,
+}
+
+impl Assumption {
+    /// The assumption as a statement.
+    pub(crate) const fn statement(self) -> &'static str {
+        match self {
+            Self::Accepted => "a message is accepted",
+            Self::Log => "a lookup finds it in time",
+            Self::Listing => "the listing has it in time",
+            Self::RepeatedKey => "a repeated key sends nothing",
+            Self::Receipt => "an authentic receipt arrives",
+        }
+    }
+
+    pub(super) fn not_applicable(self, why: &str) -> Assessment {
+        self.is(Verdict::NotApplicable, why)
+    }
+
+    pub(super) fn unidentifiable(self) -> Assessment {
+        let why = "the response has no message id, so the message cannot be told from others";
+        self.is(Verdict::Inconclusive, why)
+    }
+
+    fn is(self, result: Verdict, detail: impl Into<String>) -> Assessment {
+        Assessment {
+            assumption: self,
+            result,
+            detail: detail.into(),
+            settings: Vec::new(),
+            seconds: None,
+            limit_seconds: None,
+            quote: String::new(),
+        }
+    }
+
+    fn contradicted(self, detail: impl Into<String>, settings: Vec<String>) -> Assessment {
+        Assessment {
+            settings,
+            ..self.is(Verdict::Contradicted, detail)
+        }
+    }
+}
+
+impl Judge<'_> {
+    pub(super) fn accepted(&self) -> Assessment {
+        let detail = format!("as channel {} sends it", self.channel);
+        Assumption::Accepted.is(Verdict::Confirmed, detail)
+    }
+
+    /// All assessments, after any other outcome of the first request.
+    pub(super) fn not_accepted(&self, outcome: &Outcome) -> Vec<Assessment> {
+        use Assumption::{Accepted, Listing, Log, Receipt, RepeatedKey};
+        let (summary, quote) = summarize(outcome);
+        let sender = format!("channels.{}.from", self.channel);
+        let first = match outcome {
+            Outcome::Accepted { .. } => Accepted.contradicted(
+                "the provider reports a new key as a duplicate",
+                self.keys(&["send"], &[]),
+            ),
+            Outcome::Refused { .. }
+            | Outcome::NotSent {
+                cause: NotSent::Account | NotSent::Unattributed | NotSent::Unreachable,
+                ..
+            } => Accepted.contradicted(
+                format!("{summary}. Check the account, the sender and the recipient"),
+                vec![self.table(), sender],
+            ),
+            Outcome::Unknown {
+                cause: Doubt::Unclassified,
+                ..
+            } => Accepted.contradicted(summary, self.keys(&["send.answers"], &[])),
+            Outcome::NotSent { .. } | Outcome::Unknown { .. } => {
+                Accepted.is(Verdict::Inconclusive, summary)
+            }
+        };
+        let rest = [Log, Listing, RepeatedKey, Receipt]
+            .map(|it| it.is(Verdict::Inconclusive, "it needs an accepted message"));
+        let first = Assessment { quote, ..first };
+        [first].into_iter().chain(rest).collect()
+    }
+
+    pub(super) fn invented_record(&self) -> Assessment {
+        let detail = "it found the message before it was sent";
+        Assumption::Log.contradicted(detail, self.keys(&["lookup"], &[]))
+    }
+
+    /// For a lookup or a listing.
+    pub(super) fn in_log(&self, assumption: Assumption, seen: &Observation) -> Assessment {
+        let table = match assumption == Assumption::Log {
+            true => "lookup",
+            false => "listing",
+        };
+        let settle = match self.kind {
+            "mailgun" | "resend" | "vonage-sms" => Vec::new(),
+            _ => self.keys(&[&format!("{table}.settle")], &["settle"]),
+        };
+        let scope = match self.kind {
+            "http" => self.keys(&[table], &[]),
+            _ => vec![self.table()],
+        };
+        let mut assessment = by_time(assumption, seen, "`settle`");
+        if seen.error.is_some() && assessment.result != Verdict::Contradicted {
+            assessment.result = Verdict::Contradicted;
+            assessment.detail =
+                "the log cannot be read. Check that the credentials may read it".into();
+            assessment.settings = scope;
+        } else if assessment.result == Verdict::Contradicted && seen.found_at.is_some() {
+            assessment.detail += ". Raise `settle` well above that";
+            assessment.settings = settle;
+        } else if assessment.result == Verdict::Contradicted {
+            assessment.detail += ". Check that the account, domain or stream that is searched is the one that sends. \
+                A longer --wait shows whether the log is only late";
+            assessment.settings = [scope, settle].concat();
+        }
+        assessment
+    }
+
+    /// `rejected` is why this process's listener rejected a request for the provider, if it did.
+    pub(super) fn receipt(
+        &self,
+        seen: &Observation,
+        lacks_reference: bool,
+        rejected: Option<&str>,
+    ) -> Assessment {
+        let mut assessment = by_time(Assumption::Receipt, seen, "the limit");
+        let receipts = format!("{}.receipts", self.table());
+        if let Some(delivery) = seen.entries.first() {
+            assessment.detail += &format!(". It reports `{delivery}`");
+            if assessment.result == Verdict::Contradicted {
+                assessment.settings = self.keys(&["receipts.within"], &[]);
+            }
+        } else if lacks_reference {
+            assessment.result = Verdict::Contradicted;
+            assessment.detail =
+                "a receipt arrived without nuncio's reference, so it could not settle a doubt"
+                    .into();
+            assessment.settings = self.keys(&["receipts.reference"], &[]);
+        } else if let Some(reason) = rejected {
+            assessment.result = Verdict::Contradicted;
+            assessment.detail = format!(
+                "requests to the webhook were rejected as `{reason}`. Check the secret, and that the provider calls \
+                 exactly the configured URL"
+            );
+            assessment.settings = vec![receipts, "receipts.url".into()];
+        } else if assessment.result == Verdict::Contradicted {
+            assessment.detail += ". Check the webhook at the provider, and that its URL reaches nuncio. If workers \
+                received it, their `nuncio_receipts_refused_total` shows a wrong secret";
+            assessment.settings = vec!["receipts.url".into(), receipts];
+        }
+        assessment
+    }
+
+    /// `first_id` is the id in the first response, and `repeat` the outcome of the same request again.
+    pub(super) fn repeat(
+        &self,
+        first_id: Option<&str>,
+        repeat: &Outcome,
+        copies: Copies,
+    ) -> Assessment {
+        let it = Assumption::RepeatedKey;
+        let settings = match self.kind {
+            "brevo" => self.keys(&[], &["idempotency_key"]),
+            _ => self.keys(&["dedupe", "send"], &[]),
+        };
+        let (summary, quote) = summarize(repeat);
+        let replays = matches!(self.dedupe, Dedupe::Replay { .. });
+        let (id, already) = match (repeat, &copies) {
+            (_, Copies::Ids(ids)) if ids.len() > 1 => {
+                let detail = format!("the log has {} messages under one key", ids.len());
+                return it.contradicted(detail, settings);
+            }
+            (
+                Outcome::Accepted {
+                    provider_id,
+                    already,
+                },
+                _,
+            ) => (provider_id.as_deref(), *already),
+            // Such a provider rejects a known key without saying what became of its first request.
+            (
+                Outcome::Unknown {
+                    cause: Doubt::ReplayedFailure,
+                    ..
+                },
+                _,
+            ) if !replays => (None, true),
+            (
+                Outcome::Refused { .. }
+                | Outcome::Unknown {
+                    cause: Doubt::Unclassified | Doubt::KeyMismatch,
+                    ..
+                },
+                _,
+            ) => {
+                let detail = format!(
+                    "the response to the repeat is not recognized as a duplicate: {summary}"
+                );
+                return Assessment {
+                    quote,
+                    ..it.contradicted(detail, settings)
+                };
+            }
+            (Outcome::NotSent { .. } | Outcome::Unknown { .. }, _) => {
+                let detail = format!("the repeat got no decision: {summary}");
+                return Assessment {
+                    quote,
+                    ..it.is(Verdict::Inconclusive, detail)
+                };
+            }
+        };
+        let has_new_id = first_id
+            .zip(id)
+            .is_some_and(|(first, second)| first != second);
+        if !already && (has_new_id || !replays) {
+            return it.contradicted("the repeat was accepted as a new message", settings);
+        }
+        // An id that is our own key would be the same for a second message.
+        let is_distinctive = |id: &str| id != self.send_key;
+        let response_agrees = already || first_id.and(id).is_some_and(is_distinctive);
+        match copies {
+            Copies::Ids(ids) if response_agrees || ids.iter().any(|id| is_distinctive(id)) => {
+                it.is(Verdict::Confirmed, "the log has one message, `settle` after the repeat")
+            }
+            Copies::NoLog if response_agrees => it.is(
+                Verdict::Confirmed,
+                "the response shows that the key was recognized. No log has the message, so check that only one arrived",
+            ),
+            Copies::Unknown => it.is(
+                Verdict::Inconclusive,
+                "the log was not read `settle` after the repeat, when a second copy would be in it",
+            ),
+            Copies::Ids(_) | Copies::NoLog => it.is(
+                Verdict::Inconclusive,
+                "neither the response nor a log can tell a second message from the first",
+            ),
+        }
+    }
+
+    fn table(&self) -> String {
+        format!("providers.{}", self.provider)
+    }
+
+    /// The paths of keys in the provider's table: of an `http` provider, or of a built-in one.
+    fn keys(&self, http: &[&str], built_in: &[&str]) -> Vec<String> {
+        let keys = if self.kind == "http" { http } else { built_in };
+        keys.iter()
+            .map(|key| format!("{}.{key}", self.table()))
+            .collect()
+    }
+}
+
+/// Only a poll that ended within the limit confirms, and only one that began after it contradicts.
+fn by_time(assumption: Assumption, seen: &Observation, limit_name: &str) -> Assessment {
+    let seconds = |age: Duration| (age.as_secs_f64() * 10.0).ceil() / 10.0;
+    let limit = format!("{limit_name} is {}", format_duration(seen.limit));
+    let result = match seen.found_at {
+        _ if seen.missing_at >= Some(seen.limit) => Verdict::Contradicted,
+        Some(age) if age <= seen.limit => Verdict::Confirmed,
+        Some(_) | None => Verdict::Inconclusive,
+    };
+    let detail = match (seen.found_at.map(seconds), seen.missing_at.map(seconds)) {
+        (Some(age), _) if result == Verdict::Inconclusive => {
+            format!("found after {age} s, and {limit}: it may have been late")
+        }
+        (Some(age), _) => format!("found after {age} s; {limit}"),
+        (None, Some(age)) => format!("not found after {age} s; {limit}"),
+        (None, None) => "no poll succeeded".to_owned(),
+    };
+    Assessment {
+        seconds: seen.found_at.map(seconds),
+        limit_seconds: Some(seen.limit.as_secs_f64()),
+        quote: seen.error.clone().unwrap_or_default(),
+        ..assumption.is(result, detail)
+    }
+}
+
+/// An outcome in nuncio's words, and apart from them its message.
+fn summarize(outcome: &Outcome) -> (String, String) {
+    let mut bare = outcome.clone();
+    let quote = match &mut bare {
+        Outcome::Accepted { .. } => String::new(),
+        Outcome::Refused { text, .. }
+        | Outcome::NotSent { text, .. }
+        | Outcome::Unknown { text, .. } => std::mem::take(text),
+    };
+    (
+        format!("{} (`{}`)", describe(&bare).1, label(outcome)),
+        quote,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_poll_on_the_right_side_of_the_limit_decides() {
+        for (missing_at, found_at, expected) in [
+            (None, Some(10), Verdict::Confirmed),
+            (Some(9), Some(11), Verdict::Inconclusive),
+            (None, Some(11), Verdict::Inconclusive),
+            (Some(9), None, Verdict::Inconclusive),
+            (None, None, Verdict::Inconclusive),
+            (Some(10), Some(11), Verdict::Contradicted),
+            (Some(10), None, Verdict::Contradicted),
+        ] {
+            let seen = Observation {
+                limit: Duration::from_secs(10),
+                missing_at: missing_at.map(Duration::from_secs),
+                found_at: found_at.map(Duration::from_secs),
+                ..Observation::default()
+            };
+            assert_eq!(
+                by_time(Assumption::Log, &seen, "").result,
+                expected,
+                "{seen:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_repeat_is_confirmed_only_by_evidence_that_a_second_message_would_change() {
+        use Verdict::{Confirmed, Contradicted, Inconclusive};
+        let window = Duration::from_secs(60);
+        let (replay, client_id) = (Dedupe::Replay { window }, Dedupe::ClientId { window });
+        let log = |id: &str| Copies::Ids(vec![id.to_owned()]);
+        for (dedupe, id, already, copies, expected) in [
+            (replay, Some("a"), false, Copies::NoLog, Confirmed),
+            (replay, Some("a"), false, Copies::Unknown, Inconclusive),
+            (replay, None, false, Copies::NoLog, Inconclusive),
+            (replay, None, false, log("a"), Confirmed),
+            (replay, Some("key"), false, log("key"), Inconclusive),
+            (client_id, Some("key"), false, log("key"), Contradicted),
+            (client_id, Some("key"), true, log("key"), Confirmed),
+        ] {
+            let judge = Judge {
+                provider: "p",
+                kind: "http",
+                channel: "c",
+                dedupe,
+                send_key: "key".into(),
+            };
+            let repeat = Outcome::Accepted {
+                provider_id: id.map(str::to_owned),
+                already,
+            };
+            let result = judge.repeat(id, &repeat, copies).result;
+            assert_eq!(result, expected, "{dedupe:?} {id:?} {already}");
+        }
+    }
+}
