@@ -202,6 +202,13 @@ groups:
           summary: "Provider {{ $labels.provider }} sent messages that the ledger has as certainly not sent"
           runbook_url: runbook.md#task-the-log-or-the-bill-differs-from-the-ledger
 
+      - alert: NuncioLogUnreliable
+        expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="log_unreliable"}) > 0
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "The log of provider {{ $labels.provider }} does not show messages that it accepted"
+          runbook_url: runbook.md#task-a-log-does-not-show-accepted-messages
+
       - alert: NuncioLogDiscrepancies
         expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="log_discrepancies"}) > 0
         labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }

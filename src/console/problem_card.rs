@@ -101,6 +101,11 @@ impl From<HealthFinding> for StatusProblem {
             FindingCode::Bounces => list(("delivery", "bounced")),
             FindingCode::Complaints => list(("delivery", "complained")),
             FindingCode::ReceiptsStopped => list(("phase", "sent")),
+            FindingCode::LogUnreliable => {
+                let provider = finding.provider.as_deref().unwrap_or_default();
+                let filter = [("phase", "sending"), ("provider", provider)];
+                ("View", links::list(&filter))
+            }
             FindingCode::Budget | FindingCode::BacklogExpiring => {
                 let href = page("/channels", &finding.channel);
                 ("View channel", href.unwrap_or_default())

@@ -9,6 +9,7 @@ pub mod capability;
 pub mod change;
 pub mod consent;
 pub mod control_headers;
+pub mod controls;
 pub mod country;
 pub mod email_headers;
 pub mod error_code;

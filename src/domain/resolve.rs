@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use super::capability::{Capability, Lookup};
+use super::controls::ControlResult;
 use super::matching::Pairing;
 use super::outcome::{Doubt, LookupResult, Outcome};
 use super::phase::Phase;
@@ -70,6 +71,10 @@ pub struct Case {
     /// It may have been sent in a [gap](super::gap), through any provider and under any send key. A replay could be a
     /// second message, and no log proves its absence.
     pub in_gap: bool,
+    /// A request was made to another account, stream or domain than the lookup searches, or without a reference.
+    pub other_scope: bool,
+    /// What the controls said about the log, if this pass's lookup [needed them](Case::needs_controls).
+    pub controls: ControlResult,
     /// Requests may still be made within the channel's attempt cap.
     pub sends_left: bool,
     /// Times that it was sent again while in doubt.
@@ -115,6 +120,24 @@ impl Case {
         self.expired |= phase == Phase::Expired;
         self.superseded |= phase == Phase::Superseded;
         self.suppressed |= !matches!(phase, Phase::Expired | Phase::Superseded);
+    }
+
+    /// Whether "not found" would prove that nothing was sent, provided that the log finds its controls.
+    #[must_use]
+    pub fn needs_controls(&self) -> bool {
+        let Lookup::ByReference { settle, retention } = self.capability.look_up else {
+            return false;
+        };
+        self.last_request_age >= settle
+            && self.key_age_now() < retention
+            && !(self.older_key_in_doubt || self.in_gap || self.other_scope)
+    }
+
+    /// Whether the lookup failed, or found nothing in a log that also lacks its controls.
+    #[must_use]
+    pub fn lookup_failed(&self) -> bool {
+        matches!(self.evidence, Evidence::LookUp(LookupResult::Failed { .. }))
+            || self.controls == ControlResult::Missing
     }
 
     /// Whether at-least-once may resend it while in doubt.
@@ -220,13 +243,12 @@ pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
         },
         Evidence::LookUp(result) => match result {
             LookupResult::Found(ids) => found(case, ids),
-            LookupResult::Absent => absent(case),
-            LookupResult::Failed { retry_after, .. }
-                if case.failing_for.min(case.doubt_age) < case.resolve_within =>
-            {
-                wait(*retry_after) // 12
+            LookupResult::Absent if !case.lookup_failed() => absent(case),
+            _ if case.failing_for.min(case.doubt_age) >= case.resolve_within => {
+                nothing_can_be_known(case) // 12 → 13
             }
-            LookupResult::Failed { .. } => nothing_can_be_known(case), // 12 → 13
+            LookupResult::Absent => wait(None), // 12
+            LookupResult::Failed { retry_after, .. } => wait(*retry_after), // 12
         },
         Evidence::Receipt(_) => Verdict::Sent {
             provider_ids: Vec::new(),
@@ -239,14 +261,14 @@ pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
 /// the row is not looked up again and again while it waits.
 #[must_use]
 pub fn hold_back(case: &Case) -> Verdict {
-    let failed = matches!(case.evidence, Evidence::LookUp(LookupResult::Failed { .. }));
+    let failed = case.lookup_failed();
     Verdict::Wait {
         pause: if failed {
             case.resends.first
         } else {
             Duration::ZERO
         },
-        empty_read: case.evidence == Evidence::LookUp(LookupResult::Absent),
+        empty_read: !failed && case.evidence == Evidence::LookUp(LookupResult::Absent),
     }
 }
 
@@ -313,8 +335,10 @@ fn absent(case: &Case) -> Verdict {
             nothing_can_be_known(case) // 10
         };
     }
-    if case.older_key_in_doubt || case.in_gap {
+    if !case.needs_controls() {
         nothing_can_be_known(case)
+    } else if let ControlResult::Young(left) = case.controls {
+        wait_for(left) // 8
     } else if case.expired {
         Verdict::Expired // 14, settled
     } else if case.superseded {

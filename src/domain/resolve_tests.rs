@@ -42,6 +42,8 @@ fn case(policy: Policy, dedupe: Dedupe, look_up: Lookup, evidence: Evidence) -> 
         request_unchanged: true,
         older_key_in_doubt: false,
         in_gap: false,
+        other_scope: false,
+        controls: ControlResult::None,
         sends_left: true,
         possible_duplicates: 0,
         resends: Resends::DEFAULT,
@@ -71,6 +73,44 @@ fn row_1_a_receipt_settles_before_anything_is_asked_also_a_bad_one_also_when_exp
             };
             assert_eq!(decide(&case), sent, "{delivery}");
         }
+    }
+}
+
+#[test]
+fn absence_is_proof_only_if_the_controls_do_not_contradict_it() {
+    let absent = |policy, controls| Case {
+        controls,
+        ..case(
+            policy,
+            Dedupe::None,
+            EXACT,
+            Evidence::LookUp(LookupResult::Absent),
+        )
+    };
+    for policy in BOTH {
+        for controls in [ControlResult::None, ControlResult::Found] {
+            let requeue = Verdict::Requeue { new_key: false };
+            assert_eq!(decide(&absent(policy, controls)), requeue);
+        }
+        let young = absent(policy, ControlResult::Young(MINUTE));
+        assert_eq!(decide(&young), wait_for(MINUTE));
+        let missing = absent(policy, ControlResult::Missing);
+        assert_eq!(decide(&missing), wait_for(Schedule::DEFAULT.first));
+        let by_policy = match policy {
+            Policy::AtMostOnce => Verdict::Park,
+            Policy::AtLeastOnce => Verdict::SendAgain { new_key: false },
+        };
+        let for_too_long = Case {
+            failing_for: 2 * HOUR,
+            doubt_age: 2 * HOUR,
+            ..missing
+        };
+        assert_eq!(decide(&for_too_long), by_policy);
+        let other_scope = Case {
+            other_scope: true,
+            ..absent(policy, ControlResult::None)
+        };
+        assert_eq!(decide(&other_scope), by_policy);
     }
 }
 

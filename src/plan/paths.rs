@@ -11,6 +11,7 @@ use super::probability::Probability;
 use super::situation::Situation;
 use crate::domain::{
     capability::{Capability, Dedupe, ReceiptSupport},
+    controls::ControlResult,
     outcome::{Doubt, LookupResult},
     policy::Policy,
     resolve::{Case, Evidence, Verdict, resolve},
@@ -199,6 +200,8 @@ fn decide(
             ..Resends::DEFAULT
         },
         replay_exhausted: false,
+        other_scope: false,
+        controls: ControlResult::None,
         empty_reads: 0,
         checks: 0,
         request_timeout: situation.margin,

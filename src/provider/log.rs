@@ -2,12 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use chrono::DateTime;
 use url::Url;
 use uuid::Uuid;
 
 use super::client::Client;
 use super::response::clean_id;
-use super::{Credentials, LookupQuery, Provider, Request, Response};
+use super::{Credentials, LookupQuery, Message, Provider, Request, Response};
+use crate::domain::notification::{Content, Kind};
 use crate::domain::outcome::LookupResult;
 
 /// The maximum of requests per lookup: pages, or a list and its details. A lookup that needs more fails.
@@ -114,6 +116,33 @@ pub fn failed(text: impl Into<String>) -> LookupResult {
         retry_after: None,
         text: text.into(),
     }
+}
+
+/// Identifies the part of the log that lookups search, for a channel with the sender `default_from`: account, stream,
+/// domain and so on. It is a hash of the request that looks up a fixed message, so it has no credentials, and adapters
+/// need not declare anything.
+#[must_use]
+pub fn scope(provider: &Provider, default_from: Option<&str>) -> String {
+    if !provider.adapter.capability().look_up.proves_absence() {
+        return "no reference".into();
+    }
+    let message = Message {
+        send_key: Uuid::nil(),
+        kind: Kind::Sms,
+        to: "+12025550100",
+        content: &Content::default(),
+        default_from,
+        expires_at: None,
+        auto_submitted: false,
+    };
+    let query = LookupQuery {
+        message,
+        from: DateTime::UNIX_EPOCH,
+        until: DateTime::UNIX_EPOCH,
+    };
+    // A configured lookup may need fields of the message. Only the controls then show where it searches.
+    let request = LogReader::new(provider, &query).next_step().into_request();
+    request.map_or_else(|| "unknown".into(), |one| hex::encode(&one.hash()[..8]))
 }
 
 /// The state of one lookup. The caller makes the requests, which together may take one request timeout.

@@ -7,6 +7,7 @@ use crate::config::Channel;
 use crate::domain::attachment::total_size;
 use crate::domain::breaker::Availability;
 use crate::domain::capability::{Capability, Lookup};
+use crate::domain::controls::ControlResult;
 use crate::domain::gate::{Blocked, Path, final_phase};
 use crate::domain::notification::Notification;
 use crate::domain::outcome::{Doubt, NotSent, Outcome, UnclassifiedResponse};
@@ -18,6 +19,7 @@ use crate::ledger::claim::gate::Snapshot;
 use crate::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 use crate::ledger::transition::takeover::StaleRow;
 use crate::ledger::transition::unclassified::NewUnclassified;
+use crate::provider::log::scope;
 use crate::provider::{Message, Provider, Request};
 use crate::worker::attachments::{LoadError, run_blocking};
 use crate::worker::breakers::provider_unavailable;
@@ -130,11 +132,9 @@ impl Resolver {
                 }
                 (Verdict::LookUp, ..) => {
                     announced = None;
-                    let Some((lookup, failing_for)) = self.look_up(row, channel, lease).await?
-                    else {
+                    let Some(lookup) = self.look_up(row, channel, lease, &mut case).await? else {
                         return Ok((case, requested));
                     };
-                    case.failing_for = failing_for;
                     Evidence::LookUp(lookup)
                 }
                 _ => return Ok((case, requested)),
@@ -327,6 +327,9 @@ fn case(
             || request.is_some_and(|r| r.hash()[..] == row.request_hash[..]),
         older_key_in_doubt: row.older_key_in_doubt,
         in_gap: row.in_gap,
+        other_scope: (row.scope.as_ref().zip(provider))
+            .is_some_and(|(then, provider)| *then != scope(provider, channel.from.as_deref())),
+        controls: ControlResult::None,
         sends_left: row.sends < channel.max_sends,
         possible_duplicates: row.possible_duplicates,
         resends: channel.resends,

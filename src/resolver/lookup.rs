@@ -6,13 +6,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
+use thiserror::Error;
 use tokio::time::{sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::log_health::LogHealth;
 use super::{Lease, RATE_LIMIT_WAIT, Resolver, lock, rows_for_rate};
 use crate::config::Channel;
+use crate::domain::controls::ControlResult;
 use crate::domain::limit::Feedback;
 use crate::domain::outcome::LookupResult;
+use crate::domain::resolve::Case;
 use crate::ledger::LedgerError;
 use crate::ledger::control::lookup_failures::WHOLE_LOG;
 use crate::ledger::transition::takeover::StaleRow;
@@ -29,6 +33,8 @@ pub(super) const MAX_PAUSE: Duration = Duration::from_secs(120);
 /// A provider's log.
 pub(super) struct ProviderLog {
     pub(super) provider: Provider,
+    pub(super) settle: Duration,
+    pub(super) retention: Duration,
     pub(super) limiter: Arc<Limiter>,
     pub(super) health: Mutex<LogHealth>,
 }
@@ -50,164 +56,170 @@ impl ProviderLog {
         let health = self.health();
         rows_for_rate(&self.limiter, health.latency).min(health.window(Instant::now()))
     }
+
+    /// Waits for a permit. Gives up during a long pause and, if it `may_yield`, when more lookups are waiting than the
+    /// log can serve soon.
+    async fn permit(&self, may_yield: bool) -> Option<Permit> {
+        let mut acquire = pin!(self.limiter.acquire());
+        loop {
+            if let Ok(permit) = timeout(RATE_LIMIT_WAIT, &mut acquire).await {
+                return Some(permit);
+            }
+            let capacity = self.capacity().max(1);
+            let is_surplus = may_yield && self.health().active > capacity;
+            if is_surplus || self.limiter.paused_for() > MAX_PAUSE {
+                return None;
+            }
+        }
+    }
+}
+
+/// Why a lookup ended without a result.
+#[derive(Debug, Error)]
+pub(super) enum Interrupted {
+    /// This says nothing about the row or the log.
+    #[error("the lookup got no permit")]
+    NoPermit,
+    #[error(transparent)]
+    Ledger(#[from] LedgerError),
+}
+
+/// Whose lookup waits for a permit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Priority {
+    /// It gives up if more lookups are waiting than the log can serve soon.
+    Row,
+    /// It keeps waiting, because several rows depend on it.
+    Control,
+}
+
+/// A log, as it is read under one lease.
+pub(super) struct LogSession<'a> {
+    pub(super) resolver: &'a Resolver,
+    pub(super) log: &'a ProviderLog,
+    pub(super) lease: &'a Lease,
+    /// Throttled requests are repeated while another lookup has succeeded within this time.
+    progress_within: Duration,
+}
+
+/// Counts a lookup as active until it is dropped.
+struct ActiveLookup<'a>(&'a ProviderLog);
+
+impl Drop for ActiveLookup<'_> {
+    fn drop(&mut self) {
+        self.0.health().active -= 1;
+    }
 }
 
 impl Resolver {
-    /// Looks a row up. Returns the result and, for a failure, how long lookups have been failing.
+    /// Looks a row up, and adds to `case` what the controls say and how long lookups have been failing.
     /// `None` means that it got no permit, which says nothing about the row or the log.
     pub(super) async fn look_up(
         &self,
         row: &StaleRow,
         channel: &Channel,
         lease: &Lease,
-    ) -> Result<Option<(LookupResult, Duration)>, LedgerError> {
+        case: &mut Case,
+    ) -> Result<Option<LookupResult>, LedgerError> {
         let Some(log) = self.logs.get(&*row.provider) else {
             return Ok(None);
         };
         let failing_for = log.health().failing_for(Instant::now());
         if !lease.probes_log && failing_for.min(row.doubt_age) >= channel.resolve_within {
+            case.failing_for = failing_for;
             let text = "skipped, because every lookup has failed for longer than resolve_within";
-            return Ok(Some((failed(text), failing_for)));
+            return Ok(Some(failed(text)));
         }
-        log.health().active += 1;
-        // A panic caused by one row must not stop the resolver.
-        let read = AssertUnwindSafe(self.read_log(log, row, channel, lease))
-            .catch_unwind()
-            .await;
-        log.health().active -= 1;
-        let panicked =
-            "nuncio panicked while reading the response; this is a bug, see nuncio's log";
-        let Some(result) = read.unwrap_or_else(|_| Ok(Some(failed(panicked))))? else {
-            return Ok(None);
+        let session = LogSession {
+            resolver: self,
+            log,
+            lease,
+            progress_within: channel.resolve_within,
         };
-        let mut failing_for = Duration::ZERO;
-        match result {
-            _ if lease.dry_run => {}
-            LookupResult::Failed { .. } => {
-                failing_for = self.record_failure(log, row, channel).await?
+        let read = async {
+            if case.needs_controls() {
+                return session.look_up_with_controls(row, channel).await;
             }
-            LookupResult::Found(_) | LookupResult::Absent => self.record_success(log, row).await?,
+            let mut result = session.read_row(row, channel).await?;
+            if case.capability.look_up.is_by_recipient()
+                && let LookupResult::Found(ids) = result
+            {
+                result = self.own_records(&session, row, channel, ids).await?;
+            }
+            Ok((result, ControlResult::None))
+        };
+        let (result, controls) = match self.keep_lease(row, lease, read).await {
+            Ok(read) => read,
+            Err(Interrupted::NoPermit) => return Ok(None),
+            Err(Interrupted::Ledger(error)) => return Err(error),
+        };
+        case.controls = controls;
+        let has_failed =
+            matches!(result, LookupResult::Failed { .. }) || controls == ControlResult::Missing;
+        if has_failed && !lease.dry_run {
+            case.failing_for = self.record_failure(log, row, channel).await?;
+        } else if !lease.dry_run {
+            session.record_log_success().await?;
+            if row.checks > 0 {
+                self.ledger
+                    .clear_lookup_failure(&row.provider, row.notification.id)
+                    .await?;
+            }
         }
-        if log.provider.adapter.capability().look_up.is_by_recipient()
-            && let LookupResult::Found(ids) = result
-        {
-            let own = self.own_records(log, row, channel, lease, ids).await?;
-            return Ok(own.map(|result| (result, failing_for)));
-        }
-        Ok(Some((result, failing_for)))
+        Ok(Some(result))
     }
 
-    pub(super) async fn read_log(
+    /// Looks up the control that this log lacked, if it is time to, or if `is_forced`.
+    pub(super) async fn recheck_log(
         &self,
         log: &ProviderLog,
-        row: &StaleRow,
-        channel: &Channel,
-        lease: &Lease,
-    ) -> Result<Option<LookupResult>, LedgerError> {
-        let question = LookupQuery {
-            message: Message::new(channel, &row.notification, row.generation),
-            from: row.first_request_at,
-            until: row.last_request_at,
+        stop: &CancellationToken,
+        is_forced: bool,
+    ) -> Result<(), LedgerError> {
+        let session = LogSession {
+            resolver: self,
+            log,
+            lease: &Lease::new(Duration::ZERO, stop.clone()),
+            progress_within: Duration::ZERO,
         };
-        let mut reader = LogReader::new(&log.provider, &question);
-        let mut renewed = lease.since;
-        let (mut throttled, mut has_pages) = (0, false);
-        loop {
-            let request = match reader.next_step() {
-                LookupStep::Done(result) => return Ok(Some(result)),
-                LookupStep::Request(request) => *request,
-            };
-            let Some(permit) = self
-                .log_permit(log, row, lease, &mut renewed, has_pages)
-                .await?
-            else {
-                return Ok(None);
-            };
-            let started = Instant::now();
-            let response = match self.client.exchange(request, reader.time_left()).await {
-                Ok(response) => response,
-                Err(failure) => return Ok(Some(failed(failure.to_string()))),
-            };
-            let retry_after = response.retry_after();
-            if response.status == 429 || (response.status == 503 && retry_after.is_some()) {
-                permit.finish(Feedback::Throttled { retry_after });
-                throttled += 1;
-                if throttled <= MAX_THROTTLED
-                    && log
-                        .health()
-                        .makes_progress(Instant::now(), channel.resolve_within)
-                {
-                    continue;
-                }
-            } else if response.status < 500 {
-                permit.finish(Feedback::Served);
-                log.health().latency = started.elapsed();
-            }
-            has_pages = true;
-            reader.push(response, started.elapsed());
+        match session.recheck_missing_control(is_forced).await {
+            Ok(()) | Err(Interrupted::NoPermit) => Ok(()),
+            Err(Interrupted::Ledger(error)) => Err(error),
         }
     }
 
-    /// Waits for a permit and renews the lease meanwhile. Gives up on shutdown, when the row was lost, and when more
-    /// lookups are waiting than the log can serve soon, unless that would discard pages already read.
-    async fn log_permit(
+    /// Renews a row's lease until `work` is done. Abandons the work if the row is lost.
+    async fn keep_lease<T>(
         &self,
-        log: &ProviderLog,
         row: &StaleRow,
         lease: &Lease,
-        renewed: &mut Instant,
-        has_pages: bool,
-    ) -> Result<Option<Permit>, LedgerError> {
-        let done = lease.stop.child_token();
-        let keep_lease = async {
+        work: impl Future<Output = Result<T, Interrupted>>,
+    ) -> Result<T, Interrupted> {
+        let done = CancellationToken::new();
+        let renew = async {
             let _guard = done.clone().drop_guard();
+            let (id, length) = (row.notification.id, lease.until - lease.since);
+            let mut next = lease.since + RATE_LIMIT_WAIT;
             while done
-                .run_until_cancelled(sleep_until((*renewed + RATE_LIMIT_WAIT).into()))
+                .run_until_cancelled(sleep_until(next.into()))
                 .await
                 .is_some()
             {
-                *renewed = Instant::now();
-                let (id, length) = (row.notification.id, lease.until - lease.since);
+                next = Instant::now() + RATE_LIMIT_WAIT;
                 if !lease.dry_run && !self.ledger.renew_lease(id, row.attempt, length).await? {
-                    return Ok(false);
+                    break;
                 }
             }
-            Ok::<_, LedgerError>(true)
+            Ok::<_, LedgerError>(())
         };
-        let acquire = async {
+        let work = async {
             let _guard = done.clone().drop_guard();
-            let mut acquire = pin!(log.limiter.acquire());
-            loop {
-                if let Ok(permit) = timeout(RATE_LIMIT_WAIT, &mut acquire).await {
-                    return Some(permit);
-                }
-                let capacity = log.capacity().max(1);
-                let is_surplus = !has_pages && log.health().active > capacity;
-                if is_surplus || log.limiter.paused_for() > MAX_PAUSE {
-                    return None;
-                }
-            }
+            Box::pin(work).await
         };
         // A renewal is always awaited: an abandoned one could overwrite the decision's due time.
-        let (permit, is_held) = tokio::join!(done.run_until_cancelled(acquire), keep_lease);
-        Ok(if is_held? { permit.flatten() } else { None })
-    }
-
-    async fn record_success(&self, log: &ProviderLog, row: &StaleRow) -> Result<(), LedgerError> {
-        if log
-            .health()
-            .record_success(Instant::now(), self.batch as usize)
-        {
-            self.ledger
-                .clear_lookup_failure(&row.provider, WHOLE_LOG)
-                .await?;
-        }
-        if row.checks > 0 {
-            self.ledger
-                .clear_lookup_failure(&row.provider, row.notification.id)
-                .await?;
-        }
-        Ok(())
+        let (result, renewed) = tokio::join!(done.run_until_cancelled(work), renew);
+        renewed?;
+        result.unwrap_or(Err(Interrupted::NoPermit))
     }
 
     /// Returns how long the log as a whole, or the lookups of this row, have been failing.
@@ -231,5 +243,92 @@ impl Resolver {
         let (mut health, now) = (log.health(), Instant::now());
         health.record_failure(now, of_log, log.limiter.paused_for());
         Ok(of_row.max(health.failing_for(now)))
+    }
+}
+
+impl LogSession<'_> {
+    /// Searches for a row's requests.
+    pub(super) async fn read_row(
+        &self,
+        row: &StaleRow,
+        channel: &Channel,
+    ) -> Result<LookupResult, Interrupted> {
+        let query = LookupQuery {
+            message: Message::new(channel, &row.notification, row.generation),
+            from: row.first_request_at,
+            until: row.last_request_at,
+        };
+        self.read(&query, Priority::Row).await
+    }
+
+    /// One lookup. A panic caused by one row fails it, and does not stop the resolver.
+    pub(super) async fn read(
+        &self,
+        query: &LookupQuery<'_>,
+        priority: Priority,
+    ) -> Result<LookupResult, Interrupted> {
+        self.log.health().active += 1;
+        let _active = ActiveLookup(self.log);
+        let read = AssertUnwindSafe(self.read_pages(query, priority));
+        let panicked =
+            "nuncio panicked while reading the response; this is a bug, see nuncio's log";
+        let result = read.catch_unwind().await.unwrap_or(Some(failed(panicked)));
+        result.ok_or(Interrupted::NoPermit)
+    }
+
+    async fn read_pages(
+        &self,
+        query: &LookupQuery<'_>,
+        priority: Priority,
+    ) -> Option<LookupResult> {
+        let (log, client) = (self.log, &self.resolver.client);
+        let mut reader = LogReader::new(&log.provider, query);
+        let (mut throttled, mut may_yield) = (0, priority == Priority::Row);
+        loop {
+            let request = match reader.next_step() {
+                LookupStep::Done(result) => return Some(result),
+                LookupStep::Request(request) => *request,
+            };
+            let permit = log.permit(may_yield);
+            let permit = self.lease.stop.run_until_cancelled(permit).await??;
+            let started = Instant::now();
+            let response = match client.exchange(request, reader.time_left()).await {
+                Ok(response) => response,
+                Err(failure) => return Some(failed(failure.to_string())),
+            };
+            let retry_after = response.retry_after();
+            if response.status == 429 || (response.status == 503 && retry_after.is_some()) {
+                permit.finish(Feedback::Throttled { retry_after });
+                throttled += 1;
+                if throttled <= MAX_THROTTLED
+                    && log
+                        .health()
+                        .makes_progress(Instant::now(), self.progress_within)
+                {
+                    continue;
+                }
+            } else if response.status < 500 {
+                permit.finish(Feedback::Served);
+                log.health().latency = started.elapsed();
+            }
+            // Giving up now would discard the pages already read.
+            may_yield = false;
+            reader.push(response, started.elapsed());
+        }
+    }
+
+    /// Records that the log works.
+    pub(super) async fn record_log_success(&self) -> Result<(), LedgerError> {
+        let (resolver, log) = (self.resolver, self.log);
+        let is_news = log
+            .health()
+            .record_success(Instant::now(), resolver.batch as usize);
+        if is_news && !self.lease.dry_run {
+            resolver
+                .ledger
+                .clear_lookup_failure(&log.provider.name, WHOLE_LOG)
+                .await?;
+        }
+        Ok(())
     }
 }

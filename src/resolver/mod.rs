@@ -32,6 +32,7 @@ use crate::worker::limiter::{Limiter, Limiters};
 use crate::worker::templates::TemplateCache;
 
 mod budget;
+mod controls;
 mod evidence;
 mod listing;
 mod listing_cost;
@@ -47,6 +48,7 @@ mod verdict;
 pub use verdict::VERDICTS;
 
 use budget::ResendBudget;
+use controls::SharedControls;
 use lookup::ProviderLog;
 use reconcile::Reconciler;
 pub use report::ResolverReport;
@@ -83,6 +85,7 @@ struct Lease {
     dry_run: bool,
     /// The rows are looked up even if the log has been failing for longer than `resolve_within`.
     probes_log: bool,
+    controls: Arc<SharedControls>,
 }
 
 impl Lease {
@@ -94,6 +97,7 @@ impl Lease {
             stop,
             dry_run: false,
             probes_log: false,
+            controls: Arc::default(),
         }
     }
 }
@@ -129,6 +133,8 @@ pub struct Resolver {
     read_again: AtomicI64,
     /// Receipts that another process left half applied have been applied.
     finished_receipts: AtomicBool,
+    /// The ledger has the log scopes of this process's replays.
+    recorded_scopes: AtomicBool,
 }
 
 impl Resolver {
@@ -147,7 +153,15 @@ impl Resolver {
             .map(|provider| (provider.name.clone(), provider.clone()))
             .collect();
         let log = |provider: &Provider| {
+            let (settle, retention) = provider
+                .adapter
+                .capability()
+                .look_up
+                .times()
+                .unwrap_or_default();
             let log = ProviderLog {
+                settle,
+                retention,
                 provider: provider.clone(),
                 limiter: limiters.log(&provider.name)?.clone(),
                 health: Mutex::default(),
@@ -187,6 +201,7 @@ impl Resolver {
             )),
             read_again: AtomicI64::new(0),
             finished_receipts: AtomicBool::new(false),
+            recorded_scopes: AtomicBool::new(false),
         }
     }
 

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 use uuid::Uuid;
 
+use super::controls::SharedControls;
 use super::listing::Listings;
 use super::listing_cost::MIN_ROWS;
 use super::lookup::{MAX_PAUSE, ProviderLog};
@@ -45,6 +46,7 @@ pub(super) struct CheckQueue {
     pub(super) due_by: Option<DateTime<Utc>>,
     pub(super) report: Arc<Mutex<ResolverReport>>,
     pub(super) stop: CancellationToken,
+    pub(super) controls: Arc<SharedControls>,
 }
 
 impl CheckQueue {
@@ -55,6 +57,7 @@ impl CheckQueue {
         if result.is_err() {
             self.stop.cancel();
         }
+        self.controls.close();
         while let Some(check) = checks.join_next().await {
             result = result.and(joined(check).map(|written| lock(&self.report).add(written)));
         }
@@ -63,6 +66,12 @@ impl CheckQueue {
 
     async fn feed(&self, checks: &mut Checks) -> Result<(), LedgerError> {
         let ledger = &self.resolver.ledger;
+        if let Some(log) = self.log() {
+            let is_forced = self.due_by.is_some();
+            self.resolver
+                .recheck_log(log, &self.stop, is_forced)
+                .await?;
+        }
         let mut ranked = VecDeque::new();
         let mut listings = Listings::new();
         let (mut rank_at, mut has_more) = (Instant::now(), true);
@@ -99,6 +108,8 @@ impl CheckQueue {
                     .await?;
                 (checked, reported_at) = (0, now);
             }
+            let is_idle = ranked.is_empty() && checks.len() == self.controls.waiting();
+            self.controls.advance(is_idle);
             self.refill(&mut ranked, checks).await?;
             tokio::time::sleep(REFILL_INTERVAL).await;
         }
@@ -121,7 +132,9 @@ impl CheckQueue {
         ranked: &mut VecDeque<Uuid>,
         checks: &mut Checks,
     ) -> Result<(), LedgerError> {
-        let (ledger, window) = (&self.resolver.ledger, self.window());
+        let ledger = &self.resolver.ledger;
+        // Rows that wait for the end of their round make no request.
+        let window = self.window() + self.controls.waiting();
         while checks.len() < window && !ranked.is_empty() && !self.stop.is_cancelled() {
             if self.log().is_some_and(|log| log.health().is_probing()) {
                 // A few urgent rows whose lookups always fail must not look like an outage.
@@ -133,6 +146,7 @@ impl CheckQueue {
             let length = self.resolver.lease_length(&self.provider);
             let lease = Lease {
                 probes_log: self.step == ResolverStep::Lookup,
+                controls: self.controls.clone(),
                 ..Lease::new(length, self.stop.clone())
             };
             for row in ledger

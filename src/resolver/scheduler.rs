@@ -1,6 +1,7 @@
 //! Finds expired leases on schedule, and keeps a [`CheckQueue`] running wherever rows are due.
 
 use std::collections::HashSet;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -14,6 +15,7 @@ use super::{Resolver, ResolverReport, SCAN_SHARE, WORKER_GRACE, joined, lock};
 use crate::domain::capability::Capability;
 use crate::ledger::LedgerError;
 use crate::ledger::status::backlog::ResolverStep;
+use crate::worker::templates::in_use;
 
 const ALL_STEPS: [ResolverStep; 3] = [
     ResolverStep::Replay,
@@ -153,8 +155,8 @@ impl Scheduler {
         steps: &[ResolverStep],
         due_by: Option<DateTime<Utc>>,
     ) -> Result<(), LedgerError> {
-        for backlog in self.resolver.backlog().await? {
-            let provider = self.resolver.providers.get(&*backlog.provider);
+        for name in self.providers_with_work().await? {
+            let provider = self.resolver.providers.get(&*name);
             let capability = provider.map_or(Capability::NONE, |p| p.adapter.capability());
             for &step in steps {
                 let applies = match step {
@@ -162,16 +164,17 @@ impl Scheduler {
                     ResolverStep::Lookup => capability.look_up.times().is_some(),
                     ResolverStep::Policy => true,
                 };
-                if !applies || !self.running.insert((backlog.provider.clone(), step)) {
+                if !applies || !self.running.insert((name.clone(), step)) {
                     continue;
                 }
                 let queue = CheckQueue {
                     resolver: self.resolver.clone(),
-                    provider: backlog.provider.clone(),
+                    provider: name.clone(),
                     step,
                     due_by,
                     report: self.report.clone(),
                     stop: self.stop.clone(),
+                    controls: Arc::default(),
                 };
                 self.queues.spawn(async move {
                     let result = queue.drain().await;
@@ -180,6 +183,22 @@ impl Scheduler {
             }
         }
         Ok(())
+    }
+
+    /// The providers that have due rows, or a missing control to look up again.
+    async fn providers_with_work(&self) -> Result<Vec<String>, LedgerError> {
+        let (resolver, ledger) = (&self.resolver, &self.resolver.ledger);
+        let backlog = resolver.backlog().await?;
+        let mut providers: Vec<_> = backlog.into_iter().map(|one| one.provider).collect();
+        if !providers.is_empty() && !resolver.recorded_scopes.load(Ordering::Relaxed) {
+            let channels: Vec<_> = resolver.channels.values().cloned().collect();
+            ledger.record_templates(&in_use(&channels)).await?;
+            resolver.recorded_scopes.store(true, Ordering::Relaxed);
+        }
+        let logs: Vec<_> = resolver.logs.keys().map(ToString::to_string).collect();
+        let missing = ledger.missing_controls(&logs).await?;
+        providers.extend(missing.into_iter().map(|one| one.provider));
+        Ok(providers)
     }
 
     /// Waits for all queues, or for the first error. Cancel-safe.

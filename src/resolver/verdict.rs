@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::domain::change::Change;
+use crate::domain::controls::ControlResult;
 use crate::domain::outcome::{
     Doubt, LookupResult, NotSent, Outcome, describe as describe_outcome, describe_doubt,
 };
@@ -169,7 +170,10 @@ pub(super) fn describe_evidence(row: &StaleRow, case: &Case) -> String {
             )
         }
         Evidence::LookUp(LookupResult::Absent) => {
-            format!("asked {provider} for {key}: 0 messages, {age} after the last attempt{settle}")
+            let controls = describe_controls(case);
+            format!(
+                "asked {provider} for {key}: 0 messages, {age} after the last attempt{settle}{controls}"
+            )
         }
         Evidence::LookUp(LookupResult::Failed { text, .. }) => {
             format!("asked {provider} for {key} without a usable response: {text}")
@@ -177,6 +181,24 @@ pub(super) fn describe_evidence(row: &StaleRow, case: &Case) -> String {
         Evidence::Receipt(delivery) => {
             format!("a receipt had arrived ({delivery})")
         }
+    }
+}
+
+/// Why an empty lookup does or does not count.
+fn describe_controls(case: &Case) -> &'static str {
+    match case.controls {
+        ControlResult::None if case.other_scope && case.capability.look_up.proves_absence() => {
+            ", but the request was made with another account, stream, domain or lookup setting"
+        }
+        ControlResult::None if case.needs_controls() => {
+            ", and there is no accepted message to test the log with"
+        }
+        ControlResult::None => "",
+        ControlResult::Found => ", while the log shows messages accepted around that time",
+        ControlResult::Young(_) => {
+            ", but the log does not show a newer accepted message yet either"
+        }
+        ControlResult::Missing => ", but the log also lacks messages that the provider accepted",
     }
 }
 

@@ -17,6 +17,7 @@ use crate::domain::capability::Dedupe;
 use crate::domain::notification::Notification;
 use crate::ledger::transition::templates::StoredTemplate;
 use crate::ledger::{Ledger, LedgerError};
+use crate::provider::log::scope;
 use crate::provider::{Message, Provider, Request};
 
 /// How many earlier templates are tried. Each is a configuration change within the provider's deduplication window,
@@ -37,6 +38,7 @@ pub fn in_use(channels: &[Arc<Channel>]) -> Vec<StoredTemplate> {
             provider: provider.name.to_string(),
             hash: Sha256::digest(&form).into(),
             form,
+            scope: scope(provider, channel.from.as_deref()),
         }
     };
     let of_channel = |channel: &Arc<Channel>| {

@@ -300,6 +300,7 @@ tests:
       - { series: 'nuncio_health_finding{job="n",instance="a",code="receipts_stopped",level="warning",provider="gateway"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="broken_guarantee",level="critical",provider="gateway"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="log_discrepancies",level="warning",provider="gateway"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="log_unreliable",level="critical",provider="gateway"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="reconcile_stale",level="warning",provider="gateway"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="reconcile_incomplete",level="warning",provider="mail"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="stats_stale",level="warning"}', values: "1x40" }
@@ -312,6 +313,7 @@ tests:
           - { labels: '{alertname="NuncioBrokenGuarantee",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioBudget",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioLogDiscrepancies",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioLogUnreliable",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioMostRefused",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioReceiptsStopped",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioReconciliationFailing",severity="ticket"}', value: 2 }

@@ -18,6 +18,7 @@ mod claim;
 mod command_line;
 mod console;
 mod content;
+mod controls;
 mod dead_letters;
 mod demo;
 mod deploy;

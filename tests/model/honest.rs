@@ -3,7 +3,7 @@
 use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 
 use crate::check::check;
-use crate::setting::{Log, Memory, Setting};
+use crate::setting::{Log, LogFault, Memory, Setting};
 
 const POLICIES: [Policy; 2] = [AtMostOnce, AtLeastOnce];
 const MEMORIES: [Memory; 3] = [Memory::Nothing, Memory::Replay, Memory::Tombstone];
@@ -84,6 +84,24 @@ fn every_property_holds_when_the_log_forgets() {
             ..setting
         })
     }));
+}
+
+#[test]
+fn every_property_holds_when_the_log_misbehaves_or_its_scope_changes() {
+    let faults = [LogFault::Blind, LogFault::Late, LogFault::Forgetful];
+    for log_fault in faults.map(Some).into_iter().chain([None]) {
+        holds(every(|setting| {
+            (setting.log == Log::ByReference && setting.memory != Memory::Tombstone).then_some(
+                Setting {
+                    log_fault,
+                    may_change: log_fault.is_none(),
+                    changes_scope: log_fault.is_none(),
+                    redeliveries: 0,
+                    ..setting
+                },
+            )
+        }));
+    }
 }
 
 #[test]

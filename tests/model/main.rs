@@ -7,6 +7,7 @@
 //! `docs/internals/proof-model.md` has the results. `cargo test --test model -- --nocapture` prints them.
 
 mod check;
+mod controls;
 mod decisions;
 mod person;
 mod process;

@@ -296,8 +296,7 @@ impl Provider {
             .iter()
             .filter(|effect| effect.at == at)
             .filter(|effect| setting.log == Log::ByRecipient || effect.generation == generation)
-            .filter(|effect| effect.age >= setting.lag())
-            .filter(|effect| setting.retention.is_none_or(|end| effect.age < end))
+            .filter(|effect| setting.shows(effect.age))
             .enumerate()
             .map(|(number, _)| number.to_string())
             .collect();
@@ -306,6 +305,11 @@ impl Provider {
         } else {
             LookupResult::Found(ids)
         }
+    }
+
+    /// The age of the message's first record, if it was sent.
+    pub fn record_age(&self) -> Option<u8> {
+        self.effects.iter().map(|effect| effect.age).max()
     }
 
     /// The provider has lost all keys before their time.

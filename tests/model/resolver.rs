@@ -1,6 +1,7 @@
 //! A resolver's steps: takes over, asks, decides, writes. As `src/resolver/mod.rs` does.
 
 use nuncio::domain::change::Change;
+use nuncio::domain::controls::ControlResult;
 use nuncio::domain::gate::{Path, final_phase};
 use nuncio::domain::outcome::{Doubt, LookupResult, NotSent};
 use nuncio::domain::phase::Phase;
@@ -9,6 +10,7 @@ use nuncio::domain::receipt::Delivery;
 use nuncio::domain::resolve::{Case, Evidence, Verdict};
 use nuncio::domain::settle::Source;
 
+use crate::controls::lookups;
 use crate::decisions::{blocked, resolve as decide};
 use crate::process::Resolver;
 use crate::provider::{Flight, Learnt, Provider};
@@ -149,11 +151,11 @@ fn asking(
 
 fn look_up(steps: &mut Steps<'_>, index: usize, taken: &Taken, case: &Case, requested: bool) {
     let setting = steps.setting;
-    let truth = steps
-        .state
-        .provider
-        .shown(setting, taken.provider, taken.generation);
-    let mut answers = vec![(truth, 0)];
+    let truth = match is_other_scope(setting, steps.state, taken) {
+        true => LookupResult::Absent,
+        false => (steps.state.provider).shown(setting, taken.provider, taken.generation),
+    };
+    let mut answers = Vec::new();
     if !setting.sure {
         let failed = LookupResult::Failed {
             retry_after: None,
@@ -168,7 +170,12 @@ fn look_up(steps: &mut Steps<'_>, index: usize, taken: &Taken, case: &Case, requ
     if !setting.keeps(Promise::RecordIsOurs) {
         answers.push((LookupResult::Found(vec!["foreign".into()]), 1));
     }
-    for (answer, faults) in answers {
+    let answers = answers.into_iter();
+    let unchecked = answers.map(|(answer, faults)| (answer, ControlResult::None, faults));
+    for (answer, controls, faults) in lookups(setting, steps.state, case, truth)
+        .into_iter()
+        .chain(unchecked)
+    {
         let several = matches!(&answer, LookupResult::Found(ids) if ids.len() > 1);
         let words = match answer {
             LookupResult::Found(_) => "finds it in the log",
@@ -177,6 +184,7 @@ fn look_up(steps: &mut Steps<'_>, index: usize, taken: &Taken, case: &Case, requ
         };
         let case = Case {
             evidence: Evidence::LookUp(answer),
+            controls,
             ..case.clone()
         };
         let change = Change::resolved(&decide(setting, &case), case.cause, requested);
@@ -188,7 +196,7 @@ fn look_up(steps: &mut Steps<'_>, index: usize, taken: &Taken, case: &Case, requ
         let waits = Change::resolved(&decide(setting, &progressing), case.cause, requested);
         if waits != change {
             let next = decided(steps, index, taken, waits);
-            steps.add(WHO, What::Decided(words, waits), faults, next);
+            steps.add(WHO, What::Decided(words, waits), faults.max(1), next);
         }
         let mut next = decided(steps, index, taken, change);
         next.provider.several |= setting.log == Log::ByRecipient && several;
@@ -253,6 +261,10 @@ fn rendered(setting: &Setting, state: &State, taken: &Taken) -> u8 {
     }
 }
 
+fn is_other_scope(setting: &Setting, state: &State, taken: &Taken) -> bool {
+    setting.changes_scope && taken.request.is_some_and(|bytes| bytes != state.bytes)
+}
+
 /// The case as the resolver builds it.
 fn case(setting: &Setting, state: &State, taken: &Taken) -> Case {
     let is_the_channels = !setting.may_move || taken.provider == state.provider_in_use(setting);
@@ -278,6 +290,9 @@ fn case(setting: &Setting, state: &State, taken: &Taken) -> Case {
         paused: state.paused > 0 && !setting.mutated(Mutation::ReplaySkipsTheGate),
         request_unchanged: taken.request == Some(rendered(setting, state, taken)),
         in_gap: taken.in_gap,
+        other_scope: is_other_scope(setting, state, taken)
+            && !setting.mutated(Mutation::ScopeIsIgnored),
+        controls: ControlResult::None,
         older_key_in_doubt: taken.older_key_in_doubt,
         sends_left: taken.sends < setting.max_sends,
         possible_duplicates: taken.possible_duplicates.into(),

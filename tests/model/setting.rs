@@ -60,6 +60,17 @@ pub enum Log {
     ByRecipient,
 }
 
+/// How a log by reference breaks its promise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogFault {
+    /// It finds nothing at times, and may go blind or recover between two lookups.
+    Blind,
+    /// It lags beyond its settle time.
+    Late,
+    /// It drops records before its retention ends.
+    Forgetful,
+}
+
 /// What has to be assumed about the world. Each has a counterexample without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Promise {
@@ -116,6 +127,9 @@ pub enum Mutation {
     LostRowIsNew,
     ClaimSkipsTheGate,
     ReplaySkipsTheGate,
+    NoOpeningControl,
+    NoClosingControl,
+    ScopeIsIgnored,
 }
 
 /// One configuration of the model.
@@ -155,6 +169,10 @@ pub struct Setting {
     /// The log answers when asked, and the provider stores no failure under a key: then nothing
     /// is left to the policy.
     pub sure: bool,
+    /// The log misbehaves, and other messages were accepted before and after each request.
+    pub log_fault: Option<LogFault>,
+    /// A changed configuration also searches another part of the log.
+    pub changes_scope: bool,
     pub broken: Option<Promise>,
     pub mutation: Option<Mutation>,
 }
@@ -182,6 +200,8 @@ impl Setting {
             fails_over: false,
             unread: false,
             sure: false,
+            log_fault: None,
+            changes_scope: false,
             broken: None,
             mutation: None,
         }
@@ -249,11 +269,22 @@ impl Setting {
 
     /// How long the log really hides a record.
     pub fn lag(&self) -> u8 {
-        if self.keeps(Promise::LogSettles) {
+        if self.keeps(Promise::LogSettles) && self.log_fault != Some(LogFault::Late) {
             LAG
         } else {
             SETTLE + 2
         }
+    }
+
+    /// The age at which the log really drops a record.
+    pub fn real_retention(&self) -> Option<u8> {
+        let is_forgetful = self.log_fault == Some(LogFault::Forgetful);
+        is_forgetful.then_some(SETTLE + 1).or(self.retention)
+    }
+
+    /// Whether the log shows a record of this age.
+    pub fn shows(&self, age: u8) -> bool {
+        age >= self.lag() && self.real_retention().is_none_or(|end| age < end)
     }
 
     /// The ages above which the age of a key, or of a record, no longer matters.
@@ -268,7 +299,9 @@ impl Setting {
     pub fn oldest_record(&self) -> u8 {
         match self.log {
             Log::Nothing => 0,
-            Log::ByReference | Log::ByRecipient => self.lag().max(self.kept()),
+            Log::ByReference | Log::ByRecipient => {
+                self.lag().max(self.real_retention().unwrap_or(0))
+            }
         }
     }
 
@@ -311,6 +344,8 @@ impl fmt::Display for Setting {
             (", provider may change", self.may_move),
             (", two providers", self.fails_over),
             (", log forgets", self.retention.is_some()),
+            (", log misbehaves", self.log_fault.is_some()),
+            (", scope changes", self.changes_scope),
             (", answers without a rule", self.unread),
             (", one possible duplicate", self.most == 1),
             (", a person", self.person > 0),

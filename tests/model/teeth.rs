@@ -8,7 +8,7 @@ use crate::properties::{
     AT_MOST_ONE, BOUNDED, CLAIMED, COUNTED, GATED, IN_TIME, LEGAL, NO_EFFECT, NOTHING_VANISHES,
     ONE_BODY, ONE_OWNER, ONE_PROVIDER, PROOF_KEPT, RESTS, UNREAD,
 };
-use crate::setting::{Log, Memory, Mutation, Setting};
+use crate::setting::{Log, LogFault, Memory, Mutation, Setting};
 
 fn falls(mutation: Mutation, setting: Setting, property: &'static str) {
     let setting = Setting {
@@ -88,6 +88,32 @@ fn absence_believed_before_the_settle_time_is_found() {
 #[test]
 fn a_failed_look_up_taken_for_absence_is_found() {
     falls(Mutation::FailedLookUpIsAbsent, ASKED, AT_MOST_ONE);
+}
+
+#[test]
+fn absence_without_a_control_on_each_side_is_found() {
+    for (mutation, fault) in [
+        (Mutation::NoOpeningControl, LogFault::Late),
+        (Mutation::NoOpeningControl, LogFault::Blind),
+        (Mutation::NoClosingControl, LogFault::Forgetful),
+        (Mutation::NoClosingControl, LogFault::Blind),
+    ] {
+        let setting = Setting {
+            log_fault: Some(fault),
+            ..ASKED
+        };
+        falls(mutation, setting, AT_MOST_ONE);
+    }
+}
+
+#[test]
+fn absence_from_another_scope_taken_for_proof_is_found() {
+    let setting = Setting {
+        may_change: true,
+        changes_scope: true,
+        ..ASKED
+    };
+    falls(Mutation::ScopeIsIgnored, setting, AT_MOST_ONE);
 }
 
 #[test]

@@ -15,6 +15,8 @@ use serde::{Serialize, Serializer};
 pub enum FindingCode {
     /// A provider's log has messages that the ledger says were certainly not sent.
     BrokenGuarantee,
+    /// A provider's log does not show messages that it accepted, so it cannot settle doubt.
+    LogUnreliable,
     /// An outbox cannot be read, wholly or in part.
     OutboxUnreadable,
     /// Rows have waited too long in an outbox.
@@ -45,8 +47,9 @@ pub enum FindingCode {
 
 impl FindingCode {
     /// Every code, in the order in which findings of one level are listed.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::BrokenGuarantee,
+        Self::LogUnreliable,
         Self::OutboxUnreadable,
         Self::OutboxDelayed,
         Self::Undelivered,
@@ -67,6 +70,7 @@ impl FindingCode {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::BrokenGuarantee => "broken_guarantee",
+            Self::LogUnreliable => "log_unreliable",
             Self::OutboxUnreadable => "outbox_unreadable",
             Self::OutboxDelayed => "outbox_delayed",
             Self::Undelivered => "undelivered",

@@ -262,6 +262,7 @@ impl RateRule {
                 one.sent,
             ),
             FindingCode::BrokenGuarantee
+            | FindingCode::LogUnreliable
             | FindingCode::OutboxUnreadable
             | FindingCode::OutboxDelayed
             | FindingCode::Budget

@@ -4,6 +4,7 @@ pub mod audit;
 pub mod breakers;
 pub mod bulk_action;
 pub mod decisions;
+pub mod log_controls;
 pub mod lookup_failures;
 pub mod pace;
 pub mod pauses;

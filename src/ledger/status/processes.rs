@@ -35,7 +35,7 @@ impl ProcessId {
     }
 
     /// The token prefix as SQL sees it: `left(token::text, 13)`.
-    pub(super) fn text(self) -> String {
+    pub(in crate::ledger) fn text(self) -> String {
         let text = self.token().to_string();
         text.chars().take(13).collect()
     }

@@ -40,6 +40,8 @@ pub struct StaleRow {
     pub older_key_in_doubt: bool,
     /// It may have been sent in a gap of the ledger.
     pub in_gap: bool,
+    /// The [log scope](crate::provider::log::scope) of its requests. Earlier releases recorded none.
+    pub scope: Option<String>,
     /// A newer notification of its stream has been claimed since.
     pub behind: bool,
     /// How often it was resent while in doubt.
@@ -242,7 +244,7 @@ async fn take(
         r#"
         with stale as (
             select n.* from unnest($2::uuid[]) as c(id) cross join lateral (
-                select id, channel, recipient from entry
+                select id, channel, recipient, provider, owner, generation, last_request_at from entry
                 -- The coalesce keeps the planner on the primary key, whatever the statistics say.
                 where id = c.id and coalesce(channel = any($1::text[]) and due_at <= now() and attempt > 0, false)
                     -- Nobody claims a queued row that a receipt proves to be sent.
@@ -250,6 +252,16 @@ async fn take(
                     and ($8 or phase = 'queued' or due_at is distinct from last_request_at)
                     and (select ledger_is($9))
                 for update skip locked) n
+        ), scoped as (
+            insert into request_scope as r (notification_id, generation, last_request_at, scope)
+            select id, generation, last_request_at, scope from stale join process_scope p
+                on (p.process, p.channel, p.provider) = (left(owner::text, 13), stale.channel, stale.provider)
+            on conflict (notification_id, generation) do update set
+                last_request_at = excluded.last_request_at,
+                scope = case when r.scope = excluded.scope then r.scope else 'mixed' end
+            -- Otherwise the previous owner made no request.
+            where r.last_request_at is distinct from excluded.last_request_at
+            returning notification_id, scope
         )
         update entry n set
             phase = $10,
@@ -290,6 +302,10 @@ async fn take(
             extract(epoch from now() - n.last_request_at)::float8 as last_request_age,
             extract(epoch from now() - n.doubt_since)::float8 as "doubt_age!",
             extract(epoch from n.expires_at - now())::float8 as expires_in,
+            coalesce(
+                (select scope from scoped where notification_id = n.id),
+                (select scope from request_scope r where r.notification_id = n.id and r.generation = n.generation)
+            ) as scope,
             s.kind is not null as "suppressed!"
         "#,
         &names as &[&str],
@@ -334,6 +350,7 @@ async fn take(
             cause: Doubt::from_name(&row.cause).unwrap_or(Doubt::WorkerLost),
             older_key_in_doubt: row.older_key_in_doubt,
             in_gap: row.in_gap,
+            scope: row.scope,
             behind: row.behind,
             possible_duplicates: count(row.possible_duplicates),
             repeated_in_vain: row.repeated_in_vain,

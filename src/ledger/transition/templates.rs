@@ -15,18 +15,26 @@ pub struct StoredTemplate {
     pub hash: [u8; 32],
     /// The template, without secrets.
     pub form: String,
+    /// Where its requests can be found: see [`crate::provider::log::scope`].
+    pub scope: String,
 }
 
 impl Ledger {
-    /// Records that these templates are in use.
+    /// Records that this process uses these templates and scopes.
     pub async fn record_templates(&self, forms: &[StoredTemplate]) -> Result<(), LedgerError> {
         let channels: Vec<&str> = forms.iter().map(|form| &*form.channel).collect();
         let providers: Vec<&str> = forms.iter().map(|form| &*form.provider).collect();
         let hashes: Vec<&[u8]> = forms.iter().map(|form| &form.hash[..]).collect();
         let texts: Vec<&str> = forms.iter().map(|form| &*form.form).collect();
+        let scopes: Vec<&str> = forms.iter().map(|form| &*form.scope).collect();
         self.run(async |connection| {
             sqlx::query!(
-                "insert into request_form (channel, provider, hash, form)
+                "with scoped as (
+                    insert into process_scope (process, channel, provider, scope)
+                    select distinct $5, * from unnest($1::text[], $2::text[], $6::text[])
+                    on conflict (process, channel, provider) do update set last_used = now()
+                 )
+                 insert into request_form (channel, provider, hash, form)
                  -- Another hash in each ledger, so that a backup can be restored beside the rows of a worker that
                  -- had started too early.
                  select channel, provider, sha256(hash || convert_to(to_regclass('entry')::oid::text, 'UTF8')), form
@@ -36,6 +44,8 @@ impl Ledger {
                 &providers as &[&str],
                 &hashes as &[&[u8]],
                 &texts as &[&str],
+                self.process.text(),
+                &scopes as &[&str],
             )
             .execute(connection)
             .await
@@ -65,11 +75,17 @@ impl Ledger {
         .await
     }
 
-    /// Deletes templates that have been unused for `age`.
+    /// Deletes templates and scopes that have been unused for `age`, and the scopes of settled notifications.
     pub async fn prune_templates(&self, age: Duration) -> Result<(), LedgerError> {
         self.run(async |connection| {
             sqlx::query!(
-                "delete from request_form where last_used < now() - make_interval(secs => $1)",
+                "with processes as (
+                    delete from process_scope where last_used < now() - make_interval(secs => $1)
+                 ), requests as (
+                    delete from request_scope s
+                    where (select doubt_since from entry where id = s.notification_id) is null
+                 )
+                 delete from request_form where last_used < now() - make_interval(secs => $1)",
                 seconds(age),
             )
             .execute(connection)

@@ -12,6 +12,7 @@ use crate::domain::health::{FindingCode, Level};
 use crate::domain::quota::Quota;
 use crate::domain::reconciliation::Reconciliation;
 use crate::ledger::claim::quota::BudgetUsage;
+use crate::ledger::control::log_controls::MissingControl;
 use crate::ledger::status::orphans::ConfiguredNames;
 use crate::output::format::{self, number};
 
@@ -80,6 +81,7 @@ const fn runbook(code: FindingCode) -> &'static str {
         FindingCode::ReconcileStale | FindingCode::ReconcileIncomplete => {
             "runbook.md#task-continuous-reconciliation-is-failing"
         }
+        FindingCode::LogUnreliable => "runbook.md#task-a-log-does-not-show-accepted-messages",
         FindingCode::StatsStale => "runbook.md#task-statistics-are-stale",
     }
 }
@@ -108,6 +110,7 @@ impl StatusSnapshot {
             );
         }
         all.extend(self.health.outboxes.iter().filter_map(outboxes::finding));
+        all.extend(self.health.missing_controls.iter().map(unreliable_log));
         let stale = (self.health.counted_until).filter(|at| now - *at > STATS_STALE_AFTER);
         all.extend(stale.map(|at| stale_stats(at, now)));
         all.sort_by_key(|one| (one.level, one.code));
@@ -322,6 +325,22 @@ fn reconciliation(
         total: counts.log_messages.max(counts.ledger_messages),
         since,
         ..HealthFinding::new(code, level, text)
+    }
+}
+
+fn unreliable_log(MissingControl { provider, since }: &MissingControl) -> HealthFinding {
+    let text = [
+        format!("The log of {provider} does not show messages that it accepted"),
+        "Notifications in doubt cannot be proved unsent, so after `resolve_within` their policy decides. Likely causes: \
+         the lookup reads another account, stream or domain; the provider changed its filter; the log lags by more than \
+         `settle`; or it keeps records for less than `retention`."
+            .to_owned(),
+        format!("nuncio check --provider {provider} --send-to ADDRESS"),
+    ];
+    HealthFinding {
+        provider: Some(provider.clone()),
+        since: Some(*since),
+        ..HealthFinding::new(FindingCode::LogUnreliable, Level::Critical, text)
     }
 }
 

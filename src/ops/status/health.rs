@@ -11,6 +11,7 @@ use crate::domain::health::runs::ReconciliationHistory;
 use crate::domain::quota::Quota;
 use crate::domain::reconciliation::Reconciliation;
 use crate::ledger::claim::quota::BudgetUsage;
+use crate::ledger::control::log_controls::MissingControl;
 use crate::ledger::status::expiry::ChannelExpiry;
 use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::{Ledger, LedgerError};
@@ -29,6 +30,7 @@ pub(crate) struct HealthData {
     unresolved: Vec<Reconciliation>,
     pub budgets: Vec<(String, Quota, BudgetUsage)>,
     pub outboxes: Vec<OutboxStatus>,
+    pub missing_controls: Vec<MissingControl>,
 }
 
 impl HealthData {
@@ -45,6 +47,7 @@ impl HealthData {
         Ok(Self {
             budgets: budgets.collect(),
             outboxes: ledger.outbox_statuses(&names.outboxes).await?,
+            missing_controls: ledger.missing_controls(&names.providers).await?,
             now: Some(recent.now),
             cohorts: recent.cohorts,
             counted_until: recent.counted_until,

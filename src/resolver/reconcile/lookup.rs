@@ -13,34 +13,32 @@ use crate::domain::outcome::LookupResult::{self, Absent, Found};
 use crate::ledger::LedgerError;
 use crate::ledger::reconcile::pages::{StagedPage, StagedRecord};
 use crate::ledger::transition::takeover::StaleRow;
-use crate::resolver::lookup::ProviderLog;
-use crate::resolver::{Lease, Resolver};
+use crate::resolver::Resolver;
+use crate::resolver::lookup::{Interrupted, LogSession};
 
 impl Resolver {
-    /// Reduces the `ids` that a lookup found to those that nothing else explains. `None` if that takes another lookup,
-    /// which got no permit.
+    /// Reduces the `ids` that a lookup found to those that nothing else explains.
     ///
     /// A lookup returns only ids, so a record's time and text are learned by searching again with others.
     pub(in crate::resolver) async fn own_records(
         &self,
-        log: &ProviderLog,
+        log: &LogSession<'_>,
         row: &StaleRow,
         channel: &Channel,
-        lease: &Lease,
         mut ids: Vec<String>,
-    ) -> Result<Option<LookupResult>, LedgerError> {
+    ) -> Result<LookupResult, Interrupted> {
         let mut page = self.similar_rows(row, &ids).await?;
         let own = page.rows.iter().find(|it| it.id == row.notification.id);
         let requests = (row.first_request_at, row.last_request_at);
         let Some((first, _)) = own.and_then(|own| own.due.claimed(requests)) else {
-            return Ok(Some(Absent));
+            return Ok(Absent);
         };
         let mut search = row.clone();
         if first > row.first_request_at {
             search.first_request_at = first;
-            ids = match self.read_log(log, &search, channel, lease).await? {
-                Some(Found(ids)) => ids,
-                other => return Ok(other),
+            ids = match log.read_row(&search, channel).await? {
+                Found(ids) => ids,
+                other @ (Absent | LookupResult::Failed { .. }) => return Ok(other),
             };
         }
         let is_found = |it: &StagedRecord| ids.iter().any(|id| it.provider_id.as_ref() == Some(id));
@@ -48,21 +46,20 @@ impl Resolver {
         page.records.iter_mut().for_each(|it| it.at = first);
         let own = unexplained(row, &page);
         if !own.is_empty() {
-            return Ok(Some(Found(own)));
+            return Ok(Found(own));
         }
         // Notifications with other texts explain nothing, if the log has compared the text.
         self.add_texts(row, &mut page).await?;
         let own = unexplained(row, &page);
         if own.is_empty() {
-            return Ok(Some(Absent));
+            return Ok(Absent);
         }
         search.notification.content.text = Some(String::new());
-        let without_text = self.read_log(log, &search, channel, lease).await?;
-        Ok(without_text.map(|result| match result {
+        Ok(match log.read_row(&search, channel).await? {
             Found(any) if own.iter().any(|id| any.contains(id)) => Absent,
             Found(_) | Absent => Found(own),
             failure @ LookupResult::Failed { .. } => failure,
-        }))
+        })
     }
 
     /// The records with these ids, and the notifications that they could belong to.

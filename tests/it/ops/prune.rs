@@ -179,6 +179,7 @@ fn how_requests_were_made_is_kept_for_as_long_as_the_notifications() {
             provider: "gateway".to_owned(),
             hash: [form.len() as u8; 32],
             form: form.to_owned(),
+            scope: "unknown".to_owned(),
         };
         let forms = [form("old"), form("in use"), form("younger")];
         h.ledger.record_templates(&forms).await.unwrap();

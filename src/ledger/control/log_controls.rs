@@ -1,0 +1,260 @@
+//! Finds [controls](crate::domain::controls), and records the providers whose log lacks one.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use uuid::Uuid;
+
+use crate::domain::controls::{Control, GROUP_SIZE};
+use crate::domain::notification::Notification;
+use crate::ledger::claim::content::read_content;
+use crate::ledger::{Ledger, LedgerError, age, count, seconds};
+
+/// How many entries one search for controls passes, of any provider. It reads them all only if the provider has no
+/// traffic among them, which takes tens of milliseconds.
+const MAX_SCANNED: i64 = 50_000;
+
+/// How long a missing control is reported if nothing is found meanwhile.
+const REPORTED_FOR: Duration = Duration::from_secs(86_400);
+
+/// Whose controls to find.
+pub struct ControlQuery<'a> {
+    /// The provider's name.
+    pub provider: &'a str,
+    /// Each configured channel, with the scope in which its lookups search.
+    pub scopes: &'a [(&'a str, String)],
+    /// The log's settle time.
+    pub settle: Duration,
+    /// The log's retention.
+    pub retention: Duration,
+    /// A notification in doubt that the period must include.
+    pub including: Uuid,
+}
+
+/// The candidates around a provider's notifications in doubt.
+pub struct ControlCandidates {
+    /// It spans the requests that are due to be in the log.
+    pub period: Range<DateTime<Utc>>,
+    /// In no order, and possibly repeated.
+    pub controls: Vec<Control>,
+    /// The database's clock.
+    pub now: DateTime<Utc>,
+}
+
+/// What the lookup of a control needs.
+pub struct ControlRow {
+    /// After `keep_content`, its content has only metadata.
+    pub notification: Notification,
+    /// The send key that was accepted.
+    pub generation: u32,
+    /// When its request can have been made.
+    pub requested: Range<DateTime<Utc>>,
+    /// The age of the start of that period.
+    pub key_age: Duration,
+    /// The age of its end.
+    pub age: Duration,
+}
+
+/// A provider whose log does not show a control.
+#[derive(Clone, Debug)]
+pub struct MissingControl {
+    /// The provider's name.
+    pub provider: String,
+    /// When the first one was missing.
+    pub since: DateTime<Utc>,
+}
+
+impl Ledger {
+    /// Finds candidates near both ends of the period in doubt. Entries are indexed by intake time, so it also searches
+    /// near the intake of those in doubt, which for scheduled or queued messages is long before their request.
+    pub async fn control_candidates(
+        &self,
+        of: &ControlQuery<'_>,
+    ) -> Result<ControlCandidates, LedgerError> {
+        let (channels, scopes): (Vec<&str>, Vec<&str>) =
+            (of.scopes.iter().map(|(name, scope)| (*name, &**scope))).unzip();
+        let rows = self.run(async |connection| {
+            sqlx::query!(
+                r#"
+                with doubt as materialized (
+                    select coalesce(min(coalesce(first_request_at, accepted_at)), now()) as since,
+                        coalesce(max(last_request_at), now()) as until,
+                        min(accepted_at) as oldest, max(accepted_at) as newest
+                    from (
+                        select first_request_at, last_request_at, accepted_at from entry
+                        where channel = any($2) and due_at is not null and attempt > 0
+                            and (phase = 'sending' and provider = $1 and doubt_since is not null
+                                and last_request_at <= now() - make_interval(secs => $4)
+                                and first_request_at > now() - make_interval(secs => $5)) is true
+                        union all
+                        select first_request_at, last_request_at, accepted_at from entry where id = $6) in_doubt
+                )
+                select since as "since!", until as "until!", now() as "now!",
+                    c.id as "id?", c.requested_at as "requested_at?", c.accepted_at as "accepted_at?"
+                from doubt cross join lateral (values
+                    (since, false, null, since), (oldest, false, null, null), (oldest, true, null, null),
+                    (until, false, null, null), (until, true, null, null), (newest, true, until, null)
+                ) as search(origin, is_forward, requested_from, accepted_by)
+                left join lateral (
+                    select n.id, n.first_request_at as requested_at, n.settled_at as accepted_at
+                    from (
+                        (select id, provider, due_at, first_request_at from entry
+                         where is_forward and accepted_at >= origin order by accepted_at limit $7)
+                        union all
+                        (select id, provider, due_at, first_request_at from entry
+                         where not is_forward and accepted_at < origin order by accepted_at desc limit $7)
+                    ) e cross join lateral (
+                        -- The offset keeps this a nested loop, which ends with the last control needed.
+                        select * from notification where id = e.id offset 0
+                    ) n
+                    where e.provider = $1 and e.due_at is null
+                        and e.first_request_at > now() - make_interval(secs => $5)
+                        and coalesce(e.first_request_at >= requested_from, true)
+                        and coalesce(e.first_request_at <= accepted_by, true)
+                        and coalesce(n.settled_at <= accepted_by, true)
+                        and n.settled_by = 'answer' and n.channel = any($2) and n.recipient <> ''
+                        and coalesce(n.delivery not in ('undelivered', 'bounced'), true)
+                        -- Earlier releases recorded no scope, so their notifications qualify.
+                        and coalesce((
+                            select s.scope = ($3::text[])[array_position($2, n.channel)] from process_scope s
+                            where (s.process, s.channel, s.provider) = (left(n.owner::text, 13), n.channel, $1)), true)
+                    limit $8
+                ) c on true"#,
+                of.provider,
+                &channels as &[&str],
+                &scopes as &[&str],
+                seconds(of.settle),
+                seconds(of.retention),
+                of.including,
+                MAX_SCANNED,
+                GROUP_SIZE as i64,
+            )
+            .fetch_all(connection)
+            .await
+        });
+        let rows = rows.await?;
+        // Every search yields at least one row.
+        let first = rows.first().ok_or(sqlx::Error::RowNotFound)?;
+        let controls = rows.iter().filter_map(|row| {
+            Some(Control {
+                id: row.id?,
+                requested_at: row.requested_at?,
+                accepted_at: row.accepted_at?,
+            })
+        });
+        Ok(ControlCandidates {
+            period: first.since..first.until,
+            controls: controls.collect(),
+            now: first.now,
+        })
+    }
+
+    /// Reads a control, unless it has ceased to be one.
+    pub async fn control(&self, id: Uuid) -> Result<Option<ControlRow>, LedgerError> {
+        let row = self.run(async |connection| {
+            sqlx::query!(
+                r#"select channel as "channel!", key as "key!", recipient as "recipient!", content as "content!",
+                    expires_at, generation as "generation!", first_request_at as "first!", settled_at as "last!",
+                    extract(epoch from now() - first_request_at)::float8 as "key_age!",
+                    extract(epoch from now() - settled_at)::float8 as "age!"
+                   from notification
+                   where id = $1 and settled_by = 'answer' and recipient <> '' and first_request_at is not null
+                    and coalesce(delivery not in ('undelivered', 'bounced'), true)"#,
+                id,
+            )
+            .fetch_optional(connection)
+            .await
+        });
+        Ok(row.await?.map(|row| ControlRow {
+            notification: Notification {
+                id,
+                channel: Arc::from(row.channel),
+                key: row.key,
+                to: row.recipient,
+                content: read_content(&row.content).unwrap_or_default(),
+                send_at: None,
+                expires_at: row.expires_at,
+                occurred_at: None,
+                stream: None,
+                seq: None,
+            },
+            generation: count(row.generation),
+            requested: row.first..row.last,
+            key_age: age(row.key_age),
+            age: age(row.age),
+        }))
+    }
+
+    /// Records that a provider's log lacks this control.
+    pub async fn record_missing_control(
+        &self,
+        provider: &str,
+        id: Uuid,
+    ) -> Result<(), LedgerError> {
+        self.run(async |connection| {
+            sqlx::query!(
+                "insert into missing_control as m (provider, notification_id) values ($1, $2)
+                 on conflict (provider) do update set notification_id = $2, missed_at = now(), checked_at = now(),
+                    since = case when m.missed_at > now() - make_interval(secs => $3) then m.since else now() end",
+                provider,
+                id,
+                seconds(REPORTED_FOR),
+            )
+            .execute(connection)
+            .await
+            .map(drop)
+        })
+        .await
+    }
+
+    /// Ends the report of a missing control.
+    pub async fn clear_missing_control(&self, provider: &str) -> Result<(), LedgerError> {
+        self.run(async |connection| {
+            sqlx::query!("delete from missing_control where provider = $1", provider)
+                .execute(connection)
+                .await
+                .map(drop)
+        })
+        .await
+    }
+
+    /// The missing controls of these providers.
+    pub async fn missing_controls(
+        &self,
+        providers: &[String],
+    ) -> Result<Vec<MissingControl>, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query_as!(
+                MissingControl,
+                "select provider, since from missing_control
+                 where provider = any($1) and missed_at > now() - make_interval(secs => $2) order by provider",
+                providers,
+                seconds(REPORTED_FOR),
+            )
+            .fetch_all(connection)
+            .await
+        })
+        .await
+    }
+
+    /// Returns a provider's missing control, if no process has looked it up for `interval`.
+    pub async fn claim_missing_control(
+        &self,
+        provider: &str,
+        interval: Duration,
+    ) -> Result<Option<Uuid>, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query_scalar!(
+                "update missing_control set checked_at = now()
+                 where provider = $1 and checked_at <= now() - make_interval(secs => $2) returning notification_id",
+                provider,
+                seconds(interval),
+            )
+            .fetch_optional(connection)
+            .await
+        })
+        .await
+    }
+}

@@ -1,0 +1,286 @@
+//! Looks up [controls](crate::domain::controls) around the lookup of a row, and shares the results among the rows of a
+//! queue.
+//!
+//! The rows pass in rounds. A round's opening controls are looked up once. Rows that are absent then wait for the end
+//! of the round, so that one lookup of the closing control follows all of theirs.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::lookup::{Interrupted, LogSession, Priority};
+use super::{SCAN_SHARE, lock};
+use crate::config::Channel;
+use crate::domain::controls::{Control, ControlGroups, ControlResult};
+use crate::domain::outcome::LookupResult;
+use crate::ledger::control::log_controls::{ControlCandidates, ControlQuery};
+use crate::ledger::transition::takeover::StaleRow;
+use crate::provider::log::scope;
+use crate::provider::{LookupQuery, Message};
+
+/// Lookups of rows per round. A round takes three or four lookups of controls, which is under 7 %.
+const ROUND_SIZE: usize = 64;
+
+/// How often a missing control is looked up again while no row needs it, unless the settle time is shorter.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The state that the rows of one queue share.
+#[derive(Default)]
+pub(super) struct SharedControls {
+    round: Mutex<Round>,
+    /// Rows that wait for the end of the round.
+    waiting: AtomicUsize,
+    /// Locked during a query or lookup, so that each is made once.
+    cache: tokio::sync::Mutex<Cache>,
+}
+
+struct Round {
+    started: Instant,
+    lookups: usize,
+    ended: CancellationToken,
+}
+
+impl Default for Round {
+    fn default() -> Self {
+        Self {
+            started: Instant::now(),
+            lookups: 0,
+            ended: CancellationToken::new(),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Cache {
+    /// With the moment from which a new round queries them again.
+    candidates: Option<(ControlCandidates, Instant)>,
+    readings: HashMap<Uuid, Reading>,
+    /// What this round has written to the ledger: whether a control is missing.
+    reported: Option<(bool, Instant)>,
+}
+
+/// One lookup of a control.
+struct Reading {
+    started: Instant,
+    ended: Instant,
+    result: Checked,
+}
+
+/// What a control or a group of them says, or else the lookup that failed.
+type Checked = Result<ControlResult, LookupResult>;
+
+impl SharedControls {
+    pub(super) fn waiting(&self) -> usize {
+        self.waiting.load(Ordering::Relaxed)
+    }
+
+    /// Starts the next round if this one is full, or if `is_idle` says that no more rows will join it soon.
+    pub(super) fn advance(&self, is_idle: bool) {
+        let mut round = lock(&self.round);
+        if round.lookups >= ROUND_SIZE || (is_idle && round.lookups > 0) {
+            std::mem::take(&mut *round).ended.cancel();
+        }
+    }
+
+    /// Lets no row wait any more.
+    pub(super) fn close(&self) {
+        lock(&self.round).ended.cancel();
+    }
+
+    /// Counts a row's lookup. Returns the signal for the end of its round.
+    fn count_lookup(&self) -> CancellationToken {
+        let mut round = lock(&self.round);
+        round.lookups += 1;
+        round.ended.clone()
+    }
+
+    fn round_started(&self) -> Instant {
+        lock(&self.round).started
+    }
+}
+
+impl LogSession<'_> {
+    /// Looks a row up between its controls. These matter only if it is absent.
+    pub(super) async fn look_up_with_controls(
+        &self,
+        row: &StaleRow,
+        channel: &Channel,
+    ) -> Result<(LookupResult, ControlResult), Interrupted> {
+        let shared = &self.lease.controls;
+        let groups = self.select_controls(row).await?;
+        let mut checked = Ok(ControlResult::None);
+        for group in &groups.opening {
+            checked = self.check(checked, group, shared.round_started()).await?;
+        }
+        let result = self.read_row(row, channel).await?;
+        let (looked_up, round_ended) = (Instant::now(), shared.count_lookup());
+        if result != LookupResult::Absent {
+            return Ok((result, ControlResult::None));
+        }
+        // Only the lookup queue has enough lookups to share.
+        if checked == Ok(ControlResult::Found) && self.lease.probes_log {
+            shared.waiting.fetch_add(1, Ordering::Relaxed);
+            let ended = round_ended.cancelled();
+            let ended = self.lease.stop.run_until_cancelled(ended).await;
+            shared.waiting.fetch_sub(1, Ordering::Relaxed);
+            ended.ok_or(Interrupted::NoPermit)?;
+        }
+        let checked = self.check(checked, &groups.closing, looked_up).await?;
+        if checked == Ok(ControlResult::Found) {
+            self.report(&mut *shared.cache.lock().await, None).await?;
+        }
+        Ok(match checked {
+            Ok(controls) => (result, controls),
+            Err(failure) => (failure, ControlResult::None),
+        })
+    }
+
+    /// Looks up the control that is reported as missing, and ends the report if it is found.
+    pub(super) async fn recheck_missing_control(&self, is_forced: bool) -> Result<(), Interrupted> {
+        let (ledger, provider) = (&self.resolver.ledger, &self.log.provider.name);
+        let interval = match is_forced {
+            true => Duration::ZERO,
+            false => RECHECK_INTERVAL.min(self.log.settle),
+        };
+        if let Some(id) = ledger.claim_missing_control(provider, interval).await?
+            && self.read_control(id).await? == Ok(ControlResult::Found)
+        {
+            ledger.clear_missing_control(provider).await?;
+        }
+        Ok(())
+    }
+
+    async fn select_controls(&self, row: &StaleRow) -> Result<ControlGroups, Interrupted> {
+        let shared = &self.lease.controls;
+        let mut cache = shared.cache.lock().await;
+        let round_started = shared.round_started();
+        let known = cache.candidates.take().filter(|(known, expires)| {
+            let period = &known.period;
+            let covers = period.start <= row.first_request_at && row.last_request_at <= period.end;
+            covers && round_started <= *expires
+        });
+        let known = match known {
+            Some(known) => known,
+            None => {
+                cache.readings.retain(|_, one| one.ended >= round_started);
+                self.find_candidates(row).await?
+            }
+        };
+        let (known, _) = cache.candidates.insert(known);
+        Ok(ControlGroups::select(
+            &known.controls,
+            &known.period,
+            row.last_request_at,
+            known.now - self.log.settle,
+        ))
+    }
+
+    async fn find_candidates(
+        &self,
+        row: &StaleRow,
+    ) -> Result<(ControlCandidates, Instant), Interrupted> {
+        let (provider, started) = (&self.log.provider, Instant::now());
+        let channels = self.resolver.channels.values();
+        let scopes = channels.map(|one| (&*one.name, scope(provider, one.from.as_deref())));
+        let query = ControlQuery {
+            provider: &provider.name,
+            scopes: &scopes.collect::<Vec<_>>(),
+            settle: self.log.settle,
+            retention: self.log.retention,
+            including: row.notification.id,
+        };
+        let candidates = self.resolver.ledger.control_candidates(&query).await?;
+        Ok((candidates, started + started.elapsed() * SCAN_SHARE))
+    }
+
+    /// Adds a group to the result `so_far`, unless that has failed already. One of its controls must have been found by a
+    /// lookup that began after `since`.
+    async fn check(
+        &self,
+        so_far: Checked,
+        group: &[Control],
+        since: Instant,
+    ) -> Result<Checked, Interrupted> {
+        let Ok(so_far @ (ControlResult::None | ControlResult::Found)) = so_far else {
+            return Ok(so_far);
+        };
+        let (shared, asked) = (&self.lease.controls, Instant::now());
+        let mut cache = shared.cache.lock().await;
+        let is_current = |reading: &Reading| match reading.result {
+            Ok(ControlResult::Found) => reading.started >= since,
+            Ok(_) => reading.ended >= shared.round_started().min(asked),
+            Err(_) => reading.ended >= asked,
+        };
+        let (mut worst, mut failure) = ((ControlResult::None, Uuid::nil()), None);
+        for &Control { id, .. } in group {
+            let reading = match cache.readings.remove(&id).filter(is_current) {
+                Some(reading) => reading,
+                None => Reading {
+                    started: Instant::now(),
+                    result: self.read_control(id).await?,
+                    ended: Instant::now(),
+                },
+            };
+            match cache.readings.entry(id).or_insert(reading).result.clone() {
+                found @ Ok(ControlResult::Found) => return Ok(found),
+                Ok(result) => worst = worst.max((result, id)),
+                Err(failed) => failure = Some(failed),
+            }
+        }
+        if let (ControlResult::Missing, id) = worst {
+            self.report(&mut cache, Some(id)).await?;
+        } else if let Some(failure) = failure {
+            return Ok(Err(failure));
+        }
+        Ok(Ok(so_far.max(worst.0)))
+    }
+
+    /// Yields [`ControlResult::None`] for a notification that is no longer a control.
+    async fn read_control(&self, id: Uuid) -> Result<Checked, Interrupted> {
+        let started = Instant::now();
+        let control = self.resolver.ledger.control(id).await?;
+        let channels = &self.resolver.channels;
+        let control = control.and_then(|one| Some((channels.get(&one.notification.channel)?, one)));
+        let Some((channel, control)) = control else {
+            return Ok(Ok(ControlResult::None));
+        };
+        let query = LookupQuery {
+            message: Message::new(channel, &control.notification, control.generation),
+            from: control.requested.start,
+            until: control.requested.end,
+        };
+        Ok(match self.read(&query, Priority::Control).await? {
+            LookupResult::Found(_) => {
+                self.record_log_success().await?;
+                Ok(ControlResult::Found)
+            }
+            LookupResult::Absent if control.key_age + started.elapsed() >= self.log.retention => {
+                Ok(ControlResult::None)
+            }
+            LookupResult::Absent => Ok(ControlResult::not_found(control.age, self.log.settle)),
+            failure @ LookupResult::Failed { .. } => Err(failure),
+        })
+    }
+
+    /// Raises or ends the provider's finding, once per round.
+    async fn report(&self, cache: &mut Cache, missing: Option<Uuid>) -> Result<(), Interrupted> {
+        let (ledger, provider) = (&self.resolver.ledger, &*self.log.provider.name);
+        let report = Some((missing.is_some(), self.lease.controls.round_started()));
+        if self.lease.dry_run || cache.reported == report {
+            return Ok(());
+        }
+        match missing {
+            Some(id) => {
+                tracing::error!(provider, %id, "the provider's log does not show a message that it accepted");
+                ledger.record_missing_control(provider, id).await?;
+            }
+            None => ledger.clear_missing_control(provider).await?,
+        }
+        cache.reported = report;
+        Ok(())
+    }
+}
