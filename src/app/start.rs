@@ -229,7 +229,7 @@ impl RunningProcess {
         let tables = outboxes.iter().map(OutboxTable::new);
         let tables: Result<Vec<OutboxTable>, sqlx::Error> = tables.collect();
         let tables = tables.map_err(LedgerError::from)?;
-        let workers = self.start_channels(config, is_worker, &breakers, limiters);
+        let workers = self.start_channels(config, &breakers, limiters);
         let submissions = match intake.is_some() || !outboxes.is_empty() {
             true => self.start_submissions(&workers, is_worker),
             false => Vec::new(),
@@ -245,6 +245,9 @@ impl RunningProcess {
             let relay = OutboxRelay::new(outbox, table, submissions, self.intake(true), monitor);
             self.supervisor
                 .spawn(&workers.intake, relay.run(self.stop.clone()));
+        }
+        if is_worker {
+            self.start_sending(&workers);
         }
         if let Some((listener, intake)) = intake {
             let routes =

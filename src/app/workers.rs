@@ -29,15 +29,14 @@ use crate::worker::settler::Settler;
 use crate::worker::strict_order::advance_streams;
 
 impl RunningProcess {
-    /// Starts the outcome writer and, for a worker, the senders. These do not need the broker.
+    /// Creates the lanes, and starts the outcome writer. These do not need the broker.
     pub(super) fn start_channels(
         &self,
         config: &Config,
-        is_worker: bool,
         breakers: &Arc<Breakers>,
         limiters: Limiters,
     ) -> WorkerTasks {
-        let (ledger, stop, supervisor) = (&self.ledger, &self.stop, &self.supervisor);
+        let (ledger, supervisor) = (&self.ledger, &self.supervisor);
         let abort = CancellationToken::new();
         let (settler, writer) = Settler::new(ledger.clone(), self.metrics.clone(), abort.clone());
         let [intake, sending, writing] = [(); 3].map(|()| TaskTracker::new());
@@ -57,27 +56,29 @@ impl RunningProcess {
             }
             Arc::new(lane)
         });
-        let lanes: Vec<Arc<Lane>> = lanes.collect();
-        for lane in lanes.iter().filter(|_| is_worker) {
-            for _ in 0..lane.channel.concurrency {
-                supervisor.spawn(&sending, send_jobs(lane.clone(), stop.clone()));
-            }
-            let due = claim_due_rows(lane.clone(), ledger.clone(), stop.clone());
-            supervisor.spawn(&intake, due);
-            let turns = advance_streams(lane.clone(), ledger.clone(), stop.clone());
-            supervisor.spawn(&intake, turns);
-        }
-        if is_worker {
-            let polling = poll_channels(lanes.clone(), ledger.clone(), stop.clone());
-            supervisor.spawn(&intake, polling);
-        }
         WorkerTasks {
-            lanes,
+            lanes: lanes.collect(),
             intake,
             sending,
             writing,
             abort,
         }
+    }
+
+    /// Starts the tasks that claim due rows and send. Call it after everything that may hold due rows back has started.
+    pub(super) fn start_sending(&self, workers: &WorkerTasks) {
+        let (ledger, stop, supervisor) = (&self.ledger, &self.stop, &self.supervisor);
+        for lane in &workers.lanes {
+            for _ in 0..lane.channel.concurrency {
+                supervisor.spawn(&workers.sending, send_jobs(lane.clone(), stop.clone()));
+            }
+            let due = claim_due_rows(lane.clone(), ledger.clone(), stop.clone());
+            supervisor.spawn(&workers.intake, due);
+            let turns = advance_streams(lane.clone(), ledger.clone(), stop.clone());
+            supervisor.spawn(&workers.intake, turns);
+        }
+        let polling = poll_channels(workers.lanes.clone(), ledger.clone(), stop.clone());
+        supervisor.spawn(&workers.intake, polling);
     }
 
     pub(super) fn intake(&self, gives_up: bool) -> Ingester {

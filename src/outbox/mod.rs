@@ -82,19 +82,21 @@ impl OutboxRelay {
         }
     }
 
-    /// Relays until `stop`.
-    pub async fn run(self, stop: CancellationToken) {
-        let channels: Vec<&str> = self.channels.keys().map(String::as_str).collect();
-        tokio::select! {
-            () = self.poll(&channels, &stop) => self.monitor.leave().await,
-            never = self.monitor.run(&self.table, &channels) => match never {},
+    /// Relays until `stop`. Scheduled rows wait for the outbox's backlog from this call on, not from the first poll.
+    pub fn run(self, stop: CancellationToken) -> impl Future<Output = ()> {
+        let lanes = self.channels.values().map(|(lane, _)| lane.clone());
+        let backlog = OutboxBacklog::new(lanes.collect());
+        async move {
+            let channels: Vec<&str> = self.channels.keys().map(String::as_str).collect();
+            tokio::select! {
+                () = self.poll(&channels, backlog, &stop) => self.monitor.leave().await,
+                never = self.monitor.run(&self.table, &channels) => match never {},
+            }
         }
     }
 
-    async fn poll(&self, channels: &[&str], stop: &CancellationToken) {
+    async fn poll(&self, channels: &[&str], mut backlog: OutboxBacklog, stop: &CancellationToken) {
         let mut reconnect = Reconnect::default();
-        let lanes = self.channels.values().map(|(lane, _)| lane.clone());
-        let mut backlog = OutboxBacklog::new(lanes.collect());
         let mut cleaned: Option<Instant> = None;
         while !stop.is_cancelled() {
             let pass = async {

@@ -258,3 +258,43 @@ async fn a_reschedule_behind_the_backlog_of_an_outbox_wins_against_the_old_time(
     assert_eq!((moved.phase, moved.due_at), (Queued, later.parse().ok()));
     worker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_broker_a_reschedule_in_the_outbox_wins_at_startup() {
+    let world = World::new().await;
+    let mut config = set_up(&world).await;
+    let toml = config.toml();
+    config.whole = Some(toml.replace("[broker]\n", "[broker]\nenabled = false\n"));
+    let mut session = world.database.session().await;
+    let mut schedule = async |key: &str, send_at: &str| {
+        let mut message = body("sms", key);
+        (message["send_at"], message["reschedule"]) = (send_at.into(), true.into());
+        let message = message.to_string();
+        send(&mut session, "sms", key, &message)
+            .await
+            .expect("a row");
+    };
+    let keys: Vec<String> = (0..20).map(|n| format!("moved-{n}")).collect();
+    for key in keys.iter().map(String::as_str).chain(["unmoved"]) {
+        schedule(key, "2125-02-01T09:00:00Z").await;
+    }
+    let worker = world.start_as(&config, ROLES).await;
+    world.row_when("stored", "sms", "unmoved", |_| true).await;
+    worker.stop().await;
+
+    // Their time comes while no worker runs, but they were moved before.
+    crate::ledger::execute(&world, "update entry set send_at = now(), due_at = now()").await;
+    let later = "2126-02-01T09:00:00Z";
+    for key in &keys {
+        schedule(key, later).await;
+    }
+    let worker = world.start_as(&config, ROLES).await;
+    world
+        .row_when("sent", "sms", "unmoved", |row| row.phase == Sent)
+        .await;
+    worker.stop().await;
+    for key in &keys {
+        let moved = world.row("sms", key).await;
+        assert_eq!((moved.phase, moved.due_at), (Queued, later.parse().ok()));
+    }
+}
