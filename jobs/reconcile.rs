@@ -88,10 +88,7 @@ pub async fn run(config: &Config, args: &ReconcileArgs) -> ExitCode {
 }
 
 fn resolver(config: &Config) -> anyhow::Result<Resolver> {
-    let database = &config.database;
-    let ledger = Ledger::open(&database.url, database.pool, database.pgbouncer)?
-        .with_suppression_key(config.suppression_key.clone())
-        .with_consent(config.consent_rules());
+    let ledger = Ledger::from_config(config, config.database.pool)?;
     let metrics = Arc::new(Metrics::new());
     let breakers = Arc::new(Breakers::new(ledger.clone(), metrics.clone()));
     let limiters = Limiters::new(config, &ledger, &metrics);

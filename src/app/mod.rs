@@ -114,10 +114,8 @@ pub async fn run(
 ) -> Result<ShutdownReport, StartError> {
     let metrics = Arc::new(Metrics::new());
     let listeners = Listeners::bind(&config, roles, &metrics)?;
-    let database = &config.database;
     let process = RunningProcess {
-        ledger: Ledger::open(&database.url, database.pool, database.pgbouncer)?
-            .with_config(&config),
+        ledger: Ledger::from_config(&config, config.database.pool)?,
         client: Client::new()?,
         metrics,
         queues: watch::Sender::default(),

@@ -98,7 +98,7 @@ async fn to_ledger(
     body: &[u8],
     time: Option<DateTime<Utc>>,
 ) -> anyhow::Result<String> {
-    let ledger = Ledger::open(&config.database.url, 1, config.database.pgbouncer)?;
+    let ledger = Ledger::from_config(config, 1)?;
     ledger.check_reachable().await.map_err(anyhow::Error::msg)?;
     let intake = DirectIntake::new(config, &ledger, Client::new()?);
     intake.prepare().await?;

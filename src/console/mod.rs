@@ -101,10 +101,7 @@ impl Console {
         let Some(own) = &config.console else {
             return Ok(None);
         };
-        let database = &config.database;
-        let ledger = Ledger::open(&database.url, POOL_SIZE, database.pgbouncer)?
-            .with_suppression_key(config.suppression_key.clone())
-            .with_consent(config.consent_rules());
+        let ledger = Ledger::from_config(config, POOL_SIZE)?;
         let mut names = ConfiguredNames::of(config);
         names.channels.sort();
         Ok(Some(Self {

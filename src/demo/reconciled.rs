@@ -24,7 +24,7 @@ pub(super) async fn reconcile(
 ) -> anyhow::Result<Vec<ReconciliationCounts>> {
     tokio::time::sleep(LOG_LAG).await;
     let config = &setup.config;
-    let ledger = Ledger::open(&config.database.url, 2, false)?;
+    let ledger = Ledger::from_config(config, 2)?;
     let metrics = Arc::new(Metrics::new());
     let limiters = Limiters::new(config, &ledger, &metrics);
     let reconciler = Reconciler::new(

@@ -85,6 +85,12 @@ pub struct Ledger {
 }
 
 impl Ledger {
+    /// Opens the configured ledger with [all its settings](Ledger::with_config), and a pool of this size.
+    pub fn from_config(config: &Config, pool: u32) -> Result<Self, LedgerError> {
+        let database = &config.database;
+        Ok(Self::open(&database.url, pool, database.pgbouncer)?.with_config(config))
+    }
+
     /// Creates a pool that connects on first use. Fails only if the URL is invalid.
     pub fn open(url: &SecretString, pool: u32, pgbouncer: bool) -> Result<Self, LedgerError> {
         let life = Arc::<RestoreDetector>::default();

@@ -228,3 +228,27 @@ async fn a_worker_whose_tables_are_gone_is_not_ready_and_sends_nothing_until_the
         .await;
     worker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gap_that_reconcile_detects_allows_for_the_longest_configured_lease() {
+    let world = World::new().await;
+    let mut config = config(&world);
+    world.start(&config).await.stop().await;
+    execute(
+        &world,
+        r#"insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider,
+            request_hash, owner, first_request_at, last_request_at, due_at, doubt_since, doubt_cause, doubt_generation)
+         select gen_random_uuid(), 'amo', 'lost', '+442079460018', '{"text":"hello"}', t, 'sending', 1, 1, 'amo',
+            '', gen_random_uuid(), t, t, t, t, 'timeout', 1
+         from (select now() - interval '2 hours') past(t)"#,
+    )
+    .await;
+
+    // The lease was raised after the backup was taken.
+    config.channels[1].lease = "30m".into();
+    execute(&world, "update heartbeat set identity = 'another server'").await;
+    let ended = world.reconcile(&config, &[]).await;
+    let leases = sqlx::query_scalar("select (sends_end - until)::text from gap");
+    let leases: Vec<String> = leases.fetch_all(&world.database.pool).await.unwrap();
+    assert_eq!(leases, ["00:30:00"], "{ended:?}");
+}
