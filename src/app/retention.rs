@@ -1,4 +1,5 @@
-//! Erasure that cannot wait for `nuncio prune`: `keep_content` and `retention.quarantine`.
+//! Erasure that cannot wait for `nuncio prune`: `keep_content`, `retention.quarantine`, and what the erasures of earlier
+//! releases left.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +13,17 @@ use crate::ledger::{Ledger, LedgerError};
 
 /// How soon `keep_content = "0s"` takes effect.
 const CONTENT_INTERVAL: Duration = Duration::from_secs(1);
+const BACKLOG_INTERVAL: Duration = Duration::from_secs(5);
 const QUARANTINE_INTERVAL: Duration = Duration::from_secs(60);
 const QUARANTINE_BATCH: u32 = 1000;
 const ERROR_INTERVAL: Duration = Duration::from_secs(10);
 
 impl RunningProcess {
-    /// Starts a task for each of these settings that is in use.
+    /// Starts a task for each of these settings that is in use, and one for the backlog.
     pub(super) fn spawn_retention(&self, config: &Config) {
         self.spawn_content_erasure(config);
+        let scrub = |ledger: Ledger| async move { ledger.scrub_backlog().await };
+        self.repeat("scrub erased notifications", BACKLOG_INTERVAL, scrub);
         if let Some(age) = config.retention.quarantine {
             let prune = move |ledger: Ledger| async move {
                 let deleted = ledger.prune_quarantined(age, QUARANTINE_BATCH).await?;

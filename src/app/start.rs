@@ -153,6 +153,8 @@ impl RunningProcess {
         ));
         warn_of_orphans(&self.ledger, &names).await;
         if is_worker {
+            // Like the statistics' trigger, before the first claim. The backlog's task retries.
+            let _ = self.ledger.track_erasures().await;
             self.spawn_retention(config);
             let (ledger, background_stop) = (self.ledger.clone(), self.background_stop.clone());
             self.spawn_background(templates::keep_in_use(

@@ -22,6 +22,7 @@ mod controls;
 mod dead_letters;
 mod demo;
 mod deploy;
+mod erasure;
 mod events;
 mod examples;
 mod forms;

@@ -68,7 +68,7 @@ pub const FIRST: Release = Release {
     ],
 };
 
-const SECOND: Release = Release {
+pub const SECOND: Release = Release {
     commit: "0d731e0",
     stopped_at: "2026-12-25 01:55:11+00",
     channels: &[

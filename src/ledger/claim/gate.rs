@@ -133,14 +133,17 @@ impl Ledger {
         &self,
         notification: &Notification,
     ) -> Result<Option<String>, LedgerError> {
+        let (hash, keyed) = self.same_text_hashes(notification).await?;
         self.run(async |connection| {
             sqlx::query_scalar!(
                 r#"select n.key as "key!" from recent_text r join notification n on n.id = r.notification_id
-                 where r.channel = $1 and r.hash = $2 and r.until > now() and n.id <> $3
-                    and (n.phase = 'sent' or n.doubt_since is not null)"#,
+                 where r.channel = $1 and r.hash in ($2, $4) and r.until > now() and n.id <> $3
+                    and (n.phase = 'sent' or n.doubt_since is not null)
+                 limit 1"#,
                 &*notification.channel,
-                &hash(&notification.to, &notification.content)[..],
+                &hash[..],
                 notification.id,
+                &keyed,
             )
             .fetch_optional(connection)
             .await
@@ -155,12 +158,20 @@ impl Ledger {
         notification: &Notification,
         within: Duration,
     ) -> Result<SameText, LedgerError> {
+        let (hash, keyed) = self.same_text_hashes(notification).await?;
         let found = self.run(async |connection| {
             sqlx::query!(
                 r#"
-                with noted as (
+                with holder as (
+                    -- An erasure moves a reservation to the keyed hash, with which the insert does not conflict.
+                    select n.key, n.phase in ('sent', 'parked', 'unconfirmed') or n.doubt_since is not null as has_sent
+                    from recent_text r left join lateral (
+                        select * from notification where id = r.notification_id offset 0) n on true
+                    where r.channel = $1 and r.hash in ($2, $5) and r.until > now() and r.notification_id <> $3
+                        and (n.phase in ('failed', 'expired', 'superseded', 'suppressed', 'cancelled')) is not true
+                ), noted as (
                     insert into recent_text as r (channel, hash, notification_id, until)
-                    values ($1, $2, $3, now() + make_interval(secs => $4))
+                    select $1, $2, $3, now() + make_interval(secs => $4) where not exists (select from holder)
                     on conflict (channel, hash) do update set
                         notification_id = excluded.notification_id, until = excluded.until
                     where r.notification_id = excluded.notification_id or r.until <= now()
@@ -175,15 +186,13 @@ impl Ledger {
                         where until <= now() and (channel, hash) <> ($1, $2)
                         order by until limit 3 for update skip locked)
                 )
-                select exists (select from noted) as "is_first!", (
-                    select n.key from recent_text r join notification n on n.id = r.notification_id
-                    where r.channel = $1 and r.hash = $2 and r.until > now() and n.id <> $3
-                        and (n.phase in ('sent', 'parked', 'unconfirmed') or n.doubt_since is not null)
-                ) as sent"#,
+                select exists (select from noted) as "is_first!",
+                    (select key from holder where has_sent limit 1) as sent"#,
                 &*notification.channel,
-                &hash(&notification.to, &notification.content)[..],
+                &hash[..],
                 notification.id,
                 seconds(within),
+                &keyed,
             )
             .fetch_one(connection)
             .await
@@ -194,5 +203,15 @@ impl Ledger {
             Some(key) => SameText::Sent(key),
             None => SameText::Pending,
         })
+    }
+
+    /// A text's hash in `recent_text`, and the keyed one with which `scrub_erased` replaces it.
+    async fn same_text_hashes(
+        &self,
+        notification: &Notification,
+    ) -> Result<([u8; 32], Vec<u8>), LedgerError> {
+        let hash = hash(&notification.to, &notification.content);
+        let keyed = self.list_key().await?.hash_bytes(&hash);
+        Ok((hash, [b"k", &keyed[..]].concat()))
     }
 }

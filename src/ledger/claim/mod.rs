@@ -133,6 +133,15 @@ impl Ledger {
                 (None, None) => Claim::Duplicate(Phase::Sent),
             };
         }
+        // The hashes of a conflict are stored in the quarantine and logged, and so outlive an erasure.
+        for result in &mut claim_results {
+            if let Claim::Conflict { standing, arrived } = result {
+                let key = self.list_key().await?;
+                for hash in [standing, arrived] {
+                    *hash = hex::encode(&key.hash_bytes(hash.as_bytes())[..8]);
+                }
+            }
+        }
         Ok(claim_results)
     }
 
@@ -231,7 +240,7 @@ fn compare_erased(
     }
 }
 
-/// A short hash that distinguishes two contents without revealing either.
+/// A short hash that distinguishes two contents. It is not keyed yet.
 fn fingerprint(to: &str, content: &Content) -> String {
     hex::encode(&hash(to, content)[..8])
 }

@@ -54,6 +54,7 @@ impl Ledger {
         signature: &str,
         hint: Hint,
     ) -> Result<(RefusalHistory, Vec<String>), LedgerError> {
+        let signature = &self.keyed_signature(signature).await?;
         self.run(async |connection| {
             // Committed before the count, so that of concurrent refusals the nth sees at least n.
             let own = sqlx::query!(
@@ -126,6 +127,7 @@ impl Ledger {
         signature: &str,
         is_new: bool,
     ) -> Result<(), LedgerError> {
+        let signature = &self.keyed_signature(signature).await?;
         self.run(async |connection| {
             sqlx::query!(
                 "insert into refusal_run as r (provider, signature) values ($1, hashtext($2))
@@ -140,6 +142,12 @@ impl Ledger {
         })
         .await?;
         Ok(())
+    }
+
+    /// A signature may quote the content, and runs need it after the content is erased.
+    async fn keyed_signature(&self, signature: &str) -> Result<String, LedgerError> {
+        let key = self.list_key().await?;
+        Ok(hex::encode(key.hash_bytes(signature.as_bytes())))
     }
 
     /// Compares a notification with the provider's current runs. `None` if the provider is available.

@@ -216,7 +216,9 @@ impl Ledger {
                  join entry n on n.id = u.id
                  -- Providers like to repeat recipients, and of one that was erased nobody could take it out.
                  cross join lateral (
-                    select case when n.recipient = '' then 'erased' else u.detail end as words) said
+                    select case when n.recipient = '' then 'erased'
+                        when is_content_erased(n.content) then without_provider_text('receipt', u.detail)
+                        else u.detail end as words) said
                  where not exists (select from history h
                     where h.notification_id = u.id and h.event = 'receipt' and h.detail = said.words)",
                 &ids,

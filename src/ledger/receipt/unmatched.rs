@@ -63,7 +63,8 @@ impl Ledger {
     }
 
     /// Takes up to `limit` unmatched receipts that are due for a retry, with their ids. The next retry is scheduled after
-    /// the receipt's age, at least a second, until it is `max_age` old.
+    /// the receipt's age, at least a second, until it is `max_age` old. Then its text, which may quote content that no
+    /// erasure could find, is removed.
     pub async fn take_due_unmatched_receipts(
         &self,
         limit: u32,
@@ -73,15 +74,16 @@ impl Ledger {
             let rows = sqlx::query!(
                 r#"
                 with ready as (
-                    select id from receipt where look_at <= now() order by look_at limit $1
+                    select id, said from receipt where look_at <= now() order by look_at limit $1
                     for update skip locked
                 )
                 update receipt r set look_at = case
                     when r.received_at > now() - make_interval(secs => $2)
-                    then now() + greatest(now() - r.received_at, interval '1 second') end
+                    then now() + greatest(now() - r.received_at, interval '1 second') end,
+                    said = case when r.received_at > now() - make_interval(secs => $2) then r.said else '' end
                 from ready where r.id = ready.id
                 returning r.id, r.notification_id, r.provider, r.provider_id,
-                    r.delivery as "delivery: Delivery", r.opted_out, r.at, r.said, (
+                    r.delivery as "delivery: Delivery", r.opted_out, r.at, ready.said as "said!", (
                         select min(code) from receipt_error e
                         where message = coalesce(r.notification_id::text, r.provider_id)
                             and e.provider = r.provider and e.delivery = r.delivery::text) as code

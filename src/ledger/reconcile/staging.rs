@@ -214,7 +214,10 @@ impl Ledger {
                             and reconcile_position($1, '') | 4294967295
                         and recipient = lower($1 collate "C")
                 ), erased as (
-                    update reconcile_record r set recipient = null, content = null
+                    update reconcile_record r set recipient = null, content = null,
+                        -- Without an id or a reference, it is a hash of recipient and text.
+                        identity = case when r.has_id or r.reference is not null or r.identity like 'line %'
+                            then r.identity else gen_random_uuid()::text end
                     from found where $2 and r.identity = found.identity and r.run = found.run
                 )
                 select count(*) as "count!" from found

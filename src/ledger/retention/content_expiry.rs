@@ -8,11 +8,11 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::tombstone::ErasedContent;
-use crate::ledger::claim::content::read_content;
+use crate::ledger::claim::content::{hash, read_content};
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// Rows of all channels that one scan passes.
-const SCAN: i64 = 5000;
+pub(super) const SCAN: i64 = 5000;
 
 /// Contents in memory at once. Each may have 256 KiB.
 const PAGE: i64 = 100;
@@ -161,35 +161,39 @@ impl Ledger {
         if due.is_empty() {
             return Ok(is_full);
         }
+        self.guard_erased_text().await?;
         let key = self.list_key().await?;
         let (ids, attempts): (Vec<Uuid>, Vec<i32>) = due.iter().map(|row| (row.0, row.1)).unzip();
         let erased = due.iter().map(|(_, _, to, stored)| {
             // Undecodable content is erased too. A repeat of its message is then a key conflict.
-            ErasedContent::of(&key, to, read_content(stored).unwrap_or_default()).stored()
+            let content = read_content(stored).unwrap_or_default();
+            let text_hash = hash(to, &content).to_vec();
+            (ErasedContent::of(&key, to, content).stored(), text_hash)
         });
-        let erased: Vec<Vec<u8>> = erased.collect();
+        let (erased, text_hashes): (Vec<Vec<u8>>, Vec<Vec<u8>>) = erased.unzip();
         self.run(async |connection| {
             sqlx::query!("select guard_erased_content()::text")
                 .fetch_one(&mut *connection)
                 .await?;
             sqlx::query!(
                 "with erased as (
-                    update entry e set content = u.content
+                    update entry e set content = u.content, request_hash = 'erased', last_text = null
                     from unnest($1::uuid[], $2::int[], $3::bytea[]) as u(id, attempt, content)
                     -- An operator may have resent it since it was read.
                     where e.id = any($1) and e.id = u.id and e.attempt = u.attempt and e.recipient <> ''
                         and e.due_at is null and e.phase not in ('queued', 'parked')
                     returning e.id
-                 ), responses as (
-                    -- A response may echo the text.
-                    delete from unread_answer a using erased where a.notification_id = erased.id
                  ), done as (
                     delete from content_expiry x using erased where x.notification_id = erased.id
                  )
-                 select release_attachments(array(select id from erased))",
+                 select release_attachments(array(select id from erased)),
+                    scrub_erased(array(select id from erased), $4, $5, $6)::text",
                 &ids,
                 &attempts,
                 &erased,
+                &text_hashes,
+                key.inner(),
+                key.outer(),
             )
             .fetch_one(connection)
             .await

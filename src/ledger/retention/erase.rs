@@ -1,6 +1,7 @@
 //! Erasure on request. At most keyed hashes remain of a recipient's data.
 
 use chrono::{DateTime, Utc};
+use sqlx::Connection as _;
 use uuid::Uuid;
 
 use super::tombstone::Tombstone;
@@ -68,25 +69,25 @@ impl Ledger {
             let hashes = hashes.unwrap_or_else(|| Tombstone::of(&key, &row.recipient, &content));
             marks.push(hashes.stored());
         }
+        self.guard_erased_text().await?;
         let done = self.run(async |connection| {
             if !places.is_empty() {
                 sqlx::query!("select track_erased_streams()::text").fetch_one(&mut *connection).await?;
             }
-            sqlx::query_scalar!(
+            let mut transaction = connection.begin().await?;
+            let done = sqlx::query_scalar!(
                 r#"
                 with u as (
                     select * from unnest($1::uuid[], $2::text[], $3::bytea[], $7::text[]) as u(id, key, mark, stream)
                 ), erased as (
                     update entry e set recipient = '', content = u.mark, key = u.key, last_text = null,
-                        stream = u.stream
+                        stream = u.stream, request_hash = 'erased'
                     from u join notification n on n.id = u.id
                     where e.id = u.id and e.recipient <> ''
                         and n.phase not in ('queued', 'sending', 'parked')
                     returning e.id, e.attempt, e.key, e.stream
                 ), told as (
                     update history h set detail = $4 from erased where h.notification_id = erased.id
-                ), unread as (
-                    delete from unread_answer a using erased where a.notification_id = erased.id
                 ), received as (
                     update receipt r set said = '' from erased where r.notification_id = erased.id
                 ), waiting as (
@@ -95,10 +96,6 @@ impl Ledger {
                 ), refused as (
                     update refused_event r set body = erase_event_body(r.body, erased.key, erased.stream)
                     from erased where r.notification_id = erased.id
-                ), recent as (
-                    -- Another one keeps an equal text from going out a little longer, and is a hash.
-                    delete from recent_text t using erased
-                    where t.notification_id = erased.id and t.until <= now()
                 ), place as (
                     -- A stream that is named after somebody loses its name, once nothing of it is open.
                     delete from stream s where s.name = any($8) and not exists (
@@ -133,8 +130,18 @@ impl Ledger {
                 &places,
                 action.param(),
             )
-            .fetch_one(connection)
-            .await
+            .fetch_one(&mut *transaction)
+            .await?;
+            sqlx::query!(
+                "select scrub_erased($1, null, $2, $3)::text",
+                &ids,
+                key.inner(),
+                key.outer(),
+            )
+            .fetch_one(&mut *transaction)
+            .await?;
+            transaction.commit().await?;
+            Ok(done)
         });
         Ok(done.await?.unsigned_abs())
     }

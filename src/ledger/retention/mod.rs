@@ -3,4 +3,5 @@
 mod content_expiry;
 pub mod erase;
 pub mod prune;
+mod scrub;
 pub(crate) mod tombstone;

@@ -227,7 +227,7 @@ impl Move {
     }
 
     /// Adds a history line, written only if the move applies. A repeat of the previous line only increments its
-    /// count.
+    /// count. A provider's text must follow a colon, because an erasure keeps what precedes the first one.
     #[must_use]
     pub fn note(mut self, actor: &str, event: &'static str, detail: String) -> Self {
         self.plain_acceptance = false;

@@ -47,6 +47,9 @@ pub(crate) fn status_lines(row: &Row) -> Vec<RichText> {
                 let reason = format::text(reason, &row.recipient);
                 settled("Suppressed", &format!(": not sent ({reason})."))
             }
+            None if row.content_erased || row.recipient.is_empty() => {
+                settled("Suppressed", ": not sent.")
+            }
             None => settled(
                 "Suppressed",
                 ": not sent. The recipient was on the suppression list.",
