@@ -115,7 +115,8 @@ pub async fn run(
     let metrics = Arc::new(Metrics::new());
     let listeners = Listeners::bind(&config, roles, &metrics)?;
     let process = RunningProcess {
-        ledger: Ledger::from_config(&config, config.database.pool)?,
+        ledger: Ledger::from_config(&config, config.database.pool)?
+            .with_segment_counter(metrics.clone()),
         client: Client::new()?,
         metrics,
         queues: watch::Sender::default(),

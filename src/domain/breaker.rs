@@ -113,6 +113,7 @@ pub fn health_signal(outcome: &Outcome) -> HealthSignal {
             | NotSent::NotInOnlyTo
             | NotSent::OutsideRegions
             | NotSent::OverRecipientLimit
+            | NotSent::RecipientLimitPending
             | NotSent::OverBudget
             | NotSent::OutsideWindow
             | NotSent::NoRoute

@@ -38,6 +38,8 @@ pub struct Change {
     pub uncounted: bool,
     /// A request was made and may have had an effect until now.
     pub requested: bool,
+    /// The provider certainly did not see the send key in this attempt, which therefore starts no dedupe window.
+    pub key_unused: bool,
     /// The next request goes out under the next generation's send key.
     pub new_key: bool,
     /// The index of the next provider in the channel's list, if it changes.
@@ -61,6 +63,7 @@ impl Change {
             source: None,
             uncounted: false,
             requested: false,
+            key_unused: false,
             new_key: false,
             goes_to: None,
             checked: false,

@@ -143,9 +143,19 @@ pub const GUARDS: &[Guard] = &[
         },
     },
     Guard {
+        cause: NotSent::RecipientLimitPending,
+        paths: ALL,
+        ends_as: None,
+        blocks: |facts| {
+            when(
+                facts.recipient_limit_pending,
+                "requests in flight to the recipient may use up `per_recipient`",
+            )
+        },
+    },
+    Guard {
         cause: NotSent::OverBudget,
-        // The original request was charged, and a replay adds no message.
-        paths: CLAIMS,
+        paths: ALL,
         ends_as: None,
         blocks: |facts| when(facts.over_budget, ""),
     },
@@ -164,9 +174,11 @@ pub struct Facts<'a> {
     pub not_in_only_to: bool,
     /// The `regions` of the channel or its providers exclude the recipient.
     pub region_fault: Option<RegionFault>,
-    /// Other notifications have used up the recipient's quota.
+    /// Other notifications that were sent, or may have been, have used up the recipient's quota.
     pub over_recipient_limit: bool,
-    /// It does not fit into the rest of the budget.
+    /// Requests in flight hold the rest of that quota.
+    pub recipient_limit_pending: bool,
+    /// It is not charged yet, and does not fit into the rest of the budget.
     pub over_budget: bool,
     /// The send window is closed: the time until it opens or the notification expires, whichever is first.
     pub window_wait: Option<Duration>,

@@ -105,6 +105,8 @@ causes! {
         OutsideRegions = "outside_regions",
         /// The recipient has had the messages that `per_recipient` allows: no request was made.
         OverRecipientLimit = "over_recipient_limit",
+        /// Requests in flight hold the rest of the recipient's `per_recipient` quota: no request was made.
+        RecipientLimitPending = "recipient_limit_pending",
         /// The channel's `budget` is exhausted: no request was made.
         OverBudget = "over_budget",
         /// The channel's `send_window` is closed: no request was made.
@@ -163,6 +165,15 @@ impl NotSent {
         matches!(self, Self::NotProcessed)
     }
 
+    /// Whether the provider may have received the request, and with it the send key.
+    #[must_use]
+    pub const fn reached_provider(self) -> bool {
+        matches!(
+            self,
+            Self::Throttled | Self::NotProcessed | Self::Account | Self::Unattributed
+        )
+    }
+
     /// Whether the cause blocks all claims while it lasts, so that the row can stay due without a backoff.
     #[must_use]
     pub const fn blocks_all_claims(self) -> bool {
@@ -204,10 +215,20 @@ impl Outcome {
     }
 
     /// Interprets the outcome of a replay. A provider that replays its first response also refused the first request.
-    /// Others may check the recipient before the key, so their refusal says nothing about the first request.
+    /// Others may check the recipient before the key, so their refusal says nothing about the first request. Nor does
+    /// one that may be the account's, which any provider may check before the key.
     #[must_use]
     pub fn of_replay(self, dedupe: &Dedupe) -> Self {
         match self {
+            Self::Refused {
+                ambiguous: true,
+                text,
+                ..
+            } => Self::NotSent {
+                cause: NotSent::Unattributed,
+                retry_after: None,
+                text,
+            },
             Self::Refused { text, .. } if !matches!(dedupe, Dedupe::Replay { .. }) => {
                 Self::Unknown {
                     cause: Doubt::ReplayedFailure,
@@ -317,6 +338,7 @@ fn describe_not_sent(cause: NotSent) -> &'static str {
         NotSent::NotInOnlyTo
         | NotSent::OutsideRegions
         | NotSent::OverRecipientLimit
+        | NotSent::RecipientLimitPending
         | NotSent::OutsideWindow
         | NotSent::SameText
         | NotSent::SameTextInFlight

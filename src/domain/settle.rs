@@ -130,6 +130,7 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
                 Change {
                     wait: wait_for(*cause, *retry_after),
                     uncounted: true,
+                    key_unused: !cause.reached_provider(),
                     doubt: DoubtAfter::Kept,
                     ..Change::to(Phase::Queued)
                 }
@@ -160,6 +161,7 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
             Change {
                 wait,
                 uncounted: !cause.uses_an_attempt(),
+                key_unused: !cause.reached_provider(),
                 // A provider that deduplicates would repeat its refusal under the same key.
                 new_key: goes_to.is_some()
                     || *cause == NotSent::Unattributed && attempt.number <= MAX_KEY_ROTATIONS,

@@ -60,6 +60,7 @@ pub use error::LedgerError;
 use restore::detection::{RestoreDetector, VerifiedLedger};
 use status::processes::ProcessId;
 use suppression::key::KeyRing;
+pub use transition::apply::SegmentCounter;
 
 /// The statement timeout, after which the connection is dropped. Longer than any statement takes on a healthy server,
 /// and short enough to detect a hang within a lease.
@@ -82,6 +83,7 @@ pub struct Ledger {
     pinned: Option<Arc<VerifiedLedger>>,
     longest_lease: Duration,
     process: ProcessId,
+    segment_counter: Option<Arc<dyn SegmentCounter>>,
 }
 
 impl Ledger {
@@ -115,6 +117,7 @@ impl Ledger {
             pinned: None,
             longest_lease: Duration::ZERO,
             process: ProcessId::new(),
+            segment_counter: None,
         })
     }
 

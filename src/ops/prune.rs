@@ -93,7 +93,7 @@ pub async fn run(
     while ledger.prune_error_details(retention.keep, SCAN).await? {}
     ledger.prune_stats().await?;
     ledger.prune_reconciliations(retention.keep).await?;
-    ledger.prune_recipient_quotas().await?;
+    ledger.prune_quotas().await?;
     while ledger.prune_inbound_texts(SCAN).await? {}
     ledger.prune_unused_providers().await?;
     while ledger.prune_refusals().await? {}

@@ -78,6 +78,7 @@ fn means(outcome: &Outcome) -> &'static str {
             | NotSent::NotInOnlyTo
             | NotSent::OutsideRegions
             | NotSent::OverRecipientLimit
+            | NotSent::RecipientLimitPending
             | NotSent::OverBudget
             | NotSent::OutsideWindow
             | NotSent::NoRoute

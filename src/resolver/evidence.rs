@@ -8,9 +8,9 @@ use crate::domain::attachment::total_size;
 use crate::domain::breaker::Availability;
 use crate::domain::capability::{Capability, Lookup};
 use crate::domain::controls::ControlResult;
-use crate::domain::gate::{Blocked, Path, final_phase};
+use crate::domain::gate::{Path, final_phase};
 use crate::domain::notification::Notification;
-use crate::domain::outcome::{Doubt, NotSent, Outcome, UnclassifiedResponse};
+use crate::domain::outcome::{Doubt, Outcome, UnclassifiedResponse};
 use crate::domain::policy::Policy;
 use crate::domain::resolve::{Case, Evidence, PAUSED_RECHECK, Verdict, resolve};
 use crate::domain::stream::Ordering;
@@ -24,8 +24,7 @@ use crate::provider::{Message, Provider, Request};
 use crate::worker::attachments::{LoadError, run_blocking};
 use crate::worker::breakers::provider_unavailable;
 use crate::worker::gate::Gate;
-use crate::worker::limiter::Permit;
-use crate::worker::request::{AttemptResult, attempt, report_unclassified};
+use crate::worker::request::{report_unclassified, suppression_reason};
 
 impl Resolver {
     /// Gathers evidence until [`resolve`] needs no more. Also returns whether a request was made. A dry run makes no
@@ -42,7 +41,10 @@ impl Resolver {
             Err(LoadError::Busy) => return Ok(None),
             Err(LoadError::Ledger(error)) => return Err(error),
         };
-        self.gather(row, channel, lease, request).await.map(Some)
+        let mut gate = self.gate(row, channel, lease);
+        let gathered = self.gather(row, channel, lease, request, &mut gate).await;
+        gate.refund_unused_budget().await;
+        gathered.map(Some)
     }
 
     /// A replay is announced in the ledger first: if this process dies during it, the next one must not trust a log
@@ -53,6 +55,7 @@ impl Resolver {
         channel: &Channel,
         lease: &Lease,
         request: Option<Request>,
+        gate: &mut Gate<'_>,
     ) -> Result<(Case, bool), LedgerError> {
         let provider = self.providers.get(&*row.provider);
         let since = lease.since;
@@ -67,7 +70,6 @@ impl Resolver {
                 case.capability.look_up = Lookup::None;
             }
         }
-        let mut gate = self.gate(row, channel, lease);
         gate.inspect().await?;
         let mut announced = None;
         let mut requested = false;
@@ -80,11 +82,13 @@ impl Resolver {
             }
             let gathered = match (resolve(&case, &channel.schedule, 1.0), provider, &request) {
                 (Verdict::Replay, Some(provider), Some(request)) => {
-                    if lease.dry_run {
+                    let limiter = self.limiters.send(&provider.name);
+                    let Some(limiter) = limiter.filter(|_| !lease.dry_run) else {
                         return Ok((case, false));
-                    }
+                    };
                     let (availability, left) = self.breakers.availability(provider);
-                    if availability == Availability::Unavailable {
+                    // An announced replay may hold the probe, which makes the provider unavailable to all others.
+                    if availability == Availability::Unavailable && announced.is_none() {
                         let left = match self.breakers.is_paused(provider) {
                             true => left.min(PAUSED_RECHECK),
                             false => left,
@@ -92,19 +96,20 @@ impl Resolver {
                         case.evidence = Evidence::Replay(provider_unavailable(left));
                         continue;
                     }
-                    let Some(permit) = announced.take() else {
-                        match self.admit(provider, &mut gate).await {
-                            Ok(permit) => {
+                    let Some(admission) = announced.take() else {
+                        let deadline = Instant::now() + RATE_LIMIT_WAIT;
+                        match gate.admit(provider, limiter, None, deadline).await {
+                            Ok(admission) => {
                                 let id = row.notification.id;
                                 if !self.ledger.record_replay_start(id, row.attempt).await? {
                                     return Ok((case, false));
                                 }
-                                announced = Some(permit);
+                                announced = Some(admission);
                             }
-                            Err(blocked) => match final_phase(blocked.cause) {
-                                Some(phase) => case.block(phase),
-                                None => case.evidence = Evidence::Replay(blocked.into()),
-                            },
+                            // A guard that ends it is found by the next check.
+                            Err(Outcome::NotSent { cause, .. }) if final_phase(cause).is_some() => {
+                            }
+                            Err(outcome) => case.evidence = Evidence::Replay(outcome),
                         }
                         // That took time, so decide again.
                         continue;
@@ -115,14 +120,16 @@ impl Resolver {
                         let left = window.saturating_sub(case.key_age);
                         gate.lease_ends = since + left.min(lease.until - since);
                     }
-                    let tried = self.replay(provider, request, permit, &mut gate).await;
-                    if let Outcome::Refused {
-                        opted_out: true, ..
-                    } = tried.outcome
-                    {
-                        self.suppress(row, channel).await?;
+                    let tried = match gate.pass().await {
+                        Ok(()) => {
+                            gate.send(admission, &self.client, provider, request.clone())
+                                .await
+                        }
+                        Err(blocked) => Outcome::from(blocked).into(),
+                    };
+                    if let Some(reason) = suppression_reason(provider, &tried.outcome) {
+                        self.suppress(row, channel, reason).await?;
                     }
-                    let tried = tried.redacted(&row.notification);
                     let outcome = tried.outcome.of_replay(&case.capability.dedupe);
                     case.learn(&outcome);
                     if case.cause == Doubt::Unclassified && case.replay_exhausted {
@@ -215,10 +222,15 @@ impl Resolver {
         self.ledger.store_unclassified(&[unread]).await
     }
 
-    /// Suppresses a recipient who has opted out, according to the response to a replay.
-    async fn suppress(&self, row: &StaleRow, channel: &Channel) -> Result<(), LedgerError> {
+    /// Suppresses a recipient who has opted out or does not exist, according to the response to a replay.
+    async fn suppress(
+        &self,
+        row: &StaleRow,
+        channel: &Channel,
+        reason: SuppressionReason,
+    ) -> Result<(), LedgerError> {
         let cause = SuppressionCause {
-            reason: SuppressionReason::OptedOut,
+            reason,
             told_by: &row.provider,
             detail: "refused a message",
         };
@@ -241,6 +253,8 @@ impl Resolver {
             provider: self.providers.get(&*row.provider),
             notification: &row.notification,
             path: Path::Replay,
+            attempt: row.attempt,
+            sends: row.sends,
             lease_ends: lease.until,
             expires: row
                 .expires_in
@@ -251,43 +265,6 @@ impl Resolver {
                 ..Snapshot::of_claim(lease.since)
             },
         }
-    }
-
-    /// Obtains the limiter's permit for a replay, and passes the gate before and after that wait.
-    async fn admit(&self, provider: &Provider, gate: &mut Gate<'_>) -> Result<Permit, Blocked> {
-        gate.pass().await?;
-        let permit = async {
-            let permit = self.limiters.send(&provider.name)?.acquire();
-            tokio::time::timeout(RATE_LIMIT_WAIT, permit).await.ok()
-        };
-        let permit = gate.stop.run_until_cancelled(permit).await.flatten();
-        gate.pass().await?;
-        permit.ok_or_else(|| Blocked {
-            cause: NotSent::LeaseTooShort,
-            detail: "the provider's rate limit had no capacity for it".to_owned(),
-            retry_after: None,
-        })
-    }
-
-    async fn replay(
-        &self,
-        provider: &Provider,
-        request: &Request,
-        capacity: Permit,
-        gate: &mut Gate<'_>,
-    ) -> AttemptResult {
-        let Some(permit) = self.breakers.permit(provider).await else {
-            return provider_unavailable(Duration::ZERO).into();
-        };
-        if let Err(blocked) = gate.pass().await {
-            return Outcome::from(blocked).into();
-        }
-        let mut tried = attempt(&self.client, provider, request.clone(), &self.metrics).await;
-        capacity.finish_send(&mut tried.outcome);
-        self.breakers
-            .record(provider, permit, &tried.outcome, &gate.channel.schedule)
-            .await;
-        tried
     }
 }
 

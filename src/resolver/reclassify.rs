@@ -134,11 +134,17 @@ impl Resolver {
     fn read(&self, kept: &StoredUnclassified) -> Option<Outcome> {
         let stored = kept.response.as_ref().filter(|_| !kept.is_obsolete)?;
         let provider = self.providers.get(&*kept.provider)?;
-        let outcome = provider.outcome(&Response::from_stored(stored));
-        Some(match kept.repeated {
-            true => outcome.of_replay(&provider.adapter.capability().dedupe),
-            false => outcome,
-        })
+        let classify = |stored| provider.outcome(&Response::from_stored(stored));
+        if !kept.repeated {
+            return Some(classify(stored));
+        }
+        match classify(stored).of_replay(&provider.adapter.capability().dedupe) {
+            // The replay had no effect, which says nothing about the original request.
+            Outcome::NotSent { .. } => kept.original.as_ref().map(classify),
+            outcome @ (Outcome::Accepted { .. }
+            | Outcome::Refused { .. }
+            | Outcome::Unknown { .. }) => Some(outcome),
+        }
     }
 }
 

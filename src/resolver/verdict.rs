@@ -151,6 +151,12 @@ pub(super) fn describe_evidence(row: &StaleRow, case: &Case) -> String {
             cause: NotSent::Unavailable,
             ..
         }) => format!("{provider} is unavailable, so the request cannot be repeated now"),
+        Evidence::Replay(outcome @ Outcome::NotSent { cause, .. }) if !cause.reached_provider() => {
+            format!(
+                "cannot repeat the request to {provider} now: {}",
+                describe_outcome(outcome).1
+            )
+        }
         Evidence::Replay(outcome) => format!(
             "repeated the request to {provider} under the same key {key}: {}",
             describe_outcome(outcome).1

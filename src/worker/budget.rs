@@ -6,36 +6,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::gate::Gate;
 use super::lane::Lane;
-use crate::domain::outcome::Outcome;
 use crate::ledger::claim::gate::BudgetState;
 use crate::ledger::{Ledger, LedgerError};
 
 impl Lane {
-    /// Starts the hold if the budget blocked a request, and refunds a charge for which nothing was sent.
-    pub(super) async fn settle_budget(&self, gate: &Gate<'_>, outcome: &Outcome) {
-        let (channel, Some(budget)) = (&self.channel.name, self.channel.limits.budget) else {
-            return;
-        };
-        match (gate.snapshot.budget, outcome) {
-            (BudgetState::Exhausted, _) => {
-                let was_held = self.over_budget.swap(true, Ordering::Relaxed);
-                if !was_held {
-                    tracing::warn!(%channel, "the budget is exhausted; messages wait for the next period");
-                }
-            }
-            (
-                BudgetState::Charged(charge),
-                Outcome::NotSent { .. }
-                | Outcome::Refused { .. }
-                | Outcome::Accepted { already: true, .. },
-            ) => {
-                if let Err(error) = self.ledger.refund_budget(channel, budget, charge).await {
-                    tracing::warn!(%channel, %error, "cannot refund an unsent message to the budget");
-                }
-            }
-            _ => {}
+    /// Starts the hold if the budget has blocked a request.
+    pub(super) fn hold_if_exhausted(&self, budget: BudgetState) {
+        if budget == BudgetState::Exhausted && !self.over_budget.swap(true, Ordering::Relaxed) {
+            tracing::warn!(channel = %self.channel.name, "the budget is exhausted; messages wait for the next period");
         }
     }
 

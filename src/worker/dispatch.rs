@@ -75,9 +75,12 @@ async fn record_and_send(lane: &Lane, ledger: &Ledger, changed: Vec<(RequestReco
     if held.is_err() {
         lane.metrics.ledger_errors.inc();
     }
-    for job in jobs {
+    for (record, mut job) in records.iter().zip(jobs) {
         match &held {
-            Ok(held) if held.contains(&job.claim.id) => drop(lane.work.send(job).await),
+            Ok(held) if held.contains(&job.claim.id) => {
+                job.claim.starts_window |= record.new_key;
+                drop(lane.work.send(job).await);
+            }
             Ok(_) => {
                 lane.metrics.moves_lost.inc();
             }

@@ -3,7 +3,7 @@
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::lane::Lane;
-use super::request::{AttemptResult, report_unclassified};
+use super::request::{AttemptResult, report_unclassified, suppression_reason};
 use super::settler::{RefusedRecipient, Settled};
 use crate::domain::capability::ReceiptSupport;
 use crate::domain::change::Change;
@@ -14,11 +14,9 @@ use crate::domain::route;
 use crate::domain::segments::segments;
 use crate::domain::settle::{Attempt, settle};
 use crate::ledger::claim::batch::OwnClaim;
-use crate::ledger::suppression::SuppressionReason;
 use crate::ledger::transition::Move;
 use crate::ledger::transition::unclassified::NewUnclassified;
-use crate::provider::Provider;
-use crate::telemetry::metrics::{self, result};
+use crate::telemetry::metrics::result;
 
 /// Decides the transition for a claim and hands it to the settler. Every outcome of a worker passes through here.
 pub(super) async fn finish(
@@ -52,7 +50,6 @@ pub(super) async fn finish(
             *cause = NotSent::NoRoute;
         }
     }
-    count_segments(lane, notification, &outcome);
     lane.metrics
         .outcomes
         .get_or_create(&result(&channel.name, label(&outcome)))
@@ -89,7 +86,7 @@ pub(super) async fn finish(
     let mut decided = settle(attempt, &outcome, &channel.schedule, fastrand::f64());
     decided.goes_to = decided.goes_to.map(|next| next + first);
     let id = claim.id;
-    match as_move(lane, claim, index, outcome, decided) {
+    match as_move(lane, notification, claim, index, outcome, decided) {
         Ok(change) => {
             let settled = Settled {
                 channel: channel.name.clone(),
@@ -108,27 +105,10 @@ pub(super) async fn finish(
     }
 }
 
-/// Why a refusal suppresses the recipient, if it does.
-fn suppression_reason(provider: &Provider, outcome: &Outcome) -> Option<SuppressionReason> {
-    match outcome {
-        Outcome::Refused {
-            opted_out: true, ..
-        } => Some(SuppressionReason::OptedOut),
-        Outcome::Refused {
-            ambiguous: false,
-            error_code: Some(code),
-            ..
-        } if provider.adapter.is_hard_bounce(code) => Some(SuppressionReason::Bounced),
-        Outcome::Accepted { .. }
-        | Outcome::Refused { .. }
-        | Outcome::NotSent { .. }
-        | Outcome::Unknown { .. } => None,
-    }
-}
-
 /// Converts the decision to a ledger move, with a history entry unless the attempt succeeded without doubt.
 fn as_move(
     lane: &Lane,
+    notification: &Notification,
     claim: OwnClaim,
     index: usize,
     outcome: Outcome,
@@ -143,7 +123,10 @@ fn as_move(
     });
     let change = match outcome {
         Outcome::Accepted { provider_id, .. } => {
-            let sent = Move::accepted(claim, provider_id)?;
+            let text = notification.content.text.as_deref();
+            let sms = text.filter(|_| lane.channel.kind == Kind::Sms);
+            let sent = Move::accepted(claim, provider_id)?
+                .with_segments(&lane.channel.name, sms.map(segments));
             let capability = provider.adapter.capability();
             // Some receipts name the provider's id only.
             let by_its_id =
@@ -180,16 +163,4 @@ fn as_move(
                 .note("worker", "decision", history)
         }
     })
-}
-
-/// Providers bill accepted SMS by the segment.
-fn count_segments(lane: &Lane, notification: &Notification, outcome: &Outcome) {
-    let text = notification.content.text.as_deref();
-    if let (Kind::Sms, Some(text), Outcome::Accepted { already: false, .. }) =
-        (lane.channel.kind, text, outcome)
-    {
-        let label = metrics::channel(&lane.channel.name);
-        let counter = lane.metrics.sms_segments.get_or_create_owned(&label);
-        counter.inc_by(segments(text).into());
-    }
 }

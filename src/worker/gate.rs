@@ -16,6 +16,7 @@ use crate::domain::quota::budget_units;
 use crate::domain::regions::RegionFault;
 use crate::domain::{country, recipient};
 use crate::ledger::claim::gate::{BudgetState, SameText, Snapshot};
+use crate::ledger::claim::quota::{RecipientQuota, RequestId};
 use crate::ledger::suppression::SuppressionList;
 use crate::ledger::{Ledger, LedgerError};
 use crate::provider::Provider;
@@ -61,6 +62,10 @@ pub(crate) struct Gate<'a> {
     pub provider: Option<&'a Provider>,
     pub notification: &'a Notification,
     pub path: Path,
+    /// The fence of the claim or takeover.
+    pub attempt: u32,
+    /// The number of the request among those of its notification. A replay has that of the original.
+    pub sends: u32,
     pub lease_ends: Instant,
     pub expires: Option<Instant>,
     pub snapshot: Snapshot,
@@ -93,13 +98,15 @@ impl Gate<'_> {
     pub fn check(&self) -> Result<(), Blocked> {
         let (now, snapshot) = (Instant::now(), &self.snapshot);
         let timeout = self.provider.map_or(Duration::ZERO, |p| p.request_timeout);
+        let quota = snapshot.recipient_quota.map(|(quota, _)| quota);
         let facts = Facts {
             expired: self.expires.is_some_and(|end| end <= now),
             superseded: snapshot.superseded && self.channel.ordering.is_some(),
             suppressed: snapshot.suppressed,
             not_in_only_to: not_in_only_to(self.channel, self.notification),
             region_fault: region_fault(self.channel, self.notification),
-            over_recipient_limit: snapshot.within_quota.is_some_and(|(within, _)| !within),
+            over_recipient_limit: quota == Some(RecipientQuota::Exhausted),
+            recipient_limit_pending: quota == Some(RecipientQuota::Pending),
             over_budget: snapshot.budget == BudgetState::Exhausted,
             window_wait: self.window_wait(),
             same_text_sent: match &snapshot.same_text {
@@ -143,6 +150,14 @@ impl Gate<'_> {
         Some(self.expires.map_or(wait, |end| wait.min(expires_in(end))))
     }
 
+    pub(super) fn request_id(&self) -> RequestId {
+        RequestId {
+            notification: self.notification.id,
+            sends: self.sends,
+            attempt: self.attempt,
+        }
+    }
+
     fn needs(&self, step: Step) -> bool {
         let (limits, snapshot) = (&self.channel.limits, &self.snapshot);
         match step {
@@ -157,13 +172,11 @@ impl Gate<'_> {
             }
             // Renewed after a wait, so that the notification counts from the time of its request.
             Step::ReserveRecipient => {
-                let is_old = |(_, at): (bool, Instant)| at.elapsed() > MAX_SNAPSHOT_AGE;
-                limits.per_recipient.is_some() && snapshot.within_quota.is_none_or(is_old)
+                let is_old = |(_, at): (RecipientQuota, Instant)| at.elapsed() > MAX_SNAPSHOT_AGE;
+                limits.per_recipient.is_some() && snapshot.recipient_quota.is_none_or(is_old)
             }
             Step::ChargeBudget => {
-                limits.budget.is_some()
-                    && snapshot.budget == BudgetState::Uncharged
-                    && self.path != Path::Replay
+                limits.budget.is_some() && snapshot.budget == BudgetState::Uncharged
             }
             Step::RefreshSnapshot => self.is_stale(),
         }
@@ -171,6 +184,7 @@ impl Gate<'_> {
 
     async fn run(&mut self, step: Step) -> Result<(), LedgerError> {
         let (ledger, channel, notification) = (self.ledger, self.channel, self.notification);
+        let request = self.request_id();
         let (snapshot, began) = (&mut self.snapshot, Instant::now());
         match step {
             Step::ReadClock => snapshot.clock = Some((ledger.now().await?, began)),
@@ -181,15 +195,20 @@ impl Gate<'_> {
             }
             Step::ReserveRecipient => {
                 if let Some(quota) = channel.limits.per_recipient {
-                    let within = ledger.reserve_recipient(notification, quota).await?;
-                    snapshot.within_quota = Some((within, began));
+                    let state = ledger.reserve_recipient(notification, quota).await?;
+                    snapshot.recipient_quota = Some((state, began));
                 }
             }
             Step::ChargeBudget => {
                 if let Some(budget) = channel.limits.budget {
                     let units = budget_units(channel.kind, notification);
-                    let charge = ledger.charge_budget(&channel.name, budget, units).await?;
-                    snapshot.budget = charge.map_or(BudgetState::Exhausted, BudgetState::Charged);
+                    let window = self
+                        .provider
+                        .and_then(|p| p.adapter.capability().dedupe.window());
+                    let keep = channel.lease.saturating_add(window.unwrap_or_default());
+                    snapshot.budget = ledger
+                        .charge_budget(&channel.name, budget, request, units, keep)
+                        .await?;
                 }
             }
             Step::ReadCategory | Step::RefreshSnapshot => {

@@ -1,5 +1,6 @@
 //! The path from a claim to its outcome: slots, send gate, limiter, circuit breaker, request, settlement and retries.
 
+pub(crate) mod admission;
 pub mod attachments;
 pub mod breakers;
 mod budget;

@@ -8,6 +8,7 @@ use futures_util::FutureExt as _;
 use crate::domain::notification::Notification;
 use crate::domain::outcome::{Doubt, Outcome, UnclassifiedResponse};
 use crate::domain::sanitize::{redact_message, sanitize};
+use crate::ledger::suppression::SuppressionReason;
 use crate::provider::client::Client;
 use crate::provider::response::MAX_TEXT_CHARS;
 use crate::provider::{Provider, Request, Response};
@@ -109,6 +110,27 @@ pub fn classify(provider: &Provider, response: &Response) -> AttemptResult {
     AttemptResult {
         outcome,
         unread: unread.then(|| Box::new(response.to_stored())),
+    }
+}
+
+/// Why a refusal suppresses the recipient, if it does.
+pub(crate) fn suppression_reason(
+    provider: &Provider,
+    outcome: &Outcome,
+) -> Option<SuppressionReason> {
+    match outcome {
+        Outcome::Refused {
+            opted_out: true, ..
+        } => Some(SuppressionReason::OptedOut),
+        Outcome::Refused {
+            ambiguous: false,
+            error_code: Some(code),
+            ..
+        } if provider.adapter.is_hard_bounce(code) => Some(SuppressionReason::Bounced),
+        Outcome::Accepted { .. }
+        | Outcome::Refused { .. }
+        | Outcome::NotSent { .. }
+        | Outcome::Unknown { .. } => None,
     }
 }
 

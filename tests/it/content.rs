@@ -2,9 +2,50 @@
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::sandbox::Fault;
 use serde_json::json;
 
-use super::harness::{Channel, Gives, World, body, wait_until};
+use super::harness::{Channel, Gives, Worker, World, body, wait_until};
+
+/// A channel's segment counter, once it has reached `least`. It is incremented just after the commit.
+async fn segments(worker: &mut Worker, channel: &str, least: f64) -> f64 {
+    let label = format!("channel=\"{channel}\"");
+    wait_until("the segments are counted", async || {
+        let metrics = worker.metrics().await;
+        Some(metrics.sum("nuncio_sms_segments_total", &label)).filter(|sum| *sum >= least)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn segments_are_counted_once_whatever_proves_the_send() {
+    let world = World::new().await;
+    let cases = [
+        ("retry", Gives::Nothing, Fault::Refuse503),
+        ("replay", Gives::Replay, Fault::CutAfterAccept),
+        ("tombstone", Gives::Tombstone, Fault::CutAfterAccept),
+        ("lookup", Gives::LookUp, Fault::CutAfterAccept),
+    ];
+    let config = cases
+        .iter()
+        .fold(world.config(), |config, (name, gives, _)| {
+            config.channel(Channel::new(name, AtMostOnce, *gives))
+        });
+    let faults = cases.map(|(name, _, fault)| (World::reference(name, "k"), vec![fault]));
+    world.sandbox.script(faults).await;
+    let mut worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    for (name, ..) in cases {
+        let mut message = body(name, "k");
+        message["text"] = json!("x".repeat(200));
+        publisher.json(name, &message).await;
+    }
+    world.rest(cases.len()).await;
+    for (name, ..) in cases {
+        assert_eq!(segments(&mut worker, name, 2.0).await, 2.0, "{name}");
+    }
+    worker.stop().await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_spellings_of_a_number_are_one_row_and_one_send() {
@@ -62,11 +103,7 @@ async fn a_text_over_the_limit_is_kept_whole_and_what_is_sent_is_counted_by_the_
         (&*kept.reason, &*kept.detail),
         ("too_many_segments", "the text needs 3 SMS; at most 2")
     );
-    let metrics = worker.metrics().await;
-    assert_eq!(
-        metrics.sum("nuncio_sms_segments_total", "channel=\"sms\""),
-        3.0
-    );
+    assert_eq!(segments(&mut worker, "sms", 3.0).await, 3.0);
     worker.stop().await;
 
     let config = limited(3);
@@ -76,11 +113,7 @@ async fn a_text_over_the_limit_is_kept_whole_and_what_is_sent_is_counted_by_the_
     assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
     let rows = world.rest(3).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
-    let metrics = worker.metrics().await;
-    assert_eq!(
-        metrics.sum("nuncio_sms_segments_total", "channel=\"sms\""),
-        3.0
-    );
+    assert_eq!(segments(&mut worker, "sms", 3.0).await, 3.0);
     worker.stop().await;
     world.audit(&config).await;
 }

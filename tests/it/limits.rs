@@ -1,6 +1,7 @@
 //! `regions`, `per_recipient`, `budget` and `send_window`. Messages are counted at the provider.
 
 mod budget;
+mod per_recipient;
 mod regions;
 mod window;
 

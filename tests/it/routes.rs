@@ -3,3 +3,4 @@
 mod closed;
 mod failover;
 mod refusals;
+mod replays;

@@ -1,10 +1,10 @@
 //! Answers that no rule of the configuration fits.
 
-use nuncio::domain::phase::Phase::{Failed, Parked, Sending, Sent};
+use nuncio::domain::phase::Phase::{Failed, Parked, Queued, Sending, Sent};
 use nuncio::domain::policy::Policy::AtLeastOnce;
 
 use crate::harness::{Channel, Config, Gives, Row, World, recipient};
-use crate::providers::fake::{Book, Fake, Reply, Seen};
+use crate::providers::fake::{Book, Fake, Fault, Reply, Seen};
 
 /// A gateway that accepts everything, and names each part of a text.
 fn two_parts(book: &mut Book, seen: &Seen) -> Reply {
@@ -167,4 +167,30 @@ async fn a_kept_refusal_waits_while_a_resolver_may_be_repeating_the_request() {
     let pass = world.reconcile(&mended, &[]).await;
     assert_eq!(pass.code, Some(0), "{}", pass.stderr);
     assert_eq!(world.row("sms", "landline").await.phase, Failed);
+}
+
+#[tokio::test]
+async fn a_stored_account_fault_of_a_replay_ends_doubt_only_if_the_original_got_one_too() {
+    let world = World::new().await;
+    let gateway = Fake::serve(two_parts).await;
+    let dedupes = "dedupe = { kind = \"replay\", window = \"24h\" }";
+    let wrong = described(&world, &gateway, dedupes, FOR_ONE_PART);
+    let worker = world.start(&wrong).await;
+    let publisher = world.publisher(&wrong).await;
+    let no_credit = || Fault::Refuse(Reply::text(200, "ERR 12: no credit"));
+    for (key, original) in [("accepted", Fault::LoseAnswer), ("refused", no_credit())] {
+        gateway.next(original);
+        gateway.next(no_credit());
+        publisher.send("sms", key).await;
+        let parked = |row: &Row| row.phase == Parked;
+        world.row_when("parked", "sms", key, parked).await;
+    }
+    worker.stop().await;
+
+    let rule = "[[providers.sms.send.answers]]\ntext = '^ERR 12'\nmeans = \"account\"\n";
+    let mended = described(&world, &gateway, dedupes, &format!("{FOR_ONE_PART}{rule}"));
+    let pass = world.reconcile(&mended, &[]).await;
+    assert_eq!(pass.code, Some(0), "{}", pass.stderr);
+    assert_eq!(world.row("sms", "accepted").await.phase, Parked);
+    assert_eq!(world.row("sms", "refused").await.phase, Queued);
 }

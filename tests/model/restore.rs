@@ -77,6 +77,7 @@ pub fn mark(setting: &Setting, row: Row) -> Row {
         due: 0,
         lease: Lease::Other,
         first_request: Some(0),
+        starts_window: false,
         last_request: -(LEASE as i8),
         empty_reads: 0,
         doubt: Some(InDoubt {

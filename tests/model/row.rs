@@ -46,6 +46,8 @@ pub struct Row {
     pub due: u8,
     /// Since the first request under this send key can have been made.
     pub first_request: Option<u8>,
+    /// The claim that holds the row has set `first_request`: `OwnClaim::starts_window`.
+    pub starts_window: bool,
     /// Since the last moment at which a request can be under way; negative while that is to come.
     pub last_request: i8,
     pub doubt: Option<InDoubt>,
@@ -102,6 +104,7 @@ impl Row {
             owner: if now { owner } else { 0 },
             due: if now { LEASE } else { 0 },
             first_request: now.then_some(0),
+            starts_window: now,
             last_request: if now { -(LEASE as i8) } else { 0 },
             doubt: None,
             empty_reads: 0,
@@ -125,6 +128,7 @@ impl Row {
         if setting.mutated(Mutation::DueClaimMovesDoubt) {
             self.provider = provider;
         }
+        self.starts_window = self.first_request.is_none();
         self.first_request.get_or_insert(0);
         if self.phase == Phase::Sending {
             self.sends = self.sends.wrapping_add(1);
@@ -146,6 +150,7 @@ impl Row {
         if new_key {
             self.generation += 1;
             self.first_request = Some(0);
+            self.starts_window = true;
         }
         true
     }
@@ -184,6 +189,7 @@ impl Row {
         self.owner = 0;
         self.phase = Phase::Sending;
         self.lease = Lease::Other;
+        self.starts_window = false;
         let doubt = *self.doubt.get_or_insert(InDoubt {
             age: 0,
             generation: self.generation,
@@ -245,6 +251,9 @@ impl Row {
         self.sends = self.sends.wrapping_sub(u8::from(change.uncounted));
         if change.requested {
             self.last_request = 0;
+        }
+        if std::mem::take(&mut self.starts_window) && change.key_unused {
+            self.first_request = None;
         }
         if change.new_key {
             self.generation += 1;
@@ -333,6 +342,7 @@ impl Row {
         self.lease = Lease::Other;
         self.repeated = false;
         self.first_request = None;
+        self.starts_window = false;
         self.last_request = 0;
         if let Some(doubt) = &mut self.doubt {
             doubt.age = 0;

@@ -26,6 +26,8 @@ pub struct OwnClaim {
     pub sends: u32,
     /// An earlier attempt is in doubt.
     pub in_doubt: bool,
+    /// No earlier claim can have used its send key, so the dedupe window counts from this one.
+    pub starts_window: bool,
     /// The batch of a first claim.
     pub(crate) record: Option<Arc<ClaimBatch>>,
 }
@@ -53,6 +55,7 @@ impl OwnClaim {
             attempt: 1,
             sends: 1,
             in_doubt: false,
+            starts_window: true,
             record: Some(record.clone()),
         })
     }

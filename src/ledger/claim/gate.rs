@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 
 use super::content::hash;
-use super::quota::BudgetCharge;
+use super::quota::{BudgetCharge, RecipientQuota};
 use crate::domain::notification::Notification;
 use crate::ledger::suppression::SuppressionList;
 use crate::ledger::{Ledger, LedgerError, seconds};
@@ -28,7 +28,7 @@ pub struct Snapshot {
     /// For channels with `same_text_within`.
     pub same_text: SameText,
     /// For channels with `per_recipient`: whether the notification is within it, and a moment before that was decided.
-    pub within_quota: Option<(bool, Instant)>,
+    pub recipient_quota: Option<(RecipientQuota, Instant)>,
     /// For channels with `budget`.
     pub budget: BudgetState,
     /// For channels with `send_window`: the database's clock, and a moment before it was read.
@@ -40,8 +40,10 @@ pub struct Snapshot {
 pub enum BudgetState {
     /// Not decided yet.
     Uncharged,
-    /// It does.
+    /// It does, by a charge that no request has used yet.
     Charged(BudgetCharge),
+    /// It does, by a charge that stands: this request or its original may have sent the message.
+    Spent,
     /// It does not.
     Exhausted,
 }
@@ -58,7 +60,7 @@ impl Snapshot {
             channel_paused: false,
             provider_paused: false,
             same_text: SameText::Unreserved,
-            within_quota: None,
+            recipient_quota: None,
             budget: BudgetState::Uncharged,
             clock: None,
         }

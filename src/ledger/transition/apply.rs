@@ -2,15 +2,39 @@
 //! cheaper path in [`crate::ledger::claim::batch`].
 
 use std::collections::HashSet;
+use std::fmt::Debug;
+use std::sync::Arc;
 
 use sqlx::Connection;
 use uuid::Uuid;
 
 use super::{Move, MoveRow};
+use crate::ledger::claim::content::read_segments;
 use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::{Ledger, LedgerError};
 
+/// Receives each SMS that this process records as sent, whatever the evidence.
+pub trait SegmentCounter: Debug + Send + Sync {
+    /// Counts one SMS.
+    fn count_segments(&self, channel: &Arc<str>, segments: u32);
+}
+
+/// A row that [`Ledger::change`] has moved.
+struct MovedRow {
+    id: Uuid,
+    channel: String,
+    /// The content, if it is an SMS that is now `sent`.
+    sent_sms: Option<Vec<u8>>,
+}
+
 impl Ledger {
+    /// Reports the SMS that become `sent` through this handle and its clones.
+    #[must_use]
+    pub fn with_segment_counter(mut self, counter: Arc<dyn SegmentCounter>) -> Self {
+        self.segment_counter = Some(counter);
+        self
+    }
+
     /// Applies a batch of moves and returns the ids of those that took effect. A move whose row is no longer at its
     /// attempt and phase changes nothing: another process decided first.
     ///
@@ -42,10 +66,22 @@ impl Ledger {
         };
         // A response may arrive after its lease expired; the entry then decides.
         let (written, mut others): (Vec<&Move>, Vec<&Move>) = moves.iter().partition(is_written);
-        let mut applied: HashSet<Uuid> = written.into_iter().map(|m| m.id).collect();
-        if !others.is_empty() {
-            others.sort_by_key(|m| m.id);
-            applied.extend(self.change(&others, action).await?);
+        let mut applied: HashSet<Uuid> = written.iter().map(|m| m.id).collect();
+        others.sort_by_key(|m| m.id);
+        let moved = match others.is_empty() {
+            true => Vec::new(),
+            false => self.change(&others, action).await?,
+        };
+        applied.extend(moved.iter().map(|row| row.id));
+        if let Some(counter) = &self.segment_counter {
+            let plain = written.iter().filter_map(|m| m.segments.clone());
+            let others = moved.into_iter().filter_map(|row| {
+                let segments = read_segments(&row.sent_sms?)?;
+                Some((row.channel.into(), segments))
+            });
+            for (channel, segments) in plain.chain(others) {
+                counter.count_segments(&channel, segments);
+            }
         }
         let done = moves.iter().filter(|m| applied.contains(&m.id));
         done.filter_map(|m| m.record.as_deref())
@@ -59,14 +95,15 @@ impl Ledger {
         &self,
         moves: &[&Move],
         action: Option<&BulkAction>,
-    ) -> Result<Vec<Uuid>, LedgerError> {
+    ) -> Result<Vec<MovedRow>, LedgerError> {
         let rows: Vec<MoveRow<'_>> = moves.iter().map(|m| m.row()).collect();
         // Serializing strings and numbers cannot fail.
         let rows = serde_json::to_string(&rows).unwrap_or_default();
         let mut inferred: Vec<&str> = moves.iter().filter_map(|m| m.inferred()).collect();
         inferred.sort_unstable();
         self.run(async |connection| {
-            let moved = sqlx::query_scalar!(
+            let moved = sqlx::query_as!(
+                MovedRow,
                 r#"
                 with u as (
                     select * from json_to_recordset($1::text::json) as u(
@@ -75,7 +112,7 @@ impl Ledger {
                         provider text, provider_id text, last_text text, reason text, error_code text,
                         uncounted bool, requested bool, new_key bool, checked bool, empty_read bool,
                         possible_duplicate bool, unless_expired bool, known_by_our_key bool,
-                        without_form bool, actor text, event text, detail text)
+                        without_form bool, resets_window bool, actor text, event text, detail text)
                 ), moved as (
                     update entry n set
                         phase = u.becomes,
@@ -94,7 +131,8 @@ impl Ledger {
                         sends = n.sends - (u.uncounted is true)::int,
                         last_request_at = case when u.requested then now() else n.last_request_at end,
                         generation = n.generation + (u.new_key is true)::int,
-                        first_request_at = case when u.new_key is not true then n.first_request_at end,
+                        first_request_at = case when (u.new_key or u.resets_window) is not true
+                            then n.first_request_at end,
                         request_hash = case when u.new_key is not true then n.request_hash end,
                         checks = case when u.checked then n.checks + 1 else 0 end,
                         -- A new request invalidates earlier empty lookups.
@@ -114,7 +152,9 @@ impl Ledger {
                         and (n.delivery is null or u.becomes in ('sent', 'sending'))
                         and (u.proof is distinct from 'inferred' or not exists (
                             select from record_owners(n.provider, u.provider_id, n.recipient) o where o.id <> n.id))
-                    returning n.id, n.attempt, n.recipient = '' as is_erased
+                    returning n.id, n.attempt, n.recipient = '' as is_erased, n.channel,
+                        case when n.phase = 'sent' and n.recipient <> '' and strpos(n.recipient, '@') = 0
+                            then n.content end as sent_sms
                 ), done as (
                     select u.*, is_erased from u join moved on moved.id = u.id and moved.attempt = u.attempt
                 ), named as (
@@ -159,7 +199,8 @@ impl Ledger {
                     from told where again is null
                     returning id
                 )
-                select id as "id!" from moved, record_bulk_lines($2, 'history', array(select id from noted))
+                select id as "id!", channel as "channel!", sent_sms
+                from moved, record_bulk_lines($2, 'history', array(select id from noted))
                 "#,
                 rows,
                 action.map(BulkAction::param),

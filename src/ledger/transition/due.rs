@@ -105,6 +105,7 @@ struct DueRecord {
     provider: String,
     request_hash: Vec<u8>,
     in_doubt: bool,
+    starts_window: bool,
 }
 
 impl DuePage {
@@ -147,6 +148,7 @@ impl DueRecord {
                 attempt: count(self.attempt),
                 sends: count(self.sends),
                 in_doubt: self.in_doubt,
+                starts_window: self.starts_window,
                 record: None,
             },
             generation: count(self.generation),
@@ -247,6 +249,7 @@ impl Ledger {
                     content as "content!", stream, seq, send_at, expires_at, attempt as "attempt!",
                     sends as "sends!", generation as "generation!", provider as "provider!",
                     request_hash as "request_hash!", doubt_since is not null as "in_doubt!",
+                    (first_request_at = now()) is true as "starts_window!",
                     extract(epoch from expires_at - now())::float8 as expires_in
                 from claimed"#,
                 &**of.channel,
@@ -377,6 +380,8 @@ impl Ledger {
                         phase = $4,
                         due_at = now(),
                         sends = sends - 1,
+                        -- Cleared if this claim had set it.
+                        first_request_at = nullif(first_request_at, last_request_at - make_interval(secs => $3)),
                         last_request_at = now(),
                         -- Clear doubt that was caused only by this lease expiring.
                         doubt_since = nullif(doubt_since, last_request_at),

@@ -57,6 +57,10 @@ pub struct Move {
     pub(super) record: Option<Arc<ClaimBatch>>,
     /// It records only that a first claim was accepted.
     plain_acceptance: bool,
+    /// The channel and the segments of an SMS, which a plain acceptance does not read from the row.
+    pub(super) segments: Option<(Arc<str>, u32)>,
+    /// The row's `first_request_at` is that of the claim that this move settles.
+    started_window: bool,
     unless_expired: bool,
     text: Option<String>,
     failure: Option<Failure>,
@@ -88,6 +92,8 @@ impl Move {
             without_form: false,
             record: None,
             plain_acceptance: false,
+            segments: None,
+            started_window: false,
             unless_expired: false,
             text: None,
             failure: None,
@@ -99,6 +105,7 @@ impl Move {
     pub fn of_claim(claim: OwnClaim, change: Change) -> Result<Self, IllegalTransition> {
         Ok(Self {
             record: claim.record,
+            started_window: claim.starts_window,
             ..Self::of(claim.id, claim.attempt, Phase::Sending, change)?
         })
     }
@@ -146,6 +153,13 @@ impl Move {
     #[must_use]
     pub fn with_provider_id(mut self, provider_id: Option<String>) -> Self {
         self.provider_id = provider_id;
+        self
+    }
+
+    /// Provides the segments of an SMS, for a plain acceptance.
+    #[must_use]
+    pub fn with_segments(mut self, channel: &Arc<str>, segments: Option<u32>) -> Self {
+        self.segments = segments.map(|segments| (channel.clone(), segments));
         self
     }
 
@@ -310,6 +324,7 @@ impl Move {
                 .and_then(|failure| failure.code.as_deref()),
             uncounted: change.uncounted,
             requested: change.requested,
+            resets_window: change.key_unused && self.started_window,
             new_key: change.new_key,
             checked: change.checked,
             empty_read: change.empty_read,
@@ -359,6 +374,8 @@ pub(super) struct MoveRow<'m> {
     uncounted: bool,
     #[serde(skip_serializing_if = "is_false")]
     requested: bool,
+    #[serde(skip_serializing_if = "is_false")]
+    resets_window: bool,
     #[serde(skip_serializing_if = "is_false")]
     new_key: bool,
     #[serde(skip_serializing_if = "is_false")]

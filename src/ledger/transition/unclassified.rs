@@ -42,6 +42,8 @@ pub struct StoredUnclassified {
     pub is_conclusive: bool,
     /// The response; `None` if only the replay was recorded.
     pub response: Option<UnclassifiedResponse>,
+    /// For a replay: the response to the original request, if that was stored too.
+    pub original: Option<UnclassifiedResponse>,
     /// The fence for a move that follows from it.
     pub attempt: u32,
     /// The notification's phase.
@@ -109,6 +111,7 @@ impl Ledger {
         self.run(async |connection| {
             let rows = sqlx::query!(
                 r#"select a.id, a.notification_id, a.provider, a.repeated, a.status, a.headers, a.body,
+                    o.status as "original_status?", o.headers as "original_headers?", o.body as "original_body?",
                     not a.older_doubt and not a.repeated_since and a.sends = e.sends
                         and e.doubt_generation is distinct from 0 as "says_all!",
                     e.attempt, e.phase as "phase: Phase",
@@ -116,23 +119,29 @@ impl Ledger {
                     a.at < now() - interval '1 minute' as "is_old!"
                  from (select * from unread_answer where id > $1 order by id limit $2) a
                  join entry e on e.id = a.notification_id
+                 left join lateral (
+                    select status, headers, body from unread_answer
+                    where a.repeated and not repeated and notification_id = a.notification_id and sends = a.sends
+                    limit 1) o on true
                  order by a.id"#,
                 after,
                 i64::from(limit),
             )
             .fetch_all(connection)
             .await?;
+            let stored = |status: i16, headers, body| {
+                let status = u16::try_from(status).ok().filter(|status| *status > 0)?;
+                Some(UnclassifiedResponse { status, headers, body })
+            };
             let kept = rows.into_iter().map(|row| StoredUnclassified {
                 number: row.id,
                 notification: row.notification_id,
                 provider: row.provider,
                 repeated: row.repeated,
                 is_conclusive: row.says_all,
-                response: (row.status > 0).then(|| UnclassifiedResponse {
-                    status: u16::try_from(row.status).unwrap_or(0),
-                    headers: row.headers,
-                    body: row.body,
-                }),
+                response: stored(row.status, row.headers, row.body),
+                original: row.original_status.zip(row.original_headers).zip(row.original_body)
+                    .and_then(|((status, headers), body)| stored(status, headers, body)),
                 attempt: count(row.attempt),
                 phase: row.phase,
                 is_obsolete: row.is_past,

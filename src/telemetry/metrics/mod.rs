@@ -8,6 +8,7 @@ mod labels;
 mod observed;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use prometheus_client::encoding::text::encode;
@@ -26,6 +27,7 @@ pub use labels::{
 pub use observed::{NoLabels, SnapshotGauge};
 
 use crate::domain::phase::Phase;
+use crate::ledger::SegmentCounter;
 use crate::ledger::status::health::OpenRows;
 use crate::ledger::status::orphans::Orphans;
 
@@ -160,6 +162,14 @@ metrics! {
 fn request_histogram() -> Histogram {
     // 2 ms to 65 s: from a provider on the same network to beyond any sensible request timeout.
     Histogram::new(exponential_buckets(0.002, 2.0, 16))
+}
+
+impl SegmentCounter for Metrics {
+    fn count_segments(&self, name: &Arc<str>, segments: u32) {
+        self.sms_segments
+            .get_or_create(&channel(name))
+            .inc_by(segments.into());
+    }
 }
 
 impl Metrics {

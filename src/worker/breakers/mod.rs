@@ -115,8 +115,8 @@ impl Breakers {
         trip.is_some_and(|trip| trip.trouble.needs_probe())
     }
 
-    /// Permits one request now. `None` if the provider is unavailable or another task is probing it.
-    pub async fn permit(&self, provider: &Provider) -> Option<BreakerPermit> {
+    /// Takes the probe if one is due.
+    async fn take_permit(&self, provider: &Provider) -> Option<BreakerPermit> {
         let permit = |epoch, probe_ends| BreakerPermit {
             epoch,
             probe_ends,
@@ -149,7 +149,7 @@ impl Breakers {
 
     /// Records the outcome of a permitted request, and writes any change of availability to the ledger. `schedule` is
     /// that of the message's channel.
-    pub async fn record(
+    async fn record(
         &self,
         provider: &Provider,
         permit: BreakerPermit,

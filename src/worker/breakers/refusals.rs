@@ -7,16 +7,15 @@ use std::time::Instant;
 use uuid::Uuid;
 
 use super::{BreakerPermit, Breakers};
-use crate::config::Channel;
 use crate::domain::attribution::{
     Attribution, Hint, RUN_DETAIL, attribute, probe_delay, signature,
 };
 use crate::domain::breaker::Availability;
-use crate::domain::notification::Notification;
+use crate::domain::gate::Path;
 use crate::domain::outcome::{NotSent, Outcome, describe};
 use crate::ledger::LedgerError;
-use crate::ledger::claim::batch::OwnClaim;
 use crate::provider::Provider;
+use crate::worker::gate::Gate;
 
 /// Acceptances that the ledger does not know of yet. They are flushed once a second and before each attribution, so an
 /// accepted message costs no statement of its own.
@@ -38,7 +37,7 @@ impl AcceptanceBuffer {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn push(&self, provider: &Provider, claim: &OwnClaim, requested: Instant) {
+    fn push(&self, provider: &Provider, retried: Option<Uuid>, requested: Instant) {
         let mut all = self.pending();
         let pending = all
             .entry(provider.name.clone())
@@ -47,15 +46,14 @@ impl AcceptanceBuffer {
                 retried: Vec::new(),
             });
         pending.requested = pending.requested.max(requested);
-        pending
-            .retried
-            .extend((claim.attempt > 1).then_some(claim.id));
+        pending.retried.extend(retried);
     }
 }
 
 impl Breakers {
-    /// As [`Breakers::permit`], but a notification that resembles a run of refusals lets others probe first.
-    pub async fn permit_for(&self, provider: &Provider, id: Uuid) -> Option<BreakerPermit> {
+    /// Permits one request now. `None` if the provider is unavailable or another task is probing it. A notification
+    /// that resembles a run of refusals lets others probe first.
+    pub async fn permit(&self, provider: &Provider, id: Uuid) -> Option<BreakerPermit> {
         if self.availability(provider).0 == Availability::ProbeDue
             && let Ok(Some(candidate)) =
                 Box::pin(self.ledger.probe_candidate(id, &provider.name)).await
@@ -63,21 +61,23 @@ impl Breakers {
         {
             return None;
         }
-        self.permit(provider).await
+        self.take_permit(provider).await
     }
 
-    /// As [`Breakers::record`], but attributes a refusal first. Returns the outcome to settle the claim with.
-    pub async fn record_send(
+    /// Attributes a refusal, and records the outcome of a permitted request. Returns the outcome to decide with.
+    pub(crate) async fn record_request(
         &self,
-        channel: &Channel,
+        gate: &Gate<'_>,
         provider: &Provider,
-        notification: &Notification,
-        claim: &OwnClaim,
         permit: BreakerPermit,
         outcome: Outcome,
     ) -> Outcome {
-        if matches!(outcome, Outcome::Accepted { already: false, .. }) {
-            self.acceptances.push(provider, claim, permit.issued);
+        let (channel, notification) = (gate.channel, gate.notification);
+        // A replay may get a stored acceptance, which says nothing about the account as it is now.
+        if matches!(outcome, Outcome::Accepted { already: false, .. }) && gate.path != Path::Replay
+        {
+            let retried = (gate.attempt > 1).then_some(notification.id);
+            self.acceptances.push(provider, retried, permit.issued);
         }
         let Some(hint) = Hint::of(&outcome) else {
             self.record(provider, permit, &outcome, &channel.schedule)
@@ -85,7 +85,8 @@ impl Breakers {
             return outcome;
         };
         let text = describe(&outcome).0;
-        let attributed = Box::pin(self.attribute(provider, claim.id, permit, hint, text)).await;
+        let attributed =
+            Box::pin(self.attribute(provider, notification.id, permit, hint, text)).await;
         let (attribution, refused_by) = attributed.unwrap_or_else(|error| {
             self.metrics.ledger_errors.inc();
             tracing::warn!(provider = %provider.name, %error, "cannot record a refusal; the message will be retried");
@@ -113,7 +114,8 @@ impl Breakers {
             .providers
             .iter()
             .any(|other| other.serves(notification) && !has_refused(&other.name));
-        attribution.apply(outcome, claim.in_doubt, has_alternative)
+        let in_doubt = matches!(gate.path, Path::Resend | Path::Replay);
+        attribution.apply(outcome, in_doubt, has_alternative)
     }
 
     async fn attribute(

@@ -1,11 +1,18 @@
 //! A channel's `budget`.
 
-use nuncio::domain::phase::Phase::{Failed, Queued, Sent};
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use nuncio::domain::phase::Phase::{Failed, Queued, Sending, Sent};
+use nuncio::domain::policy::Policy::AtLeastOnce;
+use nuncio::domain::quota::Quota;
+use nuncio::ledger::claim::gate::BudgetState;
+use nuncio::ledger::claim::quota::RequestId;
 use nuncio::sandbox::Fault;
 use serde_json::json;
 
 use super::{ANN, BAD_NUMBER, config, count, delivered, execute, message, send};
-use crate::harness::{World, wait_until};
+use crate::harness::{Channel, Flow, Gives, Proxy, Row, World, wait_until};
 
 /// The units used and the units of a rejected message.
 async fn usage(world: &World) -> Option<(i64, i64)> {
@@ -96,5 +103,135 @@ async fn only_what_may_have_been_sent_is_charged_and_a_replay_is_free() {
         assert_eq!(send(&world, &config, key, to).await.phase, phase, "{key}");
     }
     assert_eq!(usage(&world).await, Some((2, 0)));
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replays_of_claims_that_were_never_charged_keep_to_the_budget() {
+    let world = World::new().await;
+    let proxy = Proxy::before(world.sandbox.address).await;
+    proxy.flow(Flow::Hold);
+    let mut unlimited = config(&world, "");
+    unlimited.channels[0].provider = Some(proxy.address);
+    let mut worker = world.start_as(&unlimited, "worker").await;
+    let publisher = world.publisher(&unlimited).await;
+    for number in 0..12 {
+        publisher.send("sms", &format!("k{number}")).await;
+    }
+    wait_until("all are claimed", async || {
+        (count(&world.rows().await, Sending) == 12).then_some(())
+    })
+    .await;
+    worker.kill().await;
+    proxy.cut();
+    proxy.flow(Flow::Pass);
+    world.let_pass(Duration::from_secs(60)).await;
+
+    let mut limited = config(&world, "budget = \"5/d\"\nmax_segments = 1");
+    limited.channels[0].provider = Some(proxy.address);
+    let worker = world.start(&limited).await;
+    wait_until("each was checked", async || {
+        let rows = world.rows().await;
+        let is_checked = |row: &Row| row.phase == Sent || row.checks > 0;
+        (rows.iter().all(is_checked) && count(&rows, Sent) >= 5).then_some(())
+    })
+    .await;
+    assert_eq!(delivered(&world).await, 5);
+    assert_eq!(usage(&world).await, Some((5, 1)));
+    worker.stop().await;
+
+    limited.channels[0].more = "budget = \"12/d\"\nmax_segments = 1\n".into();
+    let worker = world.start(&limited).await;
+    let rows = world.rest(12).await;
+    assert_eq!((count(&rows, Sent), delivered(&world).await), (12, 12));
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_stalled_worker_cannot_refund_a_charge_that_a_replay_relies_on() {
+    let world = World::new().await;
+    let ledger = crate::ledger::open(&world, 1);
+    let period = Duration::from_secs(86_400);
+    let budget = Quota { limit: 1, period };
+    let request = |sends, attempt| RequestId {
+        notification: World::reference("sms", "k"),
+        sends,
+        attempt,
+    };
+    let charge = async |request| {
+        let state = ledger.charge_budget("sms", budget, request, 1, period);
+        state.await.expect("the ledger can be written")
+    };
+    let (original, replay, resend) = (request(1, 1), request(1, 2), request(2, 3));
+    let BudgetState::Charged(unused) = charge(original).await else {
+        panic!("the first request fits");
+    };
+    assert_eq!(charge(replay).await, BudgetState::Spent);
+    let refund = ledger.refund_budget("sms", budget, original, unused);
+    refund.await.expect("the ledger can be written");
+    assert_eq!(charge(resend).await, BudgetState::Exhausted);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_for_the_budget_does_not_use_up_the_dedupe_window() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtLeastOnce, Gives::Replay);
+    let channel = channel.line("budget = \"1/d\"\nmax_segments = 1");
+    let config = world.config().channel(channel);
+    let reference = World::reference("sms", "waits");
+    let lost_response = vec![Fault::CutAfterAccept];
+    world.sandbox.script([(reference, lost_response)]).await;
+    let mut worker = world.start(&config).await;
+    send(&world, &config, "fits", ANN).await;
+    world.publisher(&config).await.send("sms", "waits").await;
+    // Its first claim is blocked, and after a restart a claim of the due row.
+    for attempt in [1, 2] {
+        let is_blocked = |row: &Row| row.phase == Queued && row.attempt >= attempt;
+        world.row_when("blocked", "sms", "waits", is_blocked).await;
+        worker.stop().await;
+        worker = world.start(&config).await;
+    }
+    execute(
+        &world,
+        "with waited as (
+            update entry set accepted_at = accepted_at - interval '1 day',
+                first_request_at = first_request_at - interval '1 day'
+            where phase = 'queued')
+         update budget_usage set period_start = period_start - interval '1 day'",
+    )
+    .await;
+    let row = world.row_when("final", "sms", "waits", |row| row.phase.is_final());
+    assert_eq!(row.await.settled_by.as_deref(), Some("replay"));
+    assert_eq!(world.sandbox.so_far(reference).await.accepted, 1);
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_claim_keeps_the_window_that_an_earlier_request_started() {
+    let world = World::new().await;
+    let retry = "retry = { first = \"10m\", longest = \"10m\" }";
+    let config = config(
+        &world,
+        &format!("budget = \"1/d\"\nmax_segments = 1\n{retry}"),
+    );
+    let reference = World::reference("sms", "retried");
+    let busy = vec![Fault::Refuse503];
+    world.sandbox.script([(reference, busy)]).await;
+    let worker = world.start(&config).await;
+    world.publisher(&config).await.send("sms", "retried").await;
+    let window_start = async |attempt| -> Option<DateTime<Utc>> {
+        let is_queued = |row: &Row| row.phase == Queued && row.attempt >= attempt;
+        world.row_when("queued", "sms", "retried", is_queued).await;
+        let start = sqlx::query_scalar("select first_request_at from entry where id = $1");
+        let start = start.bind(reference).fetch_one(&world.database.pool);
+        start.await.expect("readable")
+    };
+    let started = window_start(1).await;
+    assert!(started.is_some());
+
+    send(&world, &config, "fits", ANN).await;
+    let retry_now = "update entry set due_at = now() where phase = 'queued'";
+    execute(&world, retry_now).await;
+    assert_eq!(window_start(2).await, started);
     worker.stop().await;
 }

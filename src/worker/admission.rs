@@ -1,0 +1,120 @@
+//! The one path to a provider, for claims and replays: gate, limiter, circuit breaker, request and attribution.
+//!
+//! Call [`Gate::admit`], then [`Gate::send`] if it succeeded, and always [`Gate::refund_unused_budget`].
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt as _;
+
+use super::breakers::{BreakerPermit, provider_unavailable};
+use super::gate::Gate;
+use super::limiter::{Limiter, Permit, Reservation};
+use super::request::{AttemptResult, attempt};
+use crate::domain::breaker::Availability;
+use crate::domain::outcome::{NotSent, Outcome};
+use crate::ledger::claim::gate::BudgetState;
+use crate::provider::client::Client;
+use crate::provider::{Provider, Request};
+
+/// How often a message that waits for the limiter checks whether it may still be sent.
+const RECHECK_EVERY: Duration = Duration::from_millis(100);
+
+/// The permits for one request.
+pub(crate) struct Admission {
+    capacity: Permit,
+    breaker: BreakerPermit,
+}
+
+impl Gate<'_> {
+    /// Obtains the permits of the limiter, for which it waits until `deadline`, and of the circuit breaker. Either may
+    /// take time, so the gate follows each. After any further wait, call [`Gate::pass`] again.
+    pub async fn admit(
+        &mut self,
+        provider: &Provider,
+        limiter: &Arc<Limiter>,
+        reservation: Option<Reservation>,
+        deadline: Instant,
+    ) -> Result<Admission, Outcome> {
+        // A blocked message must use up neither the rate nor the only probe.
+        self.pass().await?;
+        let capacity = match limiter.unlimited() {
+            Some(capacity) => capacity,
+            // Boxed, so that only tasks that wait need the memory for it.
+            None => Box::pin(self.wait_for(provider, limiter, reservation, deadline)).await?,
+        };
+        let breaker = self.breakers.permit(provider, self.notification.id).await;
+        let breaker = breaker.ok_or_else(|| provider_unavailable(Duration::ZERO))?;
+        self.pass().await?;
+        Ok(Admission { capacity, breaker })
+    }
+
+    /// Makes the request, and reports its outcome to the limiter and the circuit breaker. Returns it redacted and
+    /// attributed.
+    ///
+    /// Not an `async fn`, whose future would hold the request twice.
+    pub fn send(
+        &mut self,
+        admission: Admission,
+        client: &Client,
+        provider: &Provider,
+        request: Request,
+    ) -> impl Future<Output = AttemptResult> {
+        attempt(client, provider, request, self.metrics).then(move |mut tried| async move {
+            admission.capacity.finish_send(&mut tried.outcome);
+            if let (
+                BudgetState::Charged(_),
+                Outcome::Accepted { already: false, .. } | Outcome::Unknown { .. },
+            ) = (self.snapshot.budget, &tried.outcome)
+            {
+                self.snapshot.budget = BudgetState::Spent;
+            }
+            let AttemptResult { outcome, unread } = tried.redacted(self.notification);
+            let breakers = self.breakers;
+            let recorded = breakers.record_request(self, provider, admission.breaker, outcome);
+            AttemptResult {
+                outcome: recorded.await,
+                unread,
+            }
+        })
+    }
+
+    /// Refunds the charge of this gate, unless its request has sent a message or may have.
+    pub async fn refund_unused_budget(&self) {
+        let (channel, budget) = (&self.channel.name, self.channel.limits.budget);
+        if let (Some(budget), BudgetState::Charged(charge)) = (budget, self.snapshot.budget) {
+            let refund = self
+                .ledger
+                .refund_budget(channel, budget, self.request_id(), charge);
+            if let Err(error) = Box::pin(refund).await {
+                tracing::warn!(%channel, %error, "cannot refund an unsent message to the budget");
+            }
+        }
+    }
+
+    /// Waits until the provider's limits allow the request, or until there is a reason not to make it.
+    async fn wait_for(
+        &mut self,
+        provider: &Provider,
+        limiter: &Arc<Limiter>,
+        reservation: Option<Reservation>,
+        deadline: Instant,
+    ) -> Result<Permit, Outcome> {
+        let mut permit = std::pin::pin!(limiter.redeem(reservation, self.channel.priority));
+        while self.breakers.availability(provider).0 != Availability::Unavailable {
+            if let Ok(permit) = tokio::time::timeout(RECHECK_EVERY, &mut permit).await {
+                self.pass().await?;
+                return Ok(permit);
+            }
+            self.check()?;
+            if self.stop.is_cancelled() || Instant::now() >= deadline {
+                return Err(Outcome::NotSent {
+                    cause: NotSent::LeaseTooShort,
+                    retry_after: None,
+                    text: "the provider's rate limit had no capacity for it".to_owned(),
+                });
+            }
+        }
+        Err(provider_unavailable(Duration::ZERO))
+    }
+}
