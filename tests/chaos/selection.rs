@@ -88,13 +88,16 @@ rounds! {
         beside_others("restore-alone", 1), &["workers said: the ledger has a gap"];
 }
 
-/// One feature round.
-async fn features(fault: Fault, part: usize) {
+/// What the operators of most feature rounds do.
+const ACTIONS: &[&str] = &["Request", "Paused", "OptedOut", "Rescheduled"];
+
+/// One feature round, whose journals must have the expected facts.
+async fn features(fault: Fault, part: usize, expected: &[&str]) {
     let _shared = SERVERS.read().await;
     let round = &Round::covering(fault, 1)[part];
     let tally = round.run().await;
     assert_eq!(tally.of("violations"), 0, "{tally}\nrepeat with: {round}");
-    for fact in ["Request", "Paused", "OptedOut", "Rescheduled"] {
+    for fact in expected {
         assert!(
             tally.of(&format!("journal: {fact}")) > 0,
             "no {fact}:\n{tally}"
@@ -104,17 +107,22 @@ async fn features(fault: Fault, part: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn combined_features_hold_when_workers_are_killed() {
-    features(Fault::Kill, 0).await;
+    features(Fault::Kill, 0, ACTIONS).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn combined_features_hold_in_a_rolling_restart() {
-    features(Fault::Rolling, 1).await;
+    features(Fault::Rolling, 1, ACTIONS).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn combined_features_hold_when_the_ledger_is_restored() {
-    features(Fault::Restore, 0).await;
+    features(Fault::Restore, 0, ACTIONS).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn evidence_and_limits_hold_when_workers_are_killed() {
+    features(Fault::Kill, 4, &["Hidden", "OptedIn", "Undelivered"]).await;
 }
 
 /// `scripts/chaos` runs these on servers of their own, beside the others.

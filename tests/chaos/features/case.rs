@@ -9,7 +9,7 @@ use chrono::{Timelike as _, Utc};
 use fastrand::Rng;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 
-use super::journal::Millis;
+use super::journal::{DAY, Millis};
 use crate::harness::{Channel, Gives};
 
 /// The levels of each factor. An empty name means that the feature is off.
@@ -22,19 +22,23 @@ const FACTORS: &[&[&str]] = &[
     &["", "same-text"],
     &["", "expiry"],
     &["", "rate"],
-    &["", "new-sender"],
-    &["", "provider-outage"],
+    &["", "new-sender", "new-scope"],
+    &["", "provider-outage", "no-credit"],
     &["", "pause-channel", "pause-provider"],
     &["", "cancel", "delete"],
     &["", "bulk-cancel"],
     &["", "bulk-resend", "bulk-close"],
-    &["", "opt-out", "category-opt-out"],
+    &["", "opt-out", "category-opt-out", "stop-start"],
     &["", "forget"],
     &["", "reschedule"],
-    &["", "per-recipient", "budget"],
+    &["", "per-recipient"],
+    &["", "budget", "daily-budget"],
     &["", "attachments", "regions"],
     &["", "keep-content"],
     &["", "send-window"],
+    &["", "reconcile", "reconcile-every"],
+    &["", "resend-failures"],
+    &["", "blind-log", "late-log", "forgetful-log"],
 ];
 
 /// Combinations of more than two levels that have had bugs.
@@ -73,11 +77,44 @@ pub const REGRESSIONS: [&[&str]; 7] = [
     ],
 ];
 
+/// More of those, about evidence from logs and about limits.
+pub const EVIDENCE_REGRESSIONS: [&[&str]; 8] = [
+    &["at-most-once", "receipts", "new-scope", "resend-failures"],
+    &[
+        "at-most-once",
+        "log",
+        "new-scope",
+        "reconcile-every",
+        "stop-start",
+    ],
+    &["at-most-once", "log", "blind-log", "keep-content"],
+    &["at-most-once", "log", "late-log", "forget"],
+    &["at-least-once", "log", "forgetful-log", "budget"],
+    &[
+        "at-most-once",
+        "fuzzy-log",
+        "outbox",
+        "reconcile",
+        "resend-failures",
+    ],
+    &[
+        "at-least-once",
+        "replay",
+        "http",
+        "no-credit",
+        "daily-budget",
+    ],
+    &["at-least-once", "http", "per-recipient", "provider-outage"],
+];
+
 /// Shorter than a pause, so that a timeout which runs during the pause is noticed.
 pub const GAP_TIMEOUT: Millis = 5000;
 
 /// One less than each recipient is sent.
 pub const PER_RECIPIENT: usize = 3;
+
+/// The provider that receives STOP and START. No channel sends through it.
+pub const INBOUND: &str = "inbound";
 
 /// User and password of the receipts listener.
 pub const RECEIPTS_LOGIN: &str = "feature-rounds";
@@ -88,6 +125,16 @@ pub static ZONES: LazyLock<[String; 2]> = LazyLock::new(|| {
     // These names have the opposite sign of their offset.
     [hour, (hour + 12) % 24].map(|hour| format!("Etc/GMT{:+}", hour - 12))
 });
+
+/// The configurations of a round, in the order in which workers get them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Deployment {
+    First,
+    /// With a new sender or scope.
+    Changed,
+    /// Also with a daily budget that suffices.
+    Funded,
+}
 
 /// Two factors with one level each, by index.
 type Pair = [(usize, usize); 2];
@@ -120,13 +167,45 @@ impl Case {
         self.has("latest") || self.has("strict")
     }
 
-    /// Regions need an SMS channel, and the provider with receipts sends only email.
+    /// Regions and STOP need an SMS channel. Attachments and the provider with receipts need email.
     pub fn is_sms(&self) -> bool {
-        self.has("regions") && !self.has("receipts")
+        (self.has("regions") || self.has("stop-start"))
+            && !self.has("receipts")
+            && !self.has("attachments")
     }
 
-    /// The channel's configuration. Replacement workers get the `redeployed` one.
-    pub fn channel(&self, name: &str, providers: [SocketAddr; 2], redeployed: bool) -> Channel {
+    pub fn has_regions(&self) -> bool {
+        self.has("regions") && self.is_sms()
+    }
+
+    /// Whether the log shows every record from `settle` until `retention`.
+    pub fn has_honest_log(&self) -> bool {
+        !(self.has("blind-log") || self.has("late-log") || self.has("forgetful-log"))
+    }
+
+    /// Whether every worker can find every record.
+    pub fn has_complete_log(&self) -> bool {
+        self.has_honest_log() && !self.has("new-scope")
+    }
+
+    /// The longer one lets later messages become controls, and new workers meet the requests of old ones.
+    pub fn settle(&self) -> Millis {
+        if self.has_complete_log() { 1000 } else { 3000 }
+    }
+
+    /// The number of messages and their period. The daily one covers half of the workload.
+    pub fn budget(&self) -> Option<(usize, Millis)> {
+        let budgets = [("budget", (6, 2000)), ("daily-budget", (12, DAY))];
+        let found = budgets.into_iter().find(|(level, _)| self.has(level));
+        found.map(|(_, budget)| budget)
+    }
+
+    pub fn channel(
+        &self,
+        name: &str,
+        providers: [SocketAddr; 2],
+        deployment: Deployment,
+    ) -> Channel {
         let policy = if self.has("at-most-once") {
             AtMostOnce
         } else {
@@ -143,22 +222,32 @@ impl Case {
             .times("6s", "14s")
             .max_sends(100)
             .through(providers[0])
-            .field("from", "{{ from }}")
-            .line("resolve_within = \"1d\"");
+            .field("from", "{{ from }}");
+        // Lookups that prove nothing must leave the decision to the policy within the round.
+        let resolve_within = if self.has_complete_log() { "1d" } else { "8s" };
+        channel = channel.line(&format!("resolve_within = \"{resolve_within}\""));
+        channel.settle = format!("{}ms", self.settle());
         channel.window = "1d".into();
         channel.retention = "1d".into();
-        let sender = if redeployed && self.has("new-sender") {
-            "new"
-        } else {
-            "old"
-        };
-        if self.is_sms() {
-            channel = channel.line(&format!(
-                "from = \"{sender}\"\nmax_segments = 1\nregions = [\"DE\", \"GB\"]"
-            ));
+        let [sender, stream] = ["new-sender", "new-scope"].map(|level| {
+            let is_new = self.has(level) && deployment != Deployment::First;
+            if is_new { "new" } else { "old" }
+        });
+        channel.stream = Some(stream);
+        if let Some((mut limit, period)) = self.budget() {
+            if period == DAY && deployment == Deployment::Funded {
+                limit = 1000;
+            }
+            channel = channel.line(&format!("budget = \"{limit}/{}s\"", period / 1000));
+        }
+        if self.has_regions() {
+            channel = channel.line("regions = [\"DE\", \"GB\"]");
             if self.has("two-providers") {
                 channel.more_of_first_provider = "regions = \"DE\"".into();
             }
+        }
+        if self.is_sms() {
+            channel = channel.line(&format!("from = \"{sender}\"\nmax_segments = 1"));
         } else {
             channel.kind = "email";
             channel = channel.line(&format!("from = \"{sender}@example.com\""));
@@ -179,7 +268,6 @@ impl Case {
                 "per-recipient",
                 &format!("per_recipient = \"{PER_RECIPIENT}/d\""),
             ),
-            ("budget", "budget = \"6/2s\""),
             ("category-opt-out", "category = \"news\""),
             ("attachments", "max_attachments = \"1MB\""),
             ("keep-content", "keep_content = \"0s\""),
@@ -198,16 +286,20 @@ impl Case {
         }
         if self.has("fuzzy-log") {
             channel.more_of_lookup = "text = \"$.request.text\"".into();
+            channel.more_of_listing = channel.more_of_lookup.clone();
         }
         if self.has("rate") {
-            channel.more_of_provider = "rate = \"3/s\"".into();
+            channel.more_of_provider = "rate = \"3/s\"\n".into();
+        }
+        if self.has("reconcile-every") {
+            channel.more_of_provider += "reconcile_every = \"2s\"\nreconcile_window = \"1h\"";
         }
         if self.has("receipts") {
             channel.service = Some(format!(
                 "kind = \"postmark\"\nserver_token = \"token\"\nrequest_timeout = \"6s\"\n\
-                 settle = \"1s\"\ntest_url = \"http://{{address}}\"\n{}\n\
+                 settle = \"{}\"\nmessage_stream = \"{stream}\"\ntest_url = \"http://{{address}}\"\n{}\n\
                  receipts = {{ user = \"{RECEIPTS_LOGIN}\", password = \"{RECEIPTS_LOGIN}\" }}",
-                channel.more_of_provider
+                channel.settle, channel.more_of_provider
             ));
         }
         channel
@@ -243,11 +335,15 @@ fn all_pairs() -> BTreeSet<Pair> {
 /// Cases in which every two levels of different factors occur together at least once.
 ///
 /// Greedy: each case starts from an uncovered pair, then each other factor takes the level that
-/// covers the most new pairs.
+/// covers the most new pairs. Pairs of factors with many levels need the most cases, and so weigh more.
 pub fn covering_array(rng: &mut Rng) -> Vec<Case> {
     let mut uncovered = all_pairs();
     let mut cases = Vec::new();
-    while let Some(&pair) = rng.choice(&uncovered) {
+    let weight = |[a, b]: Pair| FACTORS[a.0].len() * FACTORS[b.0].len();
+    while let Some(&pair) = uncovered
+        .iter()
+        .max_by_key(|pair| (weight(**pair), rng.u32(..)))
+    {
         let mut case = Case(
             FACTORS
                 .iter()
@@ -266,7 +362,7 @@ pub fn covering_array(rng: &mut Rng) -> Vec<Case> {
                 let new = case
                     .pairs_of(factor)
                     .filter(|pair| uncovered.contains(pair));
-                (new.count(), rng.u32(..))
+                (new.map(weight).sum::<usize>(), rng.u32(..))
             });
             case.0[factor] = best.expect("a factor has levels");
         }

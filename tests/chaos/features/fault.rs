@@ -89,7 +89,11 @@ impl Fault {
             Self::Restore | Self::RestoreAlone => {
                 self.restore(stage, fleet, &mut rng).await;
                 // Commands get a moment to meet lost rows before the application submits them again.
-                clock.sleep_until(clock.now() + 1500).await;
+                let reconciled = stage.workloads.iter().filter(|of| of.case.has("reconcile"));
+                tokio::join!(
+                    clock.sleep_until(clock.now() + 1500),
+                    join_all(reconciled.map(|workload| stage.reconcile(workload)))
+                );
                 stage.fault_over.cancel();
                 join_all(
                     stage

@@ -10,6 +10,8 @@ use nuncio::domain::phase::Phase;
 /// Milliseconds; as a point in time, since the round started.
 pub type Millis = i64;
 
+pub const DAY: Millis = 86_400_000;
+
 /// Something that happened to one notification, or to all of the channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
@@ -24,12 +26,21 @@ pub enum Fact {
         provider: usize,
         generation: u32,
         sent: bool,
+        is_new_scope: bool,
     },
+    /// The provider will report the latest copy as undelivered.
+    Undelivered,
+    /// A lookup by reference, in the right scope, did not show a copy that the log should have shown.
+    Hidden,
+    /// A reconciliation reported a discrepancy of this kind about it.
+    Discrepancy(String),
+    /// nuncio reported a log of the channel as unreliable.
+    LogDistrusted,
     /// A request had another text than the one submitted.
     WrongContent,
     /// An event or a response stated this phase.
     Reported(Phase),
-    /// The operator is about to run a command that may end it in this phase.
+    /// A command or a response is about to come that may end it in this phase.
     MayEnd(Phase),
     /// A command reported it as stopped.
     Stopped,
@@ -37,8 +48,20 @@ pub enum Fact {
     CampaignStopped,
     /// Its recipient's opt-out was acknowledged.
     OptedOut,
-    /// The operator is about to resend it.
+    /// Its recipient is about to opt in again.
+    OptingIn,
+    /// That was acknowledged.
+    OptedIn,
+    /// The operator is about to resend it while it is in doubt.
     Resending,
+    /// The operator is about to resend it because it has failed or was not delivered.
+    Reopening,
+    /// That command has ended, with or without an effect.
+    Reopened,
+    /// It was final when its recipient's erasure began, and that was acknowledged.
+    Forgotten,
+    /// Workers are about to start with a daily budget that suffices.
+    BudgetRaised,
     /// A pause of one provider, or of the channel, was acknowledged.
     Paused { provider: Option<usize> },
     /// The operator is about to end the pause.
@@ -119,6 +142,7 @@ impl Journal {
 }
 
 /// The facts about one message, oldest first.
+#[derive(Default)]
 pub struct Timeline(pub Vec<(Millis, Fact)>);
 
 impl Timeline {
@@ -142,6 +166,15 @@ impl Timeline {
         self.times(|fact| matches!(fact, Fact::Request { sent: true, .. }))
     }
 
+    pub fn restores(&self) -> Vec<Millis> {
+        self.times(|fact| matches!(fact, Fact::Restored { .. }))
+    }
+
+    /// When a fact first occurred; `Millis::MAX` if it did not.
+    pub fn first_or_never(&self, fact: &Fact) -> Millis {
+        self.first(fact).unwrap_or(Millis::MAX)
+    }
+
     /// When a restore lost what was written to the ledger at `written`; `Millis::MAX` if none did.
     pub fn lost_at(&self, written: Millis) -> Millis {
         let restores =
@@ -154,8 +187,8 @@ impl Timeline {
 
     /// When the pause that was acknowledged at `paused` may have ended.
     pub fn pause_end(&self, paused: Millis) -> Millis {
-        let resumed = self.first(&Fact::Resuming).unwrap_or(Millis::MAX);
-        resumed.min(self.lost_at(paused))
+        self.first_or_never(&Fact::Resuming)
+            .min(self.lost_at(paused))
     }
 
     /// The length of a period without its stalls.

@@ -1,50 +1,24 @@
 //! The guarantees, as pure functions of the journal and of what nuncio reports at the end.
 
+mod controls;
+mod limits;
+
 use nuncio::domain::phase::Phase;
 
-use super::case::{Case, GAP_TIMEOUT, PER_RECIPIENT};
-use super::journal::{Fact, Millis, Timeline};
+use super::case::{Case, GAP_TIMEOUT};
+use super::journal::{Fact, Millis};
+use super::outcome::Outcome;
 use super::workload::Message;
 
 /// How long after an opt-out, a pause or the like a request may still start.
 pub const GRACE: Millis = 3000;
 
-/// One notification at the end of a round.
-pub struct Outcome {
-    pub message: Message,
-    pub timeline: Timeline,
-    /// `None` if the ledger has no row.
-    pub phase: Option<Phase>,
-    pub possible_duplicates: i32,
-    pub is_on_stuck_list: bool,
-}
-
-impl Outcome {
-    fn resends(&self) -> usize {
-        self.timeline.times(|fact| *fact == Fact::Resending).len()
-    }
-
-    /// The copies beyond the first that are accounted for.
-    fn allowed_duplicates(&self, case: &Case) -> usize {
-        if case.has("at-most-once") {
-            return self.resends();
-        }
-        let lost = self.timeline.0.iter().map(|(_, fact)| {
-            if let Fact::LostCount(count) = fact {
-                *count
-            } else {
-                0
-            }
-        });
-        let counted = self.possible_duplicates + lost.sum::<i32>();
-        self.resends() + usize::try_from(counted).expect("not negative")
-    }
-}
-
 /// Judges one notification among all of its channel.
 #[derive(Clone, Copy)]
 pub struct Judge<'a> {
     pub case: &'a Case,
+    /// When the round started, in Unix time.
+    pub start: Millis,
     pub all: &'a [Outcome],
     pub own: &'a Outcome,
 }
@@ -53,20 +27,26 @@ impl<'a> Judge<'a> {
     pub fn violations(self) -> Vec<&'static str> {
         let Outcome {
             timeline,
-            phase,
+            row,
             message,
-            ..
         } = self.own;
-        let copies = timeline.copies();
+        let phase = row.phase;
+        if message.is_for_tomorrow() {
+            let is_early = phase == Some(Phase::Sent) || !timeline.requests(None).is_empty();
+            return Vec::from_iter(is_early.then_some("sent a day early"));
+        }
+        let copies = self.known_copies();
         let is_early = |send_at| timeline.requests(None).iter().any(|at| *at < send_at);
         let is_late = |expiry| self.has_late_request(None, expiry, Millis::MAX);
         let checks = [
             (
-                copies.len() > 1 + self.own.allowed_duplicates(self.case),
+                copies.len() > 1 + self.allowed_duplicates(),
                 "uncounted duplicate",
             ),
             (self.repeats_text(), "same text sent twice"),
             (self.exceeds_quota(), "over per_recipient"),
+            (self.exceeds_budget(), "over budget"),
+            (!row.traces.is_empty(), "erased, but still in the ledger"),
             (
                 message.is_at_night && !timeline.requests(None).is_empty(),
                 "request outside send_window",
@@ -90,7 +70,7 @@ impl<'a> Judge<'a> {
                 "phase says not sent",
             ),
             (
-                *phase == Some(Phase::Sent) && !self.has_arrived(),
+                phase == Some(Phase::Sent) && !self.has_arrived(),
                 "phase says sent",
             ),
             (
@@ -119,28 +99,51 @@ impl<'a> Judge<'a> {
         let timeline = &self.own.timeline;
         let lost = timeline.lost_at(at);
         let requests = timeline.requests(None);
+        // A cancel does not concern a row that has failed, and the operator may resend that.
+        let reopening = timeline.first_or_never(&Fact::Reopening);
+        let is_restored = !timeline.restores().is_empty();
         Some(match fact {
             Fact::WrongContent => (true, "wrong content"),
-            Fact::Reported(phase) => (
-                phase.certainly_not_sent() && timeline.copies().iter().any(|copy| *copy < lost),
-                "event or response says not sent",
+            Fact::Reported(phase) => {
+                let end = if *phase == Phase::Failed {
+                    lost.min(reopening)
+                } else {
+                    lost
+                };
+                (
+                    phase.certainly_not_sent()
+                        && self.known_copies().iter().any(|copy| *copy < end),
+                    "event or response says not sent",
+                )
+            }
+            Fact::Discrepancy(_) => (
+                self.case.has_complete_log() && !is_restored,
+                "false discrepancy",
+            ),
+            Fact::LogDistrusted => (
+                self.case.has_honest_log(),
+                "honest log reported as unreliable",
+            ),
+            Fact::Forgotten => (
+                !self.own.row.is_erased && !is_restored && reopening == Millis::MAX,
+                "not erased by forget",
             ),
             Fact::Stopped => (
                 requests
                     .iter()
-                    .any(|request| (at + 1..lost).contains(request)),
+                    .any(|request| (at + 1..lost.min(reopening)).contains(request)),
                 "request after cancel",
             ),
             Fact::CampaignStopped => {
                 // A cancel cannot find a message that a restore has lost.
                 let is_known = timeline.first(&Fact::RowLost).is_none_or(|lost| lost > at);
                 (
-                    is_known && self.has_late_request(None, at, lost),
+                    is_known && self.has_late_request(None, at, lost.min(reopening)),
                     "request after bulk cancel",
                 )
             }
             Fact::OptedOut => (
-                self.has_late_request(None, at, lost),
+                self.has_late_request(None, at, lost.min(timeline.first_or_never(&Fact::OptingIn))),
                 "request after opt-out",
             ),
             Fact::Paused { provider } => (
@@ -150,8 +153,8 @@ impl<'a> Judge<'a> {
             Fact::Rescheduled { to } => {
                 let is_in_time = timeline.running_time(at..self.own.message.send_at?) > GRACE;
                 // It may have waited in the queue until after the backup.
-                let restored = timeline.times(|fact| matches!(fact, Fact::Restored { .. }));
-                let end = restored
+                let end = timeline
+                    .restores()
                     .into_iter()
                     .filter(|restored| *restored > at)
                     .fold(*to, Millis::min);
@@ -164,13 +167,57 @@ impl<'a> Judge<'a> {
             | Fact::Submitted
             | Fact::Request { .. }
             | Fact::MayEnd(_)
+            | Fact::Undelivered
+            | Fact::Hidden
+            | Fact::OptingIn
+            | Fact::OptedIn
             | Fact::Resending
+            | Fact::Reopening
+            | Fact::Reopened
+            | Fact::BudgetRaised
             | Fact::Resuming
             | Fact::Stalled { .. }
             | Fact::Restored { .. }
             | Fact::RowLost
             | Fact::LostCount(_) => return None,
         })
+    }
+
+    /// The copies that nuncio must account for: not one that was undelivered and resent, that was sent by a resend which
+    /// a restore has lost, or that a log has hidden in a way that nothing could reveal.
+    fn known_copies(self) -> Vec<Millis> {
+        let timeline = &self.own.timeline;
+        let reopening = timeline.first_or_never(&Fact::Reopening);
+        let reopened = timeline.times(|fact| *fact == Fact::Reopened).into_iter();
+        let lost = reopened
+            .map(|at| timeline.lost_at(at))
+            .min()
+            .filter(|at| *at != Millis::MAX);
+        // Only a first request is undelivered.
+        let is_replaced = timeline.first(&Fact::Undelivered).is_some() && reopening != Millis::MAX;
+        let copies = timeline.copies().into_iter().skip(is_replaced.into());
+        copies
+            .filter(|copy| !lost.is_some_and(|lost| (reopening..lost).contains(copy)))
+            .filter(|copy| !self.is_undetectable(*copy))
+            .collect()
+    }
+
+    /// The copies beyond the first that are accounted for.
+    fn allowed_duplicates(self) -> usize {
+        let Outcome { timeline, row, .. } = self.own;
+        let resends = timeline.times(|fact| *fact == Fact::Resending).len();
+        if self.case.has("at-most-once") {
+            return resends;
+        }
+        let lost = timeline.0.iter().map(|(_, fact)| {
+            if let Fact::LostCount(count) = fact {
+                *count
+            } else {
+                0
+            }
+        });
+        let counted = row.possible_duplicates + lost.sum::<i32>();
+        resends + usize::try_from(counted).expect("not negative")
     }
 
     fn has_late_request(self, provider: Option<usize>, since: Millis, until: Millis) -> bool {
@@ -180,9 +227,10 @@ impl<'a> Judge<'a> {
     }
 
     fn stream(self) -> impl Iterator<Item = &'a Outcome> {
-        self.all
-            .iter()
-            .filter(move |other| other.message.recipient == self.own.message.recipient)
+        self.all.iter().filter(move |other| {
+            other.message.recipient == self.own.message.recipient
+                && !other.message.is_for_tomorrow()
+        })
     }
 
     fn newer(self) -> impl Iterator<Item = &'a Outcome> {
@@ -199,51 +247,32 @@ impl<'a> Judge<'a> {
         twin.filter(|_| self.case.has("same-text"))
     }
 
-    /// A log by recipient cannot tell apart two messages with the same text.
+    /// A log by recipient cannot tell apart two messages with the same text. An undelivered copy says nothing about its
+    /// resend, unless a restore has lost that.
     fn has_arrived(self) -> bool {
         let own = &self.own.message;
         let counts = |other: &Message| {
             other.seq == own.seq || self.case.has("fuzzy-log") && other.text == own.text
         };
-        self.stream()
-            .any(|other| counts(&other.message) && !other.timeline.copies().is_empty())
+        let timeline = &self.own.timeline;
+        let reopening = timeline.first_or_never(&Fact::Reopening);
+        let is_resent = timeline.first(&Fact::Undelivered).is_some()
+            && timeline.restores().is_empty()
+            && timeline.requests(None).iter().any(|at| *at > reopening);
+        let copies = self.stream().filter(|other| counts(&other.message));
+        copies
+            .map(|other| other.timeline.copies().len())
+            .sum::<usize>()
+            > is_resent.into()
     }
 
     fn repeats_text(self) -> bool {
         self.twin().is_some_and(|twin| {
-            let [own, other] = [self.own, twin].map(|outcome| outcome.timeline.copies());
-            let allowed =
-                1 + self.own.allowed_duplicates(self.case) + twin.allowed_duplicates(self.case);
+            let twin = Self { own: twin, ..self };
+            let [own, other] = [self, twin].map(Self::known_copies);
+            let allowed = 1 + self.allowed_duplicates() + twin.allowed_duplicates();
             !other.is_empty() && own.last() >= other.last() && own.len() + other.len() > allowed
         })
-    }
-
-    /// A restore resets the counter.
-    fn exceeds_quota(self) -> bool {
-        let restores = self
-            .own
-            .timeline
-            .times(|fact| matches!(fact, Fact::Restored { .. }));
-        let arrived = self
-            .stream()
-            .filter(|one| !one.timeline.copies().is_empty());
-        self.case.has("per-recipient") && restores.is_empty() && arrived.count() > PER_RECIPIENT
-    }
-
-    /// Whether enough others to its recipient have passed the gate. One that is stopped later made no request.
-    fn may_be_over_quota(self) -> bool {
-        let others = self
-            .stream()
-            .filter(|other| other.message.seq != self.own.message.seq);
-        let passed = others.filter(|other| {
-            other.phase != Some(Phase::Suppressed)
-                || !other.timeline.requests(None).is_empty()
-                || other
-                    .timeline
-                    .first(&Fact::MayEnd(Phase::Suppressed))
-                    .is_some()
-        });
-        self.case.has("per-recipient") && passed.count() >= PER_RECIPIENT
     }
 
     fn is_out_of_order(self) -> bool {
@@ -264,11 +293,11 @@ impl<'a> Judge<'a> {
     fn has_valid_end(self) -> bool {
         // Two messages with the same text must not stop each other.
         let twin_counts = self.twin().is_some_and(|twin| {
-            let is_stopped = twin.phase == Some(Phase::Unconfirmed)
+            let is_stopped = twin.row.phase == Some(Phase::Unconfirmed)
                 && Self { own: twin, ..self }.may_end_as(Phase::Unconfirmed);
-            !twin.timeline.copies().is_empty() || twin.is_on_stuck_list || is_stopped
+            !twin.timeline.copies().is_empty() || twin.row.is_on_stuck_list || is_stopped
         });
-        self.own.phase.is_some_and(|phase| {
+        self.own.row.phase.is_some_and(|phase| {
             self.may_end_as(phase)
                 || twin_counts && matches!(phase, Phase::Suppressed | Phase::Unconfirmed)
         })
@@ -278,15 +307,17 @@ impl<'a> Judge<'a> {
         let is_requested = self.own.timeline.first(&Fact::MayEnd(phase)).is_some();
         match phase {
             Phase::Sent => true,
-            Phase::Parked => self.own.is_on_stuck_list,
-            // The providers refuse nothing for good, and `max_sends` is out of reach.
-            Phase::Queued | Phase::Sending | Phase::Failed => false,
+            Phase::Parked => self.own.row.is_on_stuck_list,
+            Phase::Queued | Phase::Sending => false,
             Phase::Expired => self.own.message.expires_at.is_some(),
             Phase::Superseded => self.may_be_superseded(),
             Phase::Suppressed => {
-                is_requested || self.own.message.is_outside_regions || self.may_be_over_quota()
+                is_requested && !self.has_opted_in()
+                    || self.own.message.is_outside_regions
+                    || self.may_be_over_quota()
             }
-            Phase::Cancelled => is_requested,
+            // `max_sends` is out of reach.
+            Phase::Cancelled | Phase::Failed => is_requested,
             Phase::Unconfirmed => {
                 is_requested
                     || Phase::ALL
@@ -294,6 +325,14 @@ impl<'a> Judge<'a> {
                         .any(|phase| phase.certainly_not_sent() && self.may_end_as(phase))
             }
         }
+    }
+
+    /// Whether it was first submitted after its recipient had opted in again.
+    fn has_opted_in(self) -> bool {
+        let timeline = &self.own.timeline;
+        timeline.first(&Fact::OptedIn).is_some_and(|at| {
+            timeline.first(&Fact::Submitting) > Some(at) && timeline.lost_at(at) == Millis::MAX
+        })
     }
 
     /// With strict ordering, only a message that was missing or parked is skipped.

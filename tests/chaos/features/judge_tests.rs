@@ -1,39 +1,60 @@
 //! The judge reports each violation, and accepts each documented exception.
 
-use nuncio::domain::phase::Phase::{self, Cancelled, Parked, Sent, Superseded, Unconfirmed};
+use nuncio::domain::phase::Phase::{
+    self, Cancelled, Failed, Parked, Sent, Superseded, Suppressed, Unconfirmed,
+};
 
 use super::case::Case;
-use super::journal::{Fact, Millis, Timeline};
-use super::judge::{Judge, Outcome};
+use super::journal::{DAY, Fact, Millis, Timeline};
+use super::judge::Judge;
+use super::outcome::{Outcome, RowState};
 use super::workload::Message;
 
-const COPY: Fact = Fact::Request {
-    provider: 0,
-    generation: 1,
-    sent: true,
-};
+const COPY: Fact = request(true, false);
+const NO_COPY: Fact = request(false, false);
 const PAUSED: Fact = Fact::Paused { provider: None };
 
-/// The violations in one stream of messages with the same text.
-fn judge(levels: &[&str], stream: &[(Phase, &[(Millis, Fact)])]) -> String {
-    let outcomes = stream
-        .iter()
-        .enumerate()
-        .map(|(seq, (phase, facts))| Outcome {
-            message: Message {
-                seq,
-                ..Message::default()
-            },
-            timeline: Timeline([facts, &[(9000, Fact::Reported(*phase))][..]].concat()),
-            phase: Some(*phase),
-            possible_duplicates: 0,
-            is_on_stuck_list: false,
-        });
-    let (case, all) = (&Case::with(levels), &outcomes.collect::<Vec<_>>());
-    let found = all
-        .iter()
-        .flat_map(|own| Judge { case, all, own }.violations());
+const fn request(sent: bool, is_new_scope: bool) -> Fact {
+    Fact::Request {
+        provider: 0,
+        generation: 1,
+        sent,
+        is_new_scope,
+    }
+}
+
+fn outcome(phase: Phase, facts: &[(Millis, Fact)]) -> Outcome {
+    Outcome {
+        message: Message::default(),
+        timeline: Timeline([facts, &[(9000, Fact::Reported(phase))][..]].concat()),
+        row: RowState {
+            phase: Some(phase),
+            ..RowState::default()
+        },
+    }
+}
+
+/// The violations in one stream of messages with the same text, in a round that starts at midnight.
+fn judge_outcomes(levels: &[&str], mut stream: Vec<Outcome>) -> String {
+    for (seq, outcome) in stream.iter_mut().enumerate() {
+        outcome.message.seq = seq;
+    }
+    let (case, all) = (&Case::with(levels), &stream);
+    let found = all.iter().flat_map(|own| {
+        Judge {
+            case,
+            start: 0,
+            all,
+            own,
+        }
+        .violations()
+    });
     found.collect::<Vec<_>>().join(", ")
+}
+
+fn judge(levels: &[&str], stream: &[(Phase, &[(Millis, Fact)])]) -> String {
+    let outcomes = stream.iter().map(|(phase, facts)| outcome(*phase, facts));
+    judge_outcomes(levels, outcomes.collect())
 }
 
 fn judge_sent(facts: &[(Millis, Fact)]) -> String {
@@ -58,7 +79,7 @@ fn a_second_copy_needs_a_count_or_a_resend() {
 #[test]
 fn one_message_more_than_per_recipient_allows_must_be_suppressed() {
     let sent = (Sent, &[(0, COPY)][..]);
-    let suppressed = (Phase::Suppressed, &[][..]);
+    let suppressed = (Suppressed, &[][..]);
     let judge = |stream: &[_]| judge(&["per-recipient"], stream);
     assert_eq!(judge(&[sent, sent, sent, suppressed]), "");
     assert!(judge(&[sent; 4]).starts_with("over per_recipient"));
@@ -145,5 +166,164 @@ fn only_a_strict_at_least_once_stream_is_sent_again_from_where_a_restore_left_it
             judge(&levels, &[(Sent, &older), (Sent, &[(10, COPY)])]),
             expected
         );
+    }
+}
+
+#[test]
+fn per_recipient_suppresses_only_for_messages_that_may_have_been_sent() {
+    for (was_in_doubt, expected) in [(true, ""), (false, "dropped without a rule")] {
+        let mut rejected = outcome(Cancelled, &[(0, NO_COPY), (1, Fact::MayEnd(Cancelled))]);
+        rejected.row.was_in_doubt = was_in_doubt;
+        let sent = || outcome(Sent, &[(0, COPY)]);
+        let stream = vec![sent(), sent(), rejected, outcome(Suppressed, &[])];
+        assert_eq!(judge_outcomes(&["per-recipient"], stream), expected);
+    }
+    let (sent, sent_later) = ((Sent, &[(0, COPY)][..]), (Sent, &[(9500, COPY)][..]));
+    assert_eq!(
+        judge(
+            &["per-recipient"],
+            &[sent, sent, sent_later, (Suppressed, &[])]
+        ),
+        "dropped without a rule"
+    );
+}
+
+#[test]
+fn a_copy_beyond_the_budget_needs_a_new_period_a_higher_budget_or_a_restore() {
+    let early = (Sent, &[(0, COPY)][..]);
+    for (level, limit, late, expected) in [
+        ("budget", 6, &[(1999, COPY)][..], "over budget"),
+        ("budget", 6, &[(2000, COPY)], ""),
+        (
+            "budget",
+            6,
+            &[(1, Fact::BudgetRaised), (2, COPY)],
+            "over budget",
+        ),
+        ("daily-budget", 12, &[(8000, COPY)], "over budget"),
+        (
+            "daily-budget",
+            12,
+            &[(1, Fact::BudgetRaised), (2, COPY)],
+            "",
+        ),
+        (
+            "daily-budget",
+            12,
+            &[(1, Fact::Restored { backup: 0 }), (2, COPY)],
+            "",
+        ),
+    ] {
+        let stream = [vec![early; limit], vec![(Sent, late)]].concat();
+        assert_eq!(judge(&[level], &stream), expected, "{level} {late:?}");
+    }
+}
+
+#[test]
+fn forget_must_erase_a_final_row_and_erasure_must_leave_no_trace() {
+    for (is_erased, traces, expected) in [
+        (true, vec![], ""),
+        (false, vec![], "not erased by forget"),
+        (
+            true,
+            vec!["history".to_owned()],
+            "erased, but still in the ledger",
+        ),
+    ] {
+        let mut forgotten = outcome(Sent, &[(0, COPY), (1, Fact::Forgotten)]);
+        (forgotten.row.is_erased, forgotten.row.traces) = (is_erased, traces);
+        assert_eq!(judge_outcomes(&[], vec![forgotten]), expected);
+    }
+}
+
+#[test]
+fn start_ends_an_opt_out_in_both_directions() {
+    let consent = [
+        (0, Fact::MayEnd(Suppressed)),
+        (1, Fact::OptedOut),
+        (5000, Fact::OptingIn),
+        (5001, Fact::OptedIn),
+    ];
+    for (phase, next, expected) in [
+        (Sent, (6000, COPY), ""),
+        (Sent, (4000, COPY), "request after opt-out"),
+        (Suppressed, (4000, Fact::Submitting), ""),
+        (
+            Suppressed,
+            (6000, Fact::Submitting),
+            "dropped without a rule",
+        ),
+    ] {
+        let facts = [&consent[..], &[next]].concat();
+        assert_eq!(judge(&[], &[(phase, &facts)]), expected);
+    }
+}
+
+#[test]
+fn a_resend_of_a_failure_allows_one_copy_and_is_not_proved_by_the_old_one() {
+    let failed = [
+        (0, NO_COPY),
+        (0, Fact::MayEnd(Failed)),
+        (1, Fact::Reported(Failed)),
+    ];
+    let undelivered = [(0, COPY), (0, Fact::Undelivered), (1, Fact::Reported(Sent))];
+    for before in [failed, undelivered] {
+        for (after, expected) in [
+            (&[(3, COPY)][..], ""),
+            (&[(3, COPY), (4, COPY)], "uncounted duplicate"),
+            (&[(3, NO_COPY)], "phase says sent"),
+        ] {
+            let facts = [&before[..], &[(2, Fact::Reopening)], after].concat();
+            assert_eq!(judge_sent(&facts), expected, "{facts:?}");
+        }
+    }
+    assert_eq!(judge(&[], &[(Failed, &[])]), "dropped without a rule");
+}
+
+#[test]
+fn a_hidden_copy_is_excused_only_without_a_control_that_would_reveal_the_log() {
+    let duplicate = "uncounted duplicate";
+    let (before, after, too_late) = (0, 3000, 6000);
+    for (level, at, is_new_scope, expected) in [
+        ("blind-log", before, false, duplicate),
+        ("blind-log", after, false, duplicate),
+        ("blind-log", too_late, false, ""),
+        ("blind-log", before, true, ""),
+        ("late-log", before, false, ""),
+        ("late-log", after, false, duplicate),
+        ("forgetful-log", before, false, duplicate),
+        ("forgetful-log", after, false, ""),
+    ] {
+        let mut control = outcome(Sent, &[(at, request(true, is_new_scope))]);
+        control.row.accepted = Some(at..at + 10);
+        let own = [
+            (1000, Fact::Submitting),
+            (1000, COPY),
+            (5000, Fact::Hidden),
+            (7000, COPY),
+        ];
+        let stream = vec![control, outcome(Sent, &own)];
+        assert_eq!(judge_outcomes(&[level], stream), expected, "{level} {at}");
+    }
+}
+
+#[test]
+fn only_a_log_that_misbehaves_may_be_blamed() {
+    for (fact, rule) in [
+        (Fact::LogDistrusted, "honest log reported as unreliable"),
+        (Fact::Discrepancy("missing".into()), "false discrepancy"),
+    ] {
+        let facts = [(0, COPY), (1, fact)];
+        assert_eq!(judge(&[], &[(Sent, &facts)]), rule);
+        assert_eq!(judge(&["blind-log"], &[(Sent, &facts)]), "");
+    }
+}
+
+#[test]
+fn a_message_for_tomorrow_is_not_settled_today() {
+    for (phase, expected) in [(Phase::Queued, ""), (Sent, "sent a day early")] {
+        let mut reminder = outcome(phase, &[]);
+        reminder.message.send_at = Some(DAY);
+        assert_eq!(judge_outcomes(&[], vec![reminder]), expected);
     }
 }

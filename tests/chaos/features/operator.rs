@@ -1,25 +1,27 @@
 //! The actions of a case. Each journals its intent first, and nuncio's acknowledgement afterwards.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
+use chrono::Utc;
 use fastrand::Rng;
 use futures_util::future::join_all;
-use nuncio::domain::phase::Phase::{Cancelled, Suppressed, Unconfirmed};
+use nuncio::domain::phase::Phase::{self, Cancelled, Suppressed, Unconfirmed};
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use super::case::INBOUND;
 use super::journal::{Fact, Millis};
 use super::judge::GRACE;
-use super::provider::Provider;
+use super::provider::{Behavior, Provider};
 use super::stage::Stage;
 use super::workload::{LATE_STREAMS, Workload};
+use crate::harness::wait_until;
 
-/// The length of a pause or a provider outage: twice the time in which a pause must take effect.
+/// The length of a pause, an opt-out or a provider outage: twice the time in which a pause must take effect.
 const INTERRUPTION: Millis = 6000;
 
 /// Levels that are single commands, and how often each runs.
-const COMMANDS: [(&str, usize); 8] = [
+const COMMANDS: [(&str, usize); 10] = [
     ("cancel", 3),
     ("delete", 6),
     ("bulk-cancel", 1),
@@ -28,6 +30,8 @@ const COMMANDS: [(&str, usize); 8] = [
     ("opt-out", 2),
     ("category-opt-out", 2),
     ("forget", 2),
+    ("reconcile", 2),
+    ("resend-failures", 2),
 ];
 
 pub struct Operator<'a> {
@@ -56,10 +60,12 @@ impl Operator<'_> {
             let _ledger = self.stage.ledger_lock.read().await;
             self.run_command(level, index).await;
         });
-        let (pause_at, outage_at) = (rng.i64(500..4000), rng.i64(500..4000));
-        let scheduled = self
-            .workload
-            .select(|message| case.has("reschedule") && message.send_at.is_some());
+        let [pause_at, outage_at, stop_at] = [(); 3].map(|()| rng.i64(500..4000));
+        // One of them has a message that is submitted after START.
+        let stops = [0, LATE_STREAMS].map(|recipient| self.stop_and_start(recipient, stop_at));
+        let scheduled = self.workload.select(|message| {
+            case.has("reschedule") && message.send_at.is_some() && !message.is_for_tomorrow()
+        });
         let reschedules = scheduled.into_iter().map(|index| {
             let delay = if rng.bool() {
                 1000
@@ -71,6 +77,7 @@ impl Operator<'_> {
         tokio::join!(
             join_all(commands),
             join_all(reschedules),
+            join_all(stops),
             self.pause(pause_at),
             self.outage(outage_at)
         );
@@ -85,6 +92,8 @@ impl Operator<'_> {
             "bulk-close" => self.decide("--close", &Fact::MayEnd(Unconfirmed)).await,
             "opt-out" | "category-opt-out" => self.opt_out(message.recipient).await,
             "forget" => self.forget(message.recipient % LATE_STREAMS).await,
+            "reconcile" => self.stage.reconcile(self.workload).await,
+            "resend-failures" => self.resend_failures().await,
             _ => unreachable!("{level} is not a command"),
         }
     }
@@ -158,22 +167,39 @@ impl Operator<'_> {
         }
     }
 
-    /// Decides about everything that is parked.
+    /// Decides about everything that is parked, even if it has moved on by then.
     async fn decide(&self, flag: &str, intent: &Fact) {
+        self.resolve("--phase parked", flag, intent).await;
+    }
+
+    async fn resend_failures(&self) {
+        if !self.workload.case.has("receipts") {
+            // Only the log has the delivery states.
+            self.stage.reconcile(self.workload).await;
+        }
+        for filter in ["--phase failed", "--delivery undelivered"] {
+            let decision = format!("{filter} --resend");
+            let messages = self.resolve(filter, &decision, &Fact::Reopening).await;
+            self.workload
+                .journal
+                .record_each(&messages, &Fact::Reopened);
+        }
+    }
+
+    /// Lists the messages that match a filter, journals the intent, and decides about them by key.
+    async fn resolve(&self, filter: &str, decision: &str, intent: &Fact) -> Vec<usize> {
         let Workload {
             channel, journal, ..
         } = self.workload;
         let keys = self
             .stage
-            .list(&format!("--channel {channel} --phase parked"), "key")
+            .list(&format!("--channel {channel} {filter}"), "key")
             .await;
+        let messages = self.workload.select(|message| keys.contains(&message.key));
         if keys.is_empty() {
-            return;
+            return messages;
         }
-        journal.record_each(
-            &self.workload.select(|message| keys.contains(&message.key)),
-            intent,
-        );
+        journal.record_each(&messages, intent);
         let file = self
             .stage
             .world
@@ -181,10 +207,11 @@ impl Operator<'_> {
             .with_extension("keys");
         std::fs::write(&file, keys.join("\n")).expect("the test's folder is writable");
         self.change_many(&format!(
-            "resolve --channel {channel} {flag} --keys={}",
+            "resolve --channel {channel} {decision} --keys={}",
             file.display()
         ))
         .await;
+        messages
     }
 
     /// By a complaint if the provider can report one, else by `suppress add`.
@@ -214,16 +241,65 @@ impl Operator<'_> {
         }
     }
 
-    async fn forget(&self, recipient: usize) {
+    async fn stop_and_start(&self, recipient: usize, at: Millis) {
+        let Workload { case, journal, .. } = self.workload;
+        if !case.has("stop-start") {
+            return;
+        }
         let messages = self
             .workload
             .select(|message| message.recipient == recipient);
-        self.workload
-            .journal
-            .record_each(&messages, &Fact::MayEnd(Cancelled));
+        for (at, keyword, intent, acknowledged) in [
+            (at, "STOP", Fact::MayEnd(Suppressed), Fact::OptedOut),
+            (at + INTERRUPTION, "START", Fact::OptingIn, Fact::OptedIn),
+        ] {
+            journal.sleep_until(at).await;
+            let _ledger = self.stage.ledger_lock.read().await;
+            journal.record_each(&messages, &intent);
+            if self.send_keyword(recipient, keyword).await {
+                journal.record_each(&messages, &acknowledged);
+            }
+        }
+    }
+
+    /// As an inbound text, which its provider repeats until it is acknowledged. For email, as a command.
+    async fn send_keyword(&self, recipient: usize, keyword: &str) -> bool {
+        let Workload { case, journal, .. } = self.workload;
         let address = self.workload.address(recipient);
-        self.change(&format!("forget {address} --open cancel --yes"))
-            .await;
+        if !case.is_sms() {
+            let verb = if keyword == "STOP" { "add" } else { "remove" };
+            return self.change(&format!("suppress {verb} {address}")).await.0;
+        }
+        let report = json!({ "results": [{
+            "messageId": uuid::Uuid::new_v4(), "from": address, "text": keyword, "receivedAt": Utc::now(),
+        }] });
+        let listeners = &self.stage.application.listeners;
+        wait_until("an inbound text is acknowledged", async || {
+            if listeners.post_receipt(INBOUND, &report).await {
+                return Some(true);
+            }
+            journal.sleep_until(journal.now() + 300).await;
+            None
+        })
+        .await
+    }
+
+    async fn forget(&self, recipient: usize) {
+        let journal = &self.workload.journal;
+        let mut messages = self
+            .workload
+            .select(|message| message.recipient == recipient);
+        journal.record_each(&messages, &Fact::MayEnd(Cancelled));
+        let is_final = |fact: &Fact| matches!(fact, Fact::Reported(phase) if !matches!(phase, Phase::Queued | Phase::Sending | Phase::Parked));
+        messages.retain(|index| !journal.timeline(*index).times(is_final).is_empty());
+        let address = self.workload.address(recipient);
+        if self
+            .change(&format!("forget {address} --open cancel --yes"))
+            .await
+            .0
+        {
+            journal.record_each(&messages, &Fact::Forgotten);
+        }
     }
 
     async fn reschedule(&self, index: usize, at: Millis) {
@@ -276,13 +352,16 @@ impl Operator<'_> {
     }
 
     async fn outage(&self, at: Millis) {
-        if self.workload.case.has("provider-outage") {
-            for (at, is_down) in [(at, true), (at + INTERRUPTION, false)] {
-                self.workload.journal.sleep_until(at).await;
-                self.first_provider
-                    .is_down
-                    .store(is_down, Ordering::Relaxed);
-            }
+        let outages = [
+            ("provider-outage", Behavior::Reject),
+            ("no-credit", Behavior::LackCredit),
+        ];
+        let outage = outages
+            .into_iter()
+            .find(|(level, _)| self.workload.case.has(level));
+        for (at, outage) in [(at, outage), (at + INTERRUPTION, None)] {
+            self.workload.journal.sleep_until(at).await;
+            *self.first_provider.outage.lock().expect("not poisoned") = outage.map(|found| found.1);
         }
     }
 

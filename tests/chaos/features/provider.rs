@@ -2,21 +2,21 @@
 //!
 //! It speaks the sandbox's protocol, and Postmark's for cases with receipts.
 
-use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use chrono::Utc;
 use nuncio::domain::identity::send_key;
+use nuncio::domain::phase::Phase;
 use serde_json::{Value, json};
 
 use super::application::Listeners;
 use super::journal::Fact;
+use super::log::{list, look_up};
 use super::workload::Workload;
 
 /// More send keys than a notification can use up in a round.
@@ -37,6 +37,12 @@ pub enum Behavior {
     /// Does not send, and responds with 503.
     Reject,
     RejectSlowly,
+    /// Accepts, and later reports that the message was not delivered.
+    FailDelivery,
+    /// Refuses the recipient, and quotes a part of the text.
+    Refuse,
+    /// Refuses every request, even a replay, in a way that does not show the account to be at fault.
+    LackCredit,
 }
 
 impl Behavior {
@@ -52,11 +58,12 @@ impl Behavior {
 pub struct Provider {
     /// Its position in the channel's `providers`.
     index: usize,
-    workload: Arc<Workload>,
+    pub workload: Arc<Workload>,
     listeners: Arc<Listeners>,
     /// One record for each copy sent, with the fields of both protocols.
-    log: Mutex<Vec<Value>>,
-    pub is_down: AtomicBool,
+    pub log: Mutex<Vec<Value>>,
+    /// What it does with all requests, whatever their scripts.
+    pub outage: Mutex<Option<Behavior>>,
 }
 
 impl Provider {
@@ -66,7 +73,7 @@ impl Provider {
             workload: workload.clone(),
             listeners: listeners.clone(),
             log: Mutex::default(),
-            is_down: AtomicBool::new(false),
+            outage: Mutex::default(),
         })
     }
 
@@ -75,6 +82,7 @@ impl Provider {
             .route("/send", post(send))
             .route("/email", post(send))
             .route("/log", get(look_up))
+            .route("/messages", get(list))
             .route("/messages/outbound", get(look_up))
             .with_state(self.clone())
     }
@@ -95,8 +103,8 @@ impl Provider {
         };
         record["RecordType"] = json!(kind);
         record[address_field] = record["to"].clone();
-        let name = self.workload.channel.clone() + ["", "-fallback"][self.index];
-        self.listeners.post_receipt(&name, &record).await
+        let name = &self.workload.providers()[self.index];
+        self.listeners.post_receipt(name, &record).await
     }
 
     /// The message and generation of a send key.
@@ -113,8 +121,8 @@ impl Provider {
             .expect("the send key belongs to a submitted message")
     }
 
-    /// Journals a request, and returns its log record unless it was not processed.
-    fn process(&self, body: &Value, is_idempotent: bool) -> (Behavior, Option<Value>) {
+    /// Journals a request. Returns its log record, or the body of the error if it was not processed.
+    fn process(&self, body: &Value, is_idempotent: bool) -> (Behavior, Result<Value, Value>) {
         let field = |paths: [&str; 2]| {
             paths
                 .iter()
@@ -133,42 +141,74 @@ impl Provider {
             journal.record(index, Fact::WrongContent);
         }
         let mut log = self.log.lock().expect("not poisoned");
-        let behavior = if self.is_down.load(Ordering::Relaxed) {
-            Behavior::Reject
-        } else {
-            let earlier = journal.timeline(index).requests(None).len();
-            message
-                .script
-                .get(earlier)
-                .copied()
-                .unwrap_or(Behavior::Accept)
-        };
+        let is_repeat = is_idempotent && log.iter().any(|record| record["reference"] == reference);
+        let earlier = journal.timeline(index).requests(None).len();
+        let scripted = message.script.get(earlier).copied();
+        // A key that was accepted gets its original response, and no refusal.
+        let scripted = scripted.filter(|behavior| !is_repeat || *behavior != Behavior::Refuse);
+        let outage = *self.outage.lock().expect("not poisoned");
+        let behavior = outage.or(scripted).unwrap_or(Behavior::Accept);
         let is_processed = matches!(
             behavior,
-            Behavior::Accept | Behavior::AcceptSlowly | Behavior::LoseResponse
+            Behavior::Accept
+                | Behavior::AcceptSlowly
+                | Behavior::LoseResponse
+                | Behavior::FailDelivery
         );
-        let is_repeat = is_idempotent && log.iter().any(|record| record["reference"] == reference);
-        let sent = is_processed && !is_repeat;
+        let (sent, stream) = (
+            is_processed && !is_repeat,
+            field(["/stream", "/MessageStream"]),
+        );
         journal.record(
             index,
             Fact::Request {
                 provider: self.index,
                 generation,
                 sent,
+                is_new_scope: stream == "new",
             },
         );
         if sent {
-            let id = uuid::Uuid::new_v4();
+            let (id, at) = (uuid::Uuid::new_v4(), Utc::now());
+            let is_delivered = behavior != Behavior::FailDelivery;
+            if !is_delivered {
+                journal.record(index, Fact::Undelivered);
+            }
             log.push(json!({
-                "status": "accepted", "id": id, "reference": reference, "to": to, "at": Utc::now(),
-                "MessageID": id, "Metadata": { "ref": reference }, "request": body,
+                "status": "accepted", "id": id, "reference": reference, "to": to, "at": at,
+                "MessageID": id, "Metadata": { "ref": reference }, "Recipients": [to], "ReceivedAt": at,
+                "request": body, "stream": stream, "message": index, "is_delivered": is_delivered,
             }));
         }
         let record = log
             .iter()
             .rfind(|record| is_processed && record["reference"] == reference);
-        (behavior, record.cloned())
+        if matches!(behavior, Behavior::Refuse | Behavior::LackCredit) {
+            journal.record(index, Fact::MayEnd(Phase::Failed));
+        }
+        let (code, text) = match behavior {
+            Behavior::Refuse => (300, format!("Invalid recipient {to} for {}", message.code)),
+            _ => (405, "Request declined".to_owned()),
+        };
+        let error = json!({ "message": text, "Message": text, "ErrorCode": code });
+        (behavior, record.cloned().ok_or(error))
     }
+
+    /// Posts the receipt of a copy. Half of the recipients' deliveries are never reported, so that the log decides.
+    async fn report_delivery(self: Arc<Self>, record: Value) {
+        tokio::time::sleep(SLOW_RESPONSE / 2).await;
+        let recipient = self.workload.messages[message_of(&record)].recipient;
+        if record["is_delivered"] == false {
+            self.post_receipt("Bounce", record).await;
+        } else if recipient.is_multiple_of(2) {
+            self.post_receipt("Delivery", record).await;
+        }
+    }
+}
+
+/// The index of the message of which a record is a copy.
+pub fn message_of(record: &Value) -> usize {
+    serde_json::from_value(record["message"].clone()).expect("an index")
 }
 
 async fn send(
@@ -177,36 +217,24 @@ async fn send(
     Json(body): Json<Value>,
 ) -> Result<(StatusCode, Json<Value>), StatusCode> {
     let (behavior, record) = provider.process(&body, headers.contains_key("idempotency-key"));
-    if let Some(record) = record
-        .clone()
-        .filter(|_| provider.workload.case.has("receipts"))
+    if let Ok(record) = &record
+        && provider.workload.case.has("receipts")
     {
-        tokio::spawn(async move {
-            tokio::time::sleep(SLOW_RESPONSE / 2).await;
-            provider.post_receipt("Delivery", record).await
-        });
+        tokio::spawn(provider.report_delivery(record.clone()));
     }
     if matches!(behavior, Behavior::AcceptSlowly | Behavior::RejectSlowly) {
         tokio::time::sleep(SLOW_RESPONSE).await;
     }
     match (behavior, record) {
         (Behavior::LoseRequest | Behavior::LoseResponse, _) => Err(StatusCode::GATEWAY_TIMEOUT),
-        (_, None) => Err(StatusCode::SERVICE_UNAVAILABLE),
-        (_, Some(record)) if record["request"] == body => Ok((StatusCode::OK, Json(record))),
-        (_, Some(_)) => Ok((
+        (Behavior::Refuse | Behavior::LackCredit, Err(error)) => {
+            Ok((StatusCode::UNPROCESSABLE_ENTITY, Json(error)))
+        }
+        (_, Err(_)) => Err(StatusCode::SERVICE_UNAVAILABLE),
+        (_, Ok(record)) if record["request"] == body => Ok((StatusCode::OK, Json(record))),
+        (_, Ok(_)) => Ok((
             StatusCode::CONFLICT,
             Json(json!({ "code": "key_mismatch" })),
         )),
     }
-}
-
-async fn look_up(
-    State(provider): State<Arc<Provider>>,
-    Query(query): Query<HashMap<String, String>>,
-) -> Json<Value> {
-    let records: Vec<Value> = query
-        .values()
-        .flat_map(|wanted| provider.records(wanted))
-        .collect();
-    Json(json!({ "records": records, "Messages": records, "TotalCount": records.len() }))
 }

@@ -14,10 +14,13 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::application::{Application, Listeners, event_receiver};
-use super::case::{Case, REGRESSIONS, covering_array};
+use super::case::{
+    Case, Deployment, EVIDENCE_REGRESSIONS, INBOUND, RECEIPTS_LOGIN, REGRESSIONS, covering_array,
+};
 use super::fault::Fault;
-use super::judge::{Judge, Outcome};
+use super::judge::Judge;
 use super::operator::Operator;
+use super::outcome::{LedgerDump, Outcome};
 use super::provider::Provider;
 use super::stage::Stage;
 use super::workload::Workload;
@@ -50,13 +53,15 @@ impl fmt::Display for Round {
 }
 
 impl Round {
-    /// The rounds of a fault: part 0 has the regressions, and the others together cover all pairs.
+    /// The rounds of a fault: parts 0 and 4 have the regressions, and the others together cover all pairs.
     pub fn covering(fault: Fault, seed: u64) -> Vec<Self> {
         let mut rng = Rng::with_seed(seed << 8 | fault as u64);
         let cases = covering_array(&mut rng);
         let regressions = REGRESSIONS.map(Case::with);
+        let evidence_regressions = EVIDENCE_REGRESSIONS.map(Case::with);
         let parts = std::iter::once(&regressions[..])
             .chain(cases.chunks(cases.len().div_ceil(PARTS)))
+            .chain([&evidence_regressions[..]])
             .enumerate();
         parts
             .map(|(part, cases)| Self {
@@ -91,11 +96,14 @@ impl Round {
             "[intake]\nlisten = \"127.0.0.1:0\"\n\
              [receipts]\nlisten = \"127.0.0.1:0\"\nurl = \"https://hooks.example.com\"\n\
              [outbox.shop]\nurl = \"{}\"\n\
-             [events.webhook]\nurl = \"http://{webhook}/\"\nsecret = \"whsec_{}\"\n",
+             [events.webhook]\nurl = \"http://{webhook}/\"\nsecret = \"whsec_{}\"\n\
+             [providers.{INBOUND}]\nkind = \"infobip\"\nhost = \"inbound.example.com\"\n\
+             api_key = \"key\"\ntest_url = \"http://{webhook}\"\n\
+             receipts = {{ user = \"{RECEIPTS_LOGIN}\", password = \"{RECEIPTS_LOGIN}\" }}\n",
             outbox.url,
             "abcd".repeat(11),
         );
-        let mut redeployed = config.clone();
+        let (mut redeployed, mut funded) = (config.clone(), config.clone());
         let mut first_providers = Vec::new();
         for workload in &workloads {
             let [first, second] = [0, 1].map(|index| Provider::new(index, workload, &listeners));
@@ -103,9 +111,14 @@ impl Round {
                 serve(&mut servers, first.router()).await,
                 serve(&mut servers, second.router()).await,
             ];
-            config = config.channel(workload.case.channel(&workload.channel, addresses, false));
-            redeployed =
-                redeployed.channel(workload.case.channel(&workload.channel, addresses, true));
+            let channel = |deployment| {
+                workload
+                    .case
+                    .channel(&workload.channel, addresses, deployment)
+            };
+            config = config.channel(channel(Deployment::First));
+            redeployed = redeployed.channel(channel(Deployment::Changed));
+            funded = funded.channel(channel(Deployment::Funded));
             first_providers.push(first);
         }
         let stage = Stage {
@@ -146,7 +159,9 @@ impl Round {
                 self.fault.inject(&stage, &mut fleet, rng)
             );
             drop(load);
-            stage.drain(&mut fleet).await;
+            stage.record_findings().await;
+            stage.drain(&mut fleet, &funded).await;
+            stage.record_findings().await;
         };
         tokio::select! {
             () = play => {}
@@ -159,30 +174,17 @@ impl Round {
 
     async fn judge(&self, stage: &Stage<'_>) -> Tally {
         let mut tally = Tally::default();
-        let (rows, stuck) = (stage.world.rows().await, stage.list("--stuck", "id").await);
+        let ledger = LedgerDump::read(stage).await;
         for workload in stage.workloads {
-            let outcomes = workload
-                .messages
-                .iter()
-                .enumerate()
-                .map(|(index, message)| {
-                    let id = workload.id(index);
-                    let row = rows.iter().find(|row| row.id == id);
-                    Outcome {
-                        message: message.clone(),
-                        timeline: workload.journal.timeline(index),
-                        phase: row.map(|row| row.phase),
-                        possible_duplicates: row.map_or(0, |row| row.possible_duplicates),
-                        is_on_stuck_list: stuck.contains(&id.to_string()),
-                    }
-                });
-            let (case, all) = (&workload.case, &outcomes.collect::<Vec<_>>());
+            let (case, all) = (&workload.case, &ledger.outcomes(workload));
+            let start = workload.journal.time(0).timestamp_millis();
             tally.count("cases", 1);
             for own in all {
                 tally.count(
-                    &format!("rows: {}", own.phase.map_or("missing", Phase::as_str)),
+                    &format!("rows: {}", own.row.phase.map_or("missing", Phase::as_str)),
                     1,
                 );
+                tally.count("rows: erased", own.row.is_erased.into());
                 for (_, fact) in &own.timeline.0 {
                     let name: String = format!("{fact:?}")
                         .chars()
@@ -190,7 +192,14 @@ impl Round {
                         .collect();
                     tally.count(&format!("journal: {name}"), 1);
                 }
-                let rules = Judge { case, all, own }.violations().join(", ");
+                let rules = Judge {
+                    case,
+                    start,
+                    all,
+                    own,
+                }
+                .violations()
+                .join(", ");
                 if !rules.is_empty() {
                     tally.count("violations", 1);
                     tally.count(&format!("violations: {rules}"), 1);
@@ -209,7 +218,7 @@ impl Round {
 
 /// The journal and the ledger's history of a notification, and the results in its stream.
 async fn evidence(world: &World, workload: &Workload, all: &[Outcome], own: &Outcome) -> String {
-    let mut text = format!("  {:?}\n", own.message);
+    let mut text = format!("  {:?}\n  {:?}\n", own.message, own.row);
     for (at, fact) in &own.timeline.0 {
         let _ = writeln!(text, "  {at:>6} ms {fact:?}");
     }
@@ -223,8 +232,7 @@ async fn evidence(world: &World, workload: &Workload, all: &[Outcome], own: &Out
     for Outcome {
         message,
         timeline,
-        phase,
-        ..
+        row,
     } in all
         .iter()
         .filter(|other| other.message.recipient == own.message.recipient)
@@ -232,8 +240,8 @@ async fn evidence(world: &World, workload: &Workload, all: &[Outcome], own: &Out
         let (requests, copies) = (timeline.requests(None), timeline.copies());
         let _ = writeln!(
             text,
-            "  stream: {} {phase:?}, requests {requests:?}, copies {copies:?}",
-            message.key
+            "  stream: {} {:?}, requests {requests:?}, copies {copies:?}",
+            message.key, row.phase
         );
     }
     text

@@ -44,23 +44,24 @@ impl<'a> Stage<'a> {
             .nuncio(self.config, &["outbox", "install", "--apply", "shop"])
             .await;
         assert_eq!(installed.code, Some(0), "{installed:?}");
-        let proxied = |config: &Config| {
-            config
-                .clone()
-                .database_through(self.database.address)
-                .broker_through(self.broker.address)
-        };
-        let mut fleet = Fleet::new(self.world, &proxied(self.config), 0);
+        let mut fleet = Fleet::new(self.world, &self.proxied(self.config), 0);
         for _ in 0..2 {
             fleet.start(1);
             fleet.ready().await;
         }
-        fleet.reconfigure(proxied(redeployed));
+        fleet.reconfigure(self.proxied(redeployed));
         self.application.listeners.discover(&mut fleet).await;
         for workload in self.workloads {
             workload.journal.now();
         }
         fleet
+    }
+
+    fn proxied(&self, config: &Config) -> Config {
+        config
+            .clone()
+            .database_through(self.database.address)
+            .broker_through(self.broker.address)
     }
 
     pub fn clock(&self) -> &Journal {
@@ -96,6 +97,52 @@ impl<'a> Stage<'a> {
             .collect()
     }
 
+    /// Compares the logs of a channel's providers with the ledger, and journals the discrepancies.
+    pub async fn reconcile(&self, workload: &Workload) {
+        for provider in workload.providers() {
+            let command = format!("reconcile --full --since 1h --provider {provider}");
+            let (_, report) = self.nuncio(&command).await;
+            if report
+                .as_str()
+                .is_some_and(|error| error.contains("another process took the run over"))
+            {
+                continue;
+            }
+            let findings = report["providers"][0]["findings"].as_array();
+            for finding in findings.unwrap_or_else(|| panic!("{command}: {report}")) {
+                let kind = finding["kind"].as_str().expect("a string");
+                if ["contradicted", "uncounted_copies", "missing"].contains(&kind) {
+                    let messages = workload.select(|message| finding["key"] == message.key);
+                    workload
+                        .journal
+                        .record_each(&messages, &Fact::Discrepancy(kind.to_owned()));
+                }
+            }
+        }
+    }
+
+    /// Journals which logs nuncio now reports as unreliable.
+    pub async fn record_findings(&self) {
+        let (_, output) = self.nuncio("list --stuck").await;
+        let findings = output["health"]
+            .as_array()
+            .unwrap_or_else(|| panic!("{output}"));
+        for finding in findings
+            .iter()
+            .filter(|one| one["code"] == "log_unreliable")
+        {
+            for workload in self.workloads {
+                if workload
+                    .providers()
+                    .iter()
+                    .any(|name| finding["provider"] == *name)
+                {
+                    workload.journal.record(None, Fact::LogDistrusted);
+                }
+            }
+        }
+    }
+
     /// Journals when a timer and a commit run late: an overloaded machine freezes workers too.
     pub async fn record_stalls(&self) {
         let mut session = self.application.database.session().await;
@@ -114,8 +161,10 @@ impl<'a> Stage<'a> {
     }
 
     /// Waits until every notification is final or parked, and was reported so. Gives up when nothing
-    /// moves any more; the judge then names what is left.
-    pub async fn drain(&self, fleet: &mut Fleet<'_>) {
+    /// moves any more; the judge then names what is left. What waits for a daily budget gets the `funded`
+    /// configuration, after the rows in doubt have had a chance to exceed that budget.
+    pub async fn drain(&self, fleet: &mut Fleet<'_>, funded: &Config) {
+        let mut has_skipped = false;
         let clock = self.clock();
         let (mut last, mut idle_since, mut patience) = ((0, 0), clock.now(), Patience::new());
         while !patience.is_over() {
@@ -128,7 +177,20 @@ impl<'a> Stage<'a> {
                 (last, idle_since, patience) = (pending, clock.now(), Patience::new());
             } else if pending.0 > 0 && clock.now() - idle_since > IDLE {
                 fleet.stop().await;
+                // The skip does not age the providers' logs.
+                let logged = self.workloads.iter().flat_map(|workload| {
+                    let copies = (0..workload.messages.len())
+                        .flat_map(|index| workload.journal.timeline(index).copies());
+                    copies.map(|at| at + workload.case.settle())
+                });
+                clock.sleep_until(logged.max().unwrap_or(0)).await;
                 self.world.let_pass(TIME_SKIP).await;
+                let rows = self.world.rows().await;
+                if has_skipped || rows.iter().all(|row| row.phase != Phase::Sending) {
+                    self.record(&Fact::BudgetRaised);
+                    fleet.reconfigure(self.proxied(funded));
+                }
+                has_skipped = true;
                 fleet.start(1);
                 self.application.listeners.discover(fleet).await;
                 fleet.ready().await;
@@ -143,7 +205,7 @@ impl<'a> Stage<'a> {
         let rows = self.world.rows().await;
         let (mut open, mut unreported) = (0, 0);
         for workload in self.workloads {
-            for index in 0..workload.messages.len() {
+            for index in workload.select(|message| !message.is_for_tomorrow()) {
                 let id = workload.id(index);
                 match rows.iter().find(|row| row.id == id).map(|row| row.phase) {
                     None | Some(Phase::Queued | Phase::Sending) => open += 1,

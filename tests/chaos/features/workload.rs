@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::case::{Case, ZONES};
-use super::journal::{Journal, Millis};
+use super::journal::{DAY, Journal, Millis};
 use super::provider::Behavior;
 
 const RECIPIENTS: usize = 6;
@@ -34,6 +34,8 @@ pub struct Message {
     pub recipient: usize,
     pub seq: usize,
     pub text: String,
+    /// The part of the text that refusals quote. Only messages with the same text share it.
+    pub code: String,
     pub occurred_at: Millis,
     pub submit_at: Millis,
     pub send_at: Option<Millis>,
@@ -53,6 +55,11 @@ pub struct Message {
 impl Message {
     pub fn campaign(&self) -> usize {
         self.recipient % 3
+    }
+
+    /// Such a reminder belongs to no stream, and stays queued.
+    pub fn is_for_tomorrow(&self) -> bool {
+        self.send_at == Some(DAY)
     }
 }
 
@@ -89,23 +96,36 @@ impl Workload {
                 // Recipients share files, so that erasing one person's must not remove another's.
                 let attachment = (case.has("attachments") && text != 1)
                     .then(|| STANDARD.encode(format!("file number {text}")));
-                let faults = if rng.bool() { 0 } else { rng.usize(1..=3) };
+                let code = format!("code-{channel}-{recipient}-{text}");
                 messages.push(Message {
                     key: format!("m{recipient}-{seq}"),
                     recipient,
                     seq,
-                    text: format!("text number {text}"),
+                    text: format!("Please enter {code} today"),
+                    code,
                     occurred_at: at,
                     submit_at,
                     send_at: is_scheduled.then(|| at + rng.i64(2000..7000)),
                     expires_at: expires.then(|| submit_at + rng.i64(1000..5000)),
                     attachment,
                     is_at_night,
-                    is_outside_regions: case.is_sms() && number == FRENCH,
-                    needs_fallback: case.is_sms() && case.has("two-providers") && number == BRITISH,
-                    script: (0..faults)
-                        .filter_map(|_| rng.choice(Behavior::FAULTS))
-                        .collect(),
+                    is_outside_regions: case.has_regions() && number == FRENCH,
+                    needs_fallback: case.has_regions()
+                        && case.has("two-providers")
+                        && number == BRITISH,
+                    script: draw_script(&case, rng),
+                });
+            }
+            if case.has("fuzzy-log") && case.has("reconcile") {
+                // The record of today's message fits it by recipient and text.
+                let today = messages[messages.len() - STREAM_LENGTH].clone();
+                messages.push(Message {
+                    key: format!("m{recipient}-tomorrow"),
+                    recipient,
+                    text: today.text,
+                    code: today.code,
+                    send_at: Some(DAY),
+                    ..Message::default()
                 });
             }
         }
@@ -119,6 +139,17 @@ impl Workload {
 
     pub fn id(&self, index: usize) -> Uuid {
         notification_id(&self.channel, &self.messages[index].key)
+    }
+
+    /// The names of the channel's providers, in order.
+    pub fn providers(&self) -> Vec<String> {
+        let fallback = self
+            .case
+            .has("two-providers")
+            .then(|| format!("{}-fallback", self.channel));
+        std::iter::once(self.channel.clone())
+            .chain(fallback)
+            .collect()
     }
 
     /// Unique to the channel, because opt-outs and erasure apply to all channels.
@@ -144,20 +175,40 @@ impl Workload {
         let message = &self.messages[index];
         let to = self.address(message.recipient);
         let time = |at| self.journal.time(at);
+        let is_in_stream = !message.is_for_tomorrow();
         json!({
             "channel": self.channel,
             "key": message.key,
             "to": to,
-            "subject": (!self.case.is_sms()).then_some("News"),
+            "subject": (!self.case.is_sms()).then_some(&message.text),
             "attachments": message.attachment.as_ref().map(|content| json!([{ "filename": "a.txt", "content": content }])),
             "time_zone": message.is_at_night.then(|| &ZONES[1]),
             "text": message.text,
-            "stream": format!("news/{to}"),
-            "seq": message.seq,
+            "stream": is_in_stream.then(|| format!("news/{to}")),
+            "seq": is_in_stream.then_some(message.seq),
             "occurred_at": time(message.occurred_at),
             "send_at": message.send_at.map(time),
             "expires_at": message.expires_at.map(time),
             "metadata": { "campaign": message.campaign().to_string() },
         })
     }
+}
+
+fn draw_script(case: &Case, rng: &mut Rng) -> Vec<Behavior> {
+    let faults = if rng.bool() { 0 } else { rng.usize(1..=3) };
+    let mut script: Vec<_> = (0..faults)
+        .filter_map(|_| rng.choice(Behavior::FAULTS))
+        .collect();
+    let is_resent = case.has("resend-failures");
+    let meets_refusals = is_resent || case.has("keep-content") || case.has("forget");
+    match rng.u8(..6) {
+        0 if meets_refusals => script.insert(rng.usize(..=faults), Behavior::Refuse),
+        // The resend is lost, and the old record is still in the log.
+        1 if is_resent => script = vec![Behavior::FailDelivery, Behavior::LoseRequest],
+        2 if is_resent => script.insert(0, Behavior::FailDelivery),
+        3 if !case.has_complete_log() => script.insert(0, Behavior::LoseResponse),
+        4 if case.has("no-credit") => script = vec![Behavior::LoseResponse, Behavior::LackCredit],
+        _ => {}
+    }
+    script
 }

@@ -74,6 +74,8 @@ pub struct Channel {
     pub service: Option<String>,
     /// More fields of the request's JSON, each with a comma before it.
     pub fields: String,
+    /// The part of the account to which its providers send, and whose log they read.
+    pub stream: Option<&'static str>,
 }
 
 impl Channel {
@@ -105,6 +107,7 @@ impl Channel {
             more_of_listing: String::new(),
             service: None,
             fields: String::new(),
+            stream: None,
         }
     }
 
@@ -156,6 +159,12 @@ impl Channel {
     pub fn unlisted(mut self) -> Self {
         self.is_listed = false;
         self
+    }
+
+    /// The log's table, with the stream in its URL.
+    fn in_stream(&self, table: &str) -> String {
+        let stream = self.stream.map(|stream| format!("stream={stream}&"));
+        table.replacen('?', &format!("?{}", stream.unwrap_or_default()), 1)
     }
 
     fn has_a_key(&self) -> bool {
@@ -317,7 +326,9 @@ impl Config {
         } = channel;
         let mut tables = STATUSES.to_owned();
         if channel.is_listed {
-            tables += &LISTING.replace("ADDRESS", &format!("{scheme}://{address}"));
+            tables += &channel
+                .in_stream(LISTING)
+                .replace("ADDRESS", &format!("{scheme}://{address}"));
             tables += &format!(
                 "page_size = {page_size}\nsettle = \"{settle}\"\nretention = \"{retention}\"\n"
             );
@@ -397,6 +408,8 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
     } else {
         ("", "")
     };
+    let stream = channel.stream.map(|name| format!(", stream = \"{name}\""));
+    let fields = stream.unwrap_or_default() + fields;
     let already = if channel.gives == Gives::Tombstone {
         ALREADY
     } else {
@@ -428,7 +441,8 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
     writeln!(
         toml,
         "{}settle = \"{}\"\nretention = \"{}\"\n{}",
-        look_up
+        channel
+            .in_stream(look_up)
             .replace("@", &provider)
             .replace("ADDRESS", &format!("{}://{address}", channel.scheme)),
         channel.settle,

@@ -1,0 +1,64 @@
+//! The guarantees of `per_recipient` and `budget`.
+
+use nuncio::domain::phase::Phase;
+
+use super::Judge;
+use crate::features::case::PER_RECIPIENT;
+use crate::features::journal::{Fact, Millis};
+
+impl Judge<'_> {
+    /// A restore resets the counter.
+    pub(super) fn exceeds_quota(self) -> bool {
+        let arrived = self
+            .stream()
+            .filter(|own| !Self { own, ..self }.known_copies().is_empty());
+        self.case.has("per-recipient")
+            && self.own.timeline.restores().is_empty()
+            && arrived.count() > PER_RECIPIENT
+    }
+
+    /// Whether enough others to its recipient had been sent, or may have been, when it was reported as suppressed.
+    pub(super) fn may_be_over_quota(self) -> bool {
+        let reported = self
+            .own
+            .timeline
+            .times(|fact| *fact == Fact::Reported(Phase::Suppressed))
+            .pop();
+        let is_earlier = |copy: &Millis| reported.is_none_or(|reported| *copy <= reported);
+        let others = self
+            .stream()
+            .filter(|other| other.message.seq != self.own.message.seq);
+        let counted = others.filter(|other| {
+            other.row.was_in_doubt || other.timeline.copies().iter().any(is_earlier)
+        });
+        self.case.has("per-recipient") && counted.count() >= PER_RECIPIENT
+    }
+
+    /// Whether the channel had sent more, with one of its copies, than all periods so far allow. Single periods cannot be
+    /// judged, because a copy may come long after its charge. A restore resets the counter.
+    pub(super) fn exceeds_budget(self) -> bool {
+        let Some((limit, period)) = self.case.budget() else {
+            return false;
+        };
+        let timeline = &self.own.timeline;
+        let copies: Vec<_> = self
+            .all
+            .iter()
+            .flat_map(|one| one.timeline.copies())
+            .collect();
+        let raised = timeline
+            .first(&Fact::BudgetRaised)
+            .filter(|_| self.case.has("daily-budget"));
+        timeline.copies().into_iter().any(|at| {
+            let periods = (self.start + at) / period - self.start / period + 1;
+            let resets = timeline
+                .restores()
+                .into_iter()
+                .filter(|restored| *restored <= at);
+            let allowed =
+                limit * (usize::try_from(periods).expect("not negative") + resets.count());
+            raised.is_none_or(|raised| at < raised)
+                && copies.iter().filter(|copy| **copy <= at).count() > allowed
+        })
+    }
+}
