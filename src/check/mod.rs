@@ -15,6 +15,9 @@ use crate::outbox;
 use crate::provider::guarantees::describe_capability;
 use crate::time_zone;
 
+/// The last migration of the first release that enforces every setting of [`settings_since_releases`].
+const LIMITS_MIGRATION: i64 = 55;
+
 const NO_TIMELINES: &str = "the database reports no usable WAL timeline, as on Amazon Aurora and Neon. A point-in-time \
     recovery, a restored snapshot, clone or branch, and a failover to a lagging replica are not detected unless a worker \
     keeps running through them: run `nuncio restored --since TIME` before you start the workers. A restored dump is \
@@ -132,7 +135,7 @@ fn guarantees(channel: &Channel) -> ChannelGuarantees {
     }
 }
 
-/// The settings in use that released versions do not know.
+/// The settings in use that the first two releases do not know.
 fn settings_since_releases(config: &Config) -> Vec<&'static str> {
     type IsSet = fn(&Channel) -> bool;
     let settings: &[(&str, IsSet)] = &[
@@ -190,7 +193,7 @@ async fn database(config: &Config, report: &mut CheckReport) -> Result<(), Strin
     if !unenforced.is_empty() {
         // The first release's schema has no process registry, and a warning about it is already recorded.
         let older = ledger
-            .older_processes()
+            .older_processes(LIMITS_MIGRATION)
             .await
             .unwrap_or_default()
             .join(", ");

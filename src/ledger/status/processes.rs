@@ -151,9 +151,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// Describes the running processes of older versions. The first release does not register, and is recognized by
-    /// claims of the last minutes that belong to no process.
-    pub async fn older_processes(&self) -> Result<Vec<String>, LedgerError> {
+    /// Describes the running processes whose last migration is before `version`. The first release does not register,
+    /// and is recognized by claims of the last minutes that belong to no process.
+    pub async fn older_processes(&self, version: i64) -> Result<Vec<String>, LedgerError> {
         self.run(async |connection| {
             sqlx::query_scalar!(
                 // `to_jsonb`, because `nuncio check` also runs before the migration that adds the column.
@@ -167,7 +167,7 @@ impl Ledger {
                        where attempt = 1 and doubt_since is null and left(owner::text, 13) not in (select id from process))
                    order by 1"#,
                 seconds(HEARTBEAT_TIMEOUT),
-                schema_version(),
+                version,
             )
             .fetch_all(connection)
             .await
