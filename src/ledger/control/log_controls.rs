@@ -100,26 +100,26 @@ impl Ledger {
                 left join lateral (
                     select n.id, n.first_request_at as requested_at, n.settled_at as accepted_at
                     from (
-                        (select id, provider, due_at, first_request_at from entry
+                        (select id, channel, provider, owner, phase, due_at, first_request_at from entry
                          where is_forward and accepted_at >= origin order by accepted_at limit $7)
                         union all
-                        (select id, provider, due_at, first_request_at from entry
+                        (select id, channel, provider, owner, phase, due_at, first_request_at from entry
                          where not is_forward and accepted_at < origin order by accepted_at desc limit $7)
                     ) e cross join lateral (
                         -- The offset keeps this a nested loop, which ends with the last control needed.
                         select * from notification where id = e.id offset 0
                     ) n
-                    where e.provider = $1 and e.due_at is null
+                    where e.provider = $1 and e.channel = any($2) and e.due_at is null and e.phase in ('sending', 'sent')
                         and e.first_request_at > now() - make_interval(secs => $5)
                         and coalesce(e.first_request_at >= requested_from, true)
                         and coalesce(e.first_request_at <= accepted_by, true)
                         and coalesce(n.settled_at <= accepted_by, true)
-                        and n.settled_by = 'answer' and n.channel = any($2) and n.recipient <> ''
+                        and n.settled_by = 'answer' and n.recipient <> ''
                         and coalesce(n.delivery not in ('undelivered', 'bounced'), true)
                         -- Earlier releases recorded no scope, so their notifications qualify.
                         and coalesce((
-                            select s.scope = ($3::text[])[array_position($2, n.channel)] from process_scope s
-                            where (s.process, s.channel, s.provider) = (left(n.owner::text, 13), n.channel, $1)), true)
+                            select s.scope = ($3::text[])[array_position($2, e.channel)] from process_scope s
+                            where (s.process, s.channel, s.provider) = (left(e.owner::text, 13), e.channel, $1)), true)
                     limit $8
                 ) c on true"#,
                 of.provider,
