@@ -17,6 +17,7 @@ use super::audit::audit_entries;
 use super::harness::{
     Harness, SECRET, TO, args, nobody_at, notification, on_a_fresh_ledger, terms,
 };
+use crate::harness::wait_until;
 use crate::harness::wording::{lines_with, stable};
 
 async fn find(h: &Harness, line: &[&str]) -> (u8, String) {
@@ -232,6 +233,44 @@ fn forget_leaves_only_hashes_that_recognize_a_duplicate() {
 
         let (_, text) = find(&h, &[TO]).await;
         insta::assert_snapshot!(lines_with(&text, "ticket 7"), @"Data up to TIME UTC was erased by anna (3 notifications): ticket 7.");
+    });
+}
+
+#[test]
+fn a_claim_that_meets_an_uncommitted_erasure_keeps_the_position_of_its_stream() {
+    on_a_fresh_ledger(async |h| {
+        let sent = h.sent("newer").await;
+        h.set(sent, "stream = 'of/49171234567', seq = 7").await;
+        let advance = async |seq: i64| -> i64 {
+            let upsert = "insert into stream as s (channel, name, seq, taken_by) values ('sms', 'of/49171234567', $1, $2)
+                on conflict (name, channel) do update set seq = greatest(s.seq, excluded.seq) returning seq";
+            let upsert = sqlx::query_scalar(upsert).bind(seq).bind(sent);
+            upsert.fetch_one(&h.pool).await.unwrap()
+        };
+        let blocked = async |sessions: i64| {
+            let count = "select count(*) from pg_stat_activity
+                where datname = current_database() and wait_event_type = 'Lock'";
+            wait_until("sessions wait for a lock", async || {
+                let count: i64 = sqlx::query_scalar(count).fetch_one(&h.pool).await.unwrap();
+                (count == sessions).then_some(())
+            })
+            .await;
+        };
+        advance(7).await;
+        // The erasure writes this table after it has renamed the stream.
+        let mut barrier = h.pool.begin().await.unwrap();
+        let lock = sqlx::query("lock table erasure_backlog in share mode");
+        lock.execute(&mut *barrier).await.unwrap();
+        let older = async {
+            blocked(1).await;
+            advance(1).await
+        };
+        let release = async {
+            blocked(2).await;
+            barrier.rollback().await.unwrap();
+        };
+        let (erased, position, ()) = tokio::join!(forget(&h, &[TO, "--yes"]), older, release);
+        assert_eq!((erased.unwrap().0, position), (0, 7));
     });
 }
 
