@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 
 use super::case::INBOUND;
 use super::journal::{Fact, Millis};
-use super::judge::GRACE;
 use super::provider::{Behavior, Provider};
 use super::stage::Stage;
 use super::workload::{LATE_STREAMS, Workload};
@@ -134,18 +133,8 @@ impl Operator<'_> {
             .workload
             .select(|message| message.campaign() == campaign);
         journal.record_each(&members, &Fact::MayEnd(Cancelled));
-        // A cancel does not look into outboxes, so their rows need time to reach the ledger.
-        let delay = if self.workload.case.has("outbox") {
-            GRACE
-        } else {
-            0
-        };
-        members.retain(|index| {
-            let timeline = journal.timeline(*index);
-            timeline
-                .first(&Fact::Submitted)
-                .is_some_and(|at| timeline.running_time(at..journal.now()) >= delay)
-        });
+        let began = journal.now();
+        members.retain(|index| journal.timeline(*index).first(&Fact::Submitted).is_some());
         let command = format!("cancel --channel {channel} --metadata campaign={campaign}");
         let Some(result) = self.change_many(&command).await else {
             return;
@@ -163,7 +152,7 @@ impl Operator<'_> {
             .into_iter()
             .all(|list| [json!(null), json!([]), json!({})].contains(list))
         {
-            journal.record_each(&members, &Fact::CampaignStopped);
+            journal.record_each(&members, &Fact::CampaignStopped { began });
         }
     }
 

@@ -133,7 +133,9 @@ impl LedgerDump {
             let is_gone = sharers.all(is_erased);
             let forms = [secret.to_owned(), hex::encode(secret)];
             for (table, line) in &self.lines {
-                if (is_gone || line.contains(&id)) && forms.iter().any(|form| line.contains(form)) {
+                // A later message brings the name of a stream back, beside the id of its newest message.
+                let is_own = line.contains(&id) && table != "stream";
+                if (is_gone || is_own) && forms.iter().any(|form| line.contains(form)) {
                     tables.insert(table.clone());
                 }
             }

@@ -33,8 +33,8 @@ impl Database {
     /// `pg_restore`, in the place of what is there.
     pub async fn restore(&self, backup: &Backup) {
         // nuncio creates these on first use, which may be after the dump. They would block `--clean`.
-        let drop_guards = "select format('drop trigger %I on entry', tgname) from pg_trigger
-            where tgname in ('guard_attachments', 'guard_erased_content')";
+        let drop_guards = "select format('drop trigger %I on %s', tgname, tgrelid::regclass) from pg_trigger
+            where tgname in ('guard_attachments', 'guard_erased_content', 'guard_erased_text', 'queue_for_scrubbing')";
         let mut session = self.session().await;
         let statements = sqlx::query_scalar::<_, String>(drop_guards).fetch_all(&mut session);
         for statement in statements.await.expect("the catalog can be read") {
