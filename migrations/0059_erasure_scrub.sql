@@ -4,7 +4,7 @@
 create table if not exists erasure_backlog (
     notification_id uuid primary key
 );
-comment on table erasure_backlog is 'Notifications that an earlier release erased, and that are still to be scrubbed.';
+comment on table erasure_backlog is 'Erased notifications whose provider text and unkeyed hashes are still to be removed.';
 
 create or replace function is_erased(content bytea) returns boolean
 language sql immutable parallel safe as $$
@@ -13,10 +13,10 @@ $$;
 comment on function is_erased is 'Whether keep_content or nuncio forget has replaced this value of notification.content.';
 
 -- In every release, a receipt's line has the provider's text in parentheses, and other lines have it after a colon.
--- Lines about operators and repeated messages have none.
+-- Lines about operators and repeated messages have none, nor have those about an empty lookup.
 create or replace function without_provider_text(event text, detail text) returns text
 language sql immutable parallel safe as $$
-    select case when event in ('person', 'repeat') then detail
+    select case when event in ('person', 'repeat') or detail ~ '^asked [^ :]+ for [0-9a-f-]{36}: 0 messages, ' then detail
         when event = 'receipt' then split_part(detail, ' (', 1)
         else regexp_replace(detail, ':.*', ': erased') end
 $$;
@@ -35,10 +35,18 @@ $$;
 create or replace function scrub_erased(ids uuid[], text_hashes bytea[], inner_key bytea, outer_key bytea)
 returns void language plpgsql as $$
 declare
-    -- Waits for guard_erased_text(), so that the statements below see what it let through.
-    erased constant uuid[] := array(select id from entry where id = any(ids) and is_erased(content) order by id for update);
+    wanted constant uuid[] := array(select id from entry where id = any(ids) and is_erased(content));
+    -- Excludes guard_erased_text(), so that the statements below see what it let through. Waiting for it could
+    -- deadlock, because it locks rows in any order. Rows that it holds go to the backlog instead.
+    erased constant uuid[] := array(select id from entry where id = any(wanted) for update skip locked);
+    skipped constant uuid[] := array(select unnest(wanted) except select unnest(erased));
 begin
-    delete from erasure_backlog where notification_id = any(ids);
+    insert into erasure_backlog select id from unnest(skipped) id
+    where not exists (select from erasure_backlog where notification_id = id)
+    order by id on conflict do nothing;
+    delete from erasure_backlog where notification_id in (
+        select notification_id from erasure_backlog
+        where notification_id = any(ids) and notification_id <> all(skipped) for update skip locked);
     update entry set request_hash = 'erased', last_text = null
     where id = any(erased) and (request_hash is distinct from 'erased' or last_text is not null);
     update history set detail = without_provider_text(event, detail)
@@ -119,9 +127,13 @@ begin
     where (with_guards or name = 'queue_for_scrubbing')
         and not exists (select from pg_trigger where tgrelid = on_table::regclass and tgname = name)
     limit 1;
-    if not found then
+    -- pg_restore would fail on a trigger that exists. It adds foreign keys after triggers.
+    if not found or not exists (select from pg_constraint where confrelid = 'entry'::regclass) then
         return false;
     end if;
+    -- This lock blocks no writer while it waits for autovacuum or an index build. The next must be granted promptly.
+    execute format('lock table %I in share update exclusive mode', missing.on_table);
+    perform set_config('lock_timeout', '200ms', true);
     execute format('create trigger %1$I %2$s on %3$I for each row when (%4$s) execute function %1$I()',
         missing.name, missing.timing, missing.on_table, missing.condition);
     if missing.name = 'queue_for_scrubbing' then

@@ -225,6 +225,7 @@ impl Scenario {
     }
 
     async fn dump(&self) -> Dump {
+        wait_for(&self.world, "not exists (select from erasure_backlog)").await;
         Dump::read(&self.world.database.pool).await
     }
 }
@@ -361,14 +362,32 @@ async fn an_event_that_is_committed_during_the_erasure_is_scrubbed() {
     );
     let body = json!({ "data": { "reason_text": SECRET } }).to_string();
     insert.bind(body).execute(&mut *late).await.unwrap();
-    let commit = async {
-        scenario.world.database.waiters(1).await;
-        late.commit().await.unwrap();
-    };
-    let forget = format!("forget {PHONE}");
-    tokio::join!(scenario.nuncio(&forget), commit);
+    // Waiting for that transaction could deadlock, so a worker scrubs the row afterwards.
+    scenario.nuncio(&format!("forget {PHONE}")).await;
+    late.commit().await.unwrap();
     assert_eq!(scenario.dump().await.columns_with(SECRET), BTreeSet::new());
     scenario.worker.stop().await;
+}
+
+#[tokio::test]
+async fn no_trigger_is_installed_while_a_backup_is_being_restored() {
+    let world = World::new().await;
+    let without_foreign_keys = "do $$ declare key record; begin
+        for key in select conrelid::regclass as on_table, conname from pg_constraint where confrelid = 'entry'::regclass
+        loop execute format('alter table %s drop constraint %I', key.on_table, key.conname); end loop; end $$";
+    execute(&world, without_foreign_keys).await;
+    crate::ledger::open(&world, 1)
+        .track_erasures()
+        .await
+        .unwrap();
+    let triggers = sqlx::query("select from pg_trigger where tgname = 'queue_for_scrubbing'");
+    assert!(
+        triggers
+            .fetch_all(&world.database.pool)
+            .await
+            .unwrap()
+            .is_empty()
+    );
 }
 
 #[tokio::test]

@@ -233,7 +233,7 @@ async fn without_the_section_no_events_are_recorded_and_migrate_drops_the_trigge
     let mut without = with.clone();
     without.end = String::new();
     let triggers = async || {
-        let count = "select count(*) from pg_trigger where not tgisinternal and tgfoid <> 'log_stats_change'::regproc";
+        let count = "select count(*) from pg_trigger where not tgisinternal and tgname not in ('stats_change', 'queue_for_scrubbing')";
         let count = sqlx::query_scalar(count).fetch_one(&world.database.pool);
         let count: i64 = count.await.expect("the catalog can be read");
         count

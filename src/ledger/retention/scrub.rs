@@ -1,13 +1,20 @@
 //! Removes what would reveal erased content: provider text, and unkeyed hashes.
 //!
 //! The SQL function `scrub_erased` does it, as part of each erasure, and triggers scrub what is written later. Earlier
-//! releases erase without it. One scan of the ledger, and from then on a trigger, add their rows to a backlog.
+//! releases erase without it. One scan of the ledger, and from then on a trigger, add their rows to a backlog. So
+//! does an erasure that finds a row locked.
+
+use std::time::Duration;
 
 use super::content_expiry::SCAN;
 use crate::ledger::{Ledger, LedgerError};
 
 /// Notifications that one statement scrubs.
 const PAGE: i64 = 500;
+
+/// How often, and after what pause, the guards are tried again while a table is busy.
+const LOCK_RETRIES: u32 = 10;
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 impl Ledger {
     /// Makes sure that erasures by earlier releases are added to the backlog. The first call locks the ledger briefly.
@@ -87,6 +94,8 @@ impl Ledger {
     }
 
     async fn install_erasure_triggers(&self, with_guards: bool) -> Result<(), LedgerError> {
+        // An erasure needs the guards now. The other trigger can wait for the next call.
+        let mut retries = if with_guards { LOCK_RETRIES } else { 0 };
         loop {
             let installed = self.run(async |connection| {
                 sqlx::query_scalar!(
@@ -96,8 +105,17 @@ impl Ledger {
                 .fetch_one(connection)
                 .await
             });
-            if !installed.await? {
-                return Ok(());
+            match installed.await {
+                Ok(true) => {}
+                Ok(false) => return Ok(()),
+                // lock_not_available
+                Err(error)
+                    if retries > 0 && error.sqlstate().is_some_and(|code| code == "55P03") =>
+                {
+                    retries -= 1;
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                Err(error) => return Err(error),
             }
         }
     }
