@@ -204,6 +204,22 @@ async fn database(config: &Config, report: &mut CheckReport) -> Result<(), Strin
         }
     }
     report.warnings.extend(time_zones::warning(&ledger).await);
+    let providers: Vec<_> = config
+        .providers
+        .iter()
+        .map(|one| one.name.to_string())
+        .collect();
+    // The table is missing before the migration, which has its own warning.
+    for missing in ledger
+        .missing_controls(&providers)
+        .await
+        .unwrap_or_default()
+    {
+        report.warnings.push(format!(
+            "the log of {} does not show messages that it accepted: see `nuncio list --stuck`",
+            missing.provider
+        ));
+    }
     let missing = ledger.missing_indexes().await.map_err(|e| e.to_string())?;
     if !missing.is_empty() {
         let missing = missing.join(", ");

@@ -31,6 +31,8 @@ pub enum ControlResult {
     /// There are none, so the log is trusted unchecked.
     #[default]
     None,
+    /// The log shows them, but none follows the request, so a log that has begun to lag would pass.
+    FoundEarlier,
     /// The log shows them.
     Found,
     /// One is missing, but has this much of its settle time left.
@@ -61,6 +63,15 @@ pub struct ControlGroups {
 }
 
 impl ControlGroups {
+    /// Whether they can show that the log has caught up with a request.
+    #[must_use]
+    pub fn follow(&self, last_request_at: DateTime<Utc>) -> bool {
+        let [following, _] = &self.opening;
+        following
+            .iter()
+            .any(|one| one.requested_at >= last_request_at)
+    }
+
     /// Selects the controls nearest to `period`, which spans all requests in doubt, so that they share them. Where a
     /// side has none, those accepted during the period stand in. Controls accepted up to `settled_by` are old enough to
     /// be in the log.

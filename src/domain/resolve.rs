@@ -347,6 +347,8 @@ fn absent(case: &Case) -> Verdict {
         Verdict::Suppressed // 14, settled
     } else if !case.sends_left {
         Verdict::Failed
+    } else if case.paused && case.controls == ControlResult::FoundEarlier {
+        wait_for(PAUSED_RECHECK) // 17: the pause withholds later controls, and a late log may catch up meanwhile
     } else {
         Verdict::Requeue {
             new_key: needs_a_new_key(case),

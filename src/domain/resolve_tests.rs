@@ -92,6 +92,11 @@ fn absence_is_proof_only_if_the_controls_do_not_contradict_it() {
             let requeue = Verdict::Requeue { new_key: false };
             assert_eq!(decide(&absent(policy, controls)), requeue);
         }
+        let without_later_traffic = Case {
+            paused: true,
+            ..absent(policy, ControlResult::FoundEarlier)
+        };
+        assert_eq!(decide(&without_later_traffic), wait_for(PAUSED_RECHECK));
         let young = absent(policy, ControlResult::Young(MINUTE));
         assert_eq!(decide(&young), wait_for(MINUTE));
         let missing = absent(policy, ControlResult::Missing);

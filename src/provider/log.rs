@@ -126,11 +126,37 @@ pub fn scope(provider: &Provider, default_from: Option<&str>) -> String {
     if !provider.adapter.capability().look_up.proves_absence() {
         return "no reference".into();
     }
+    // A configured lookup may need fields of the message. Only the controls then show where it searches.
+    let hash = hash_sample_lookup(provider, default_from, &Content::default());
+    hash.map_or_else(|| "unknown".into(), |hash| hex::encode(&hash[..8]))
+}
+
+/// Whether lookups depend on fields that `keep_content` erases.
+#[must_use]
+pub fn reads_content(provider: &Provider) -> bool {
+    let field = || Some("sample".to_owned());
+    let full = Content {
+        text: field(),
+        subject: field(),
+        html: field(),
+        from: field(),
+        reply_to: field(),
+        ..Content::default()
+    };
+    hash_sample_lookup(provider, None, &full)
+        != hash_sample_lookup(provider, None, &Content::default())
+}
+
+fn hash_sample_lookup(
+    provider: &Provider,
+    default_from: Option<&str>,
+    content: &Content,
+) -> Option<[u8; 32]> {
     let message = Message {
         send_key: Uuid::nil(),
         kind: Kind::Sms,
         to: "+12025550100",
-        content: &Content::default(),
+        content,
         default_from,
         expires_at: None,
         auto_submitted: false,
@@ -140,9 +166,8 @@ pub fn scope(provider: &Provider, default_from: Option<&str>) -> String {
         from: DateTime::UNIX_EPOCH,
         until: DateTime::UNIX_EPOCH,
     };
-    // A configured lookup may need fields of the message. Only the controls then show where it searches.
     let request = LogReader::new(provider, &query).next_step().into_request();
-    request.map_or_else(|| "unknown".into(), |one| hex::encode(&one.hash()[..8]))
+    request.map(|request| request.hash())
 }
 
 /// The state of one lookup. The caller makes the requests, which together may take one request timeout.

@@ -19,7 +19,7 @@ use crate::domain::controls::{Control, ControlGroups, ControlResult};
 use crate::domain::outcome::LookupResult;
 use crate::ledger::control::log_controls::{ControlCandidates, ControlQuery};
 use crate::ledger::transition::takeover::StaleRow;
-use crate::provider::log::scope;
+use crate::provider::log::{failed, reads_content, scope};
 use crate::provider::{LookupQuery, Message};
 
 /// Lookups of rows per round. A round takes three or four lookups of controls, which is under 7 %.
@@ -134,6 +134,9 @@ impl LogSession<'_> {
             self.report(&mut *shared.cache.lock().await, None).await?;
         }
         Ok(match checked {
+            Ok(ControlResult::Found) if !groups.follow(row.last_request_at) => {
+                (result, ControlResult::FoundEarlier)
+            }
             Ok(controls) => (result, controls),
             Err(failure) => (failure, ControlResult::None),
         })
@@ -142,9 +145,10 @@ impl LogSession<'_> {
     /// Looks up the control that is reported as missing, and ends the report if it is found.
     pub(super) async fn recheck_missing_control(&self, is_forced: bool) -> Result<(), Interrupted> {
         let (ledger, provider) = (&self.resolver.ledger, &self.log.provider.name);
+        let (settle, _) = self.log.times();
         let interval = match is_forced {
             true => Duration::ZERO,
-            false => RECHECK_INTERVAL.min(self.log.settle),
+            false => RECHECK_INTERVAL.min(settle),
         };
         if let Some(id) = ledger.claim_missing_control(provider, interval).await?
             && self.read_control(id).await? == Ok(ControlResult::Found)
@@ -171,11 +175,12 @@ impl LogSession<'_> {
             }
         };
         let (known, _) = cache.candidates.insert(known);
+        let (settle, _) = self.log.times();
         Ok(ControlGroups::select(
             &known.controls,
             &known.period,
             row.last_request_at,
-            known.now - self.log.settle,
+            known.now - settle,
         ))
     }
 
@@ -186,11 +191,12 @@ impl LogSession<'_> {
         let (provider, started) = (&self.log.provider, Instant::now());
         let channels = self.resolver.channels.values();
         let scopes = channels.map(|one| (&*one.name, scope(provider, one.from.as_deref())));
+        let (settle, retention) = self.log.times();
         let query = ControlQuery {
             provider: &provider.name,
             scopes: &scopes.collect::<Vec<_>>(),
-            settle: self.log.settle,
-            retention: self.log.retention,
+            settle,
+            retention,
             including: row.notification.id,
         };
         let candidates = self.resolver.ledger.control_candidates(&query).await?;
@@ -253,15 +259,21 @@ impl LogSession<'_> {
             from: control.requested.start,
             until: control.requested.end,
         };
+        let (settle, retention) = self.log.times();
+        let content = &control.notification.content;
+        let is_erased = content.text.is_none() && content.html.is_none();
         Ok(match self.read(&query, Priority::Control).await? {
             LookupResult::Found(_) => {
-                self.record_log_success().await?;
+                self.log.health().open_window(self.resolver.batch as usize);
                 Ok(ControlResult::Found)
             }
-            LookupResult::Absent if control.key_age + started.elapsed() >= self.log.retention => {
+            LookupResult::Absent if control.key_age + started.elapsed() >= retention => {
                 Ok(ControlResult::None)
             }
-            LookupResult::Absent => Ok(ControlResult::not_found(control.age, self.log.settle)),
+            LookupResult::Absent if is_erased && reads_content(&self.log.provider) => Err(failed(
+                "the lookup needs content that keep_content has erased from the controls",
+            )),
+            LookupResult::Absent => Ok(ControlResult::not_found(control.age, settle)),
             failure @ LookupResult::Failed { .. } => Err(failure),
         })
     }

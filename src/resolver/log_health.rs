@@ -47,6 +47,13 @@ impl LogHealth {
         share
     }
 
+    /// Records that an untested log responds. That is no success yet: it may still lack other controls.
+    pub(super) fn open_window(&mut self, max_window: usize) {
+        if self.window == 0 && !self.is_probing() {
+            self.window = INITIAL_WINDOW.min(max_window);
+        }
+    }
+
     /// Records a failure, after which the limiter allows no request for `pause`.
     pub(super) fn record_failure(&mut self, now: Instant, failing_for: Duration, pause: Duration) {
         self.window /= 2;

@@ -33,8 +33,6 @@ pub(super) const MAX_PAUSE: Duration = Duration::from_secs(120);
 /// A provider's log.
 pub(super) struct ProviderLog {
     pub(super) provider: Provider,
-    pub(super) settle: Duration,
-    pub(super) retention: Duration,
     pub(super) limiter: Arc<Limiter>,
     pub(super) health: Mutex<LogHealth>,
 }
@@ -42,6 +40,12 @@ pub(super) struct ProviderLog {
 impl ProviderLog {
     pub(super) fn health(&self) -> MutexGuard<'_, LogHealth> {
         lock(&self.health)
+    }
+
+    /// Its settle time and retention.
+    pub(super) fn times(&self) -> (Duration, Duration) {
+        let capability = self.provider.adapter.capability();
+        capability.look_up.times().unwrap_or_default()
     }
 
     /// Whether the log has a listing, and is neither failing nor paused for long.
@@ -318,7 +322,7 @@ impl LogSession<'_> {
     }
 
     /// Records that the log works.
-    pub(super) async fn record_log_success(&self) -> Result<(), LedgerError> {
+    async fn record_log_success(&self) -> Result<(), LedgerError> {
         let (resolver, log) = (self.resolver, self.log);
         let is_news = log
             .health()

@@ -153,15 +153,7 @@ impl Resolver {
             .map(|provider| (provider.name.clone(), provider.clone()))
             .collect();
         let log = |provider: &Provider| {
-            let (settle, retention) = provider
-                .adapter
-                .capability()
-                .look_up
-                .times()
-                .unwrap_or_default();
             let log = ProviderLog {
-                settle,
-                retention,
                 provider: provider.clone(),
                 limiter: limiters.log(&provider.name)?.clone(),
                 health: Mutex::default(),

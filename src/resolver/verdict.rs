@@ -200,7 +200,10 @@ fn describe_controls(case: &Case) -> &'static str {
             ", and there is no accepted message to test the log with"
         }
         ControlResult::None => "",
-        ControlResult::Found => ", while the log shows messages accepted around that time",
+        ControlResult::FoundEarlier => {
+            ", while the log shows earlier messages, with no later one to test it for lag"
+        }
+        ControlResult::Found => ", while the log shows messages that were accepted later",
         ControlResult::Young(_) => {
             ", but the log does not show a newer accepted message yet either"
         }
@@ -231,7 +234,7 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
             "cannot be settled, so {} sends it again: a possible duplicate",
             case.policy
         ),
-        Verdict::Wait { pause, .. } if case.paused => format!(
+        Verdict::Wait { pause, .. } if case.paused && !case.lookup_failed() => format!(
             "nothing is sent while the channel is paused or its send window is closed, next check in {}",
             rounded_duration(*pause)
         ),

@@ -262,6 +262,11 @@ async fn behind_a_blind_log_the_policy_decides_and_the_finding_lasts_a_day() {
         account.let_pass("23 hours").await;
         account.resolve(BLIND).await;
         assert_eq!(account.findings().await, FINDING);
+        let check = account
+            .world
+            .nuncio(&account.config(), &["check", "--json"])
+            .await;
+        assert!(check.stdout.contains("does not show messages"), "{check:?}");
         account.let_pass("1 hour").await;
         assert_eq!(account.findings().await, [""; 0]);
     }
@@ -286,6 +291,32 @@ async fn a_young_control_counts_if_it_is_found_and_is_waited_for_otherwise() {
     account
         .assert_row("lost-request", Queued, "while the log shows")
         .await;
+}
+
+#[tokio::test]
+async fn without_a_later_control_a_paused_channel_gives_a_late_log_time_to_catch_up() {
+    let account = Account::new(AtMostOnce).await;
+    account.send(&["before", "lost-response"]).await;
+    let pause = [
+        "pause",
+        "--channel",
+        "mail",
+        "--reason",
+        "incident",
+        "--by",
+        "ann",
+        "--yes",
+    ];
+    let paused = account.world.nuncio(&account.config(), &pause).await;
+    assert_eq!(paused.code, Some(0), "{paused:?}");
+    account.let_pass("11 min").await;
+    account.resolve(|key, _| key == "before").await;
+    account
+        .assert_row("lost-response", Sending, "no later one to test it for lag")
+        .await;
+    account.let_pass("2 min").await;
+    account.resolve(HONEST).await;
+    account.assert_row("lost-response", Sent, "1 message").await;
 }
 
 #[tokio::test]
@@ -326,6 +357,24 @@ async fn controls_are_found_among_messages_that_were_scheduled_long_before() {
         from generate_series(1, 50001) n"#;
     account.execute(sql).await;
     account.resolve(|key, _| key == "before").await;
+    account
+        .assert_row("lost-response", Sending, "also lacks messages")
+        .await;
+}
+
+#[tokio::test]
+async fn a_control_that_follows_the_request_is_found_although_it_was_scheduled_first() {
+    let account = Account::new(AtMostOnce).await;
+    account
+        .send(&["before-1", "before-2", "before-3", "lost-response", "after"])
+        .await;
+    account.let_pass("11 min").await;
+    account
+        .execute(
+            "update entry set accepted_at = accepted_at - interval '1 day' where key = 'after'",
+        )
+        .await;
+    account.resolve(|key, _| key.starts_with("before")).await;
     account
         .assert_row("lost-response", Sending, "also lacks messages")
         .await;

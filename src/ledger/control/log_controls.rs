@@ -13,7 +13,7 @@ use crate::ledger::claim::content::read_content;
 use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 
 /// How many entries one search for controls passes, of any provider. It reads them all only if the provider has no
-/// traffic among them, which takes tens of milliseconds.
+/// such traffic among them, which takes about 20 ms.
 const MAX_SCANNED: i64 = 50_000;
 
 /// How long a missing control is reported if nothing is found meanwhile.
@@ -95,7 +95,8 @@ impl Ledger {
                     c.id as "id?", c.requested_at as "requested_at?", c.accepted_at as "accepted_at?"
                 from doubt cross join lateral (values
                     (since, false, null, since), (oldest, false, null, null), (oldest, true, null, null),
-                    (until, false, null, null), (until, true, null, null), (newest, true, until, null)
+                    (until, false, null, null), (until, true, null, null),
+                    (newest, false, until, null), (newest, true, until, null)
                 ) as search(origin, is_forward, requested_from, accepted_by)
                 left join lateral (
                     select n.id, n.first_request_at as requested_at, n.settled_at as accepted_at

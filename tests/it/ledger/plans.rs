@@ -147,6 +147,7 @@ async fn settling_goes_through_the_key_and_due_rows_through_the_index_of_open_ro
         "entry_pkey",
         "history_of_notification",
         "provider_message_id",
+        "resent_message_id",
     ]);
     let by_both: BTreeSet<String> = set(&["entry_open", "entry_pkey", "suppression_pkey"]);
     let by_lists: BTreeSet<String> = set(&["forgotten_pkey", "suppression_pkey"]);
@@ -189,6 +190,8 @@ async fn settling_goes_through_the_key_and_due_rows_through_the_index_of_open_ro
             indexes(&mut session, &stale, 1).await,
             set(&[
                 "entry_pkey",
+                "process_scope_pkey",
+                "request_scope_pkey",
                 "stream_pkey",
                 "suppression_pkey",
                 "unread_answer_of_notification"

@@ -6,12 +6,14 @@ use nuncio::domain::notification::Notification;
 use nuncio::domain::phase::Phase::{Parked, Sent, Suppressed};
 use nuncio::ledger::Ledger;
 use nuncio::provider::Message;
+use reqwest::Method;
 use serde_json::{Value, json};
 use sqlx::postgres::PgRow;
 use sqlx::{Connection as _, Row as _};
+use uuid::Uuid;
 
 use super::{FIRST, RELEASES, SECOND, THIRD};
-use crate::harness::{World, wait_until};
+use crate::harness::{Http, World, wait_until};
 
 pub async fn entries(world: &World) -> Vec<PgRow> {
     sqlx::query("select * from entry order by channel, key")
@@ -93,6 +95,18 @@ async fn what_it_left_open_is_settled_sent_in_time_or_decided() {
     let world = World::new().await;
     FIRST.restore(&world).await;
     let config = FIRST.config(&world);
+    // The provider's log has what it accepted. An empty one would fail its controls, and prove nothing.
+    let accepted = "select id from notification where provider = 'sighted' and phase = 'sent' and generation = 1";
+    let accepted = sqlx::query_scalar(accepted).fetch_all(&world.database.pool);
+    let accepted: Vec<Uuid> = accepted.await.expect("the ledger can be read");
+    let (http, url) = (
+        Http::new(),
+        format!("http://{}/send", world.sandbox.address),
+    );
+    for id in &accepted {
+        let body = json!({ "to": "+447900100000", "text": "hello", "reference": id });
+        http.ask(Method::POST, &url, body.to_string()).await;
+    }
     let worker = world.start(&config).await;
     for killed in ["killed/1", "killed/2", "killed/3"] {
         // Its provider dedupes and has a log.
@@ -136,7 +150,7 @@ async fn what_it_left_open_is_settled_sent_in_time_or_decided() {
     worker.stop().await;
     let sends = world.sandbox.counts().await;
     assert!(
-        sends.len() == 4 && sends.values().all(|sent| *sent == 1),
+        sends.len() == accepted.len() + 4 && sends.values().all(|sent| *sent == 1),
         "{sends:?}"
     );
 }
