@@ -24,7 +24,7 @@ const SCHEMES: [(&str, Option<Kind>); 4] = [
     ("whatsapp:", None),
 ];
 
-const OTHER_MEDIUM: &str = "has a scheme for another medium than this channel's, such as whatsapp: for SMS: remove the scheme, or use another channel";
+const OTHER_MEDIUM: &str = "has a scheme that names another medium: use a channel for that medium, or remove the scheme if this channel's is meant";
 const TWO: &str = "is not a single recipient but several: give one only, such as ann@example.org or +442079460018";
 const BACKWARDS: &str =
     "contains a character that shows it backwards (U+202E): type it again instead of copying it";

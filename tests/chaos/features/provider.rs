@@ -186,9 +186,9 @@ impl Provider {
         if matches!(behavior, Behavior::Refuse | Behavior::LackCredit) {
             journal.record(index, Fact::MayEnd(Phase::Failed));
         }
-        let (code, text) = match behavior {
-            Behavior::Refuse => (300, format!("Invalid recipient {to} for {}", message.code)),
-            _ => (405, "Request declined".to_owned()),
+        let (code, text) = match matches!(behavior, Behavior::Refuse) {
+            true => (300, format!("Invalid recipient {to} for {}", message.code)),
+            false => (405, "Request declined".to_owned()),
         };
         let error = json!({ "message": text, "Message": text, "ErrorCode": code });
         (behavior, record.cloned().ok_or(error))
