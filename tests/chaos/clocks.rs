@@ -6,6 +6,14 @@ use std::path::{Path, PathBuf};
 const READ: &[(&str, &str)] = &[
     ("src/app/counters.rs", "a metric: when the process started"),
     (
+        "src/check/account/message.rs",
+        "the expiry of a test message",
+    ),
+    (
+        "src/check/account/probe.rs",
+        "the period in which a test message is sought",
+    ),
+    (
         "src/check/providers.rs",
         "a look-up that only tries whether the provider answers",
     ),
