@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use axum::Router;
 use axum::routing::post;
@@ -15,6 +16,9 @@ use super::journal::Fact;
 use super::workload::Workload;
 use crate::fleet::Fleet;
 use crate::harness::{Database, Publisher, wait_until};
+
+/// A request to a worker that is being killed may never end. Longer than a worker is frozen, so that its response counts.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The HTTP listeners of the current workers, used in rotation.
 #[derive(Default)]
@@ -71,7 +75,9 @@ impl Listeners {
         let request = self
             .client
             .request(method, format!("http://{address}/{path}"));
-        request.header("content-type", "application/json")
+        request
+            .header("content-type", "application/json")
+            .timeout(REQUEST_TIMEOUT)
     }
 }
 
