@@ -71,6 +71,10 @@ impl Resolver {
             }
         }
         gate.inspect().await?;
+        if row.possible_duplicates > 0 {
+            // Its resend may have been blocked. It would then be counted again and again without a request.
+            gate.inspect_recipient_quota().await?;
+        }
         let mut announced = None;
         let mut requested = false;
         loop {

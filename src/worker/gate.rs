@@ -124,6 +124,19 @@ impl Gate<'_> {
         evaluate(self.path, &facts)
     }
 
+    /// Reads whether `per_recipient` blocks it, and reserves nothing.
+    pub async fn inspect_recipient_quota(&mut self) -> Result<(), LedgerError> {
+        if let Some(quota) = self.channel.limits.per_recipient
+            && self
+                .ledger
+                .is_recipient_exhausted(self.notification, quota)
+                .await?
+        {
+            self.snapshot.recipient_quota = Some((RecipientQuota::Exhausted, Instant::now()));
+        }
+        Ok(())
+    }
+
     /// Reads the facts that a claim does not, and reserves nothing: for a row that may never come to a request.
     pub async fn inspect(&mut self) -> Result<(), LedgerError> {
         for step in [Step::ReadCategory, Step::ReadClock] {

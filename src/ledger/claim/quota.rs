@@ -113,6 +113,32 @@ impl Ledger {
         })
     }
 
+    /// Whether other notifications that were sent, or may have been, have used up the recipient's quota.
+    pub async fn is_recipient_exhausted(
+        &self,
+        notification: &Notification,
+        quota: Quota,
+    ) -> Result<bool, LedgerError> {
+        let recipient = self.list_key().await?.hash(&notification.to);
+        self.run(async |connection| {
+            sqlx::query_scalar!(
+                r#"select count(*) >= $5 as "exhausted!" from recipient_quota, unnest(ids, times) as other(id, at)
+                   where channel = $1 and recipient = $2 and other.id <> $3
+                    and other.at > now() - make_interval(secs => $4)
+                    and coalesce((
+                        select phase = 'sent' or doubt_since is not null from notification where id = other.id), true)"#,
+                &*notification.channel,
+                &recipient[..],
+                notification.id,
+                seconds(quota.period),
+                i64::from(quota.limit),
+            )
+            .fetch_one(connection)
+            .await
+        })
+        .await
+    }
+
     /// Deletes expired counters and charges. Sends do that too, but a channel may have stopped using them.
     pub async fn prune_quotas(&self) -> Result<(), LedgerError> {
         self.run(async |connection| {

@@ -1,11 +1,14 @@
 //! Which notifications hold a recipient's quota.
 
-use nuncio::domain::phase::Phase::{Failed, Queued, Sent, Superseded, Suppressed};
+use nuncio::domain::phase::Phase::{
+    Failed, Queued, Sending, Sent, Superseded, Suppressed, Unconfirmed,
+};
+use nuncio::domain::policy::Policy::AtLeastOnce;
 use nuncio::sandbox::Fault;
 use serde_json::json;
 
 use super::{ANN, BAD_NUMBER, config, delivered, execute, message};
-use crate::harness::World;
+use crate::harness::{Channel, Gives, World};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_notification_that_waits_for_a_retry_holds_no_quota_and_passes_the_gate_again() {
@@ -64,4 +67,24 @@ async fn a_request_in_flight_delays_the_next_and_suppresses_it_only_if_it_is_acc
         assert_eq!([rows[0].phase, rows[1].phase], ends);
         worker.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_resend_ends_unconfirmed_instead_of_being_counted_again() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing).line("per_recipient = \"1/h\"");
+    let config = world.config().channel(channel);
+    let worker = world.start(&config).await;
+    let first = message("first", json!({ "to": "+447900100001" }));
+    world.publisher(&config).await.json("sms", &first).await;
+    world.rest(1).await;
+    // In doubt for two hours, and to the same recipient.
+    crate::backlog::seed(&world, "sms", 1).await;
+    let row = world.row_when("ends", "sms", "1", |row| {
+        !matches!(row.phase, Queued | Sending)
+    });
+    let row = row.await;
+    assert_eq!((row.phase, row.possible_duplicates), (Unconfirmed, 1));
+    assert_eq!(delivered(&world).await, 1);
+    worker.stop().await;
 }
