@@ -1,4 +1,4 @@
-//! Properties that hold for any input, shared by the fuzz targets and the bounded run in `tests/it/proof/fuzz.rs`.
+//! Properties that hold for any input, shared by the fuzz targets and the bounded run in `tests/it/fuzz/bounded_run.rs`.
 
 #![allow(
     dead_code,

@@ -1,4 +1,4 @@
-# Scenarios for deploy/alerts.yaml: which alerts fire, and that no others do. tests/it/deploy.rs runs
+# Scenarios for deploy/alerts.yaml: which alerts fire, and that no others do. tests/it/docs/deploy/mod.rs runs
 # it with promtool.
 rule_files: [../../deploy/alerts.yaml]
 evaluation_interval: 30s

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::rows::{Parked, park};
 use super::{address, config, person};
 use crate::harness::World;
-use crate::tools;
+use crate::harness::tools;
 
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/console/browser.mjs");
 

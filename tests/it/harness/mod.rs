@@ -40,6 +40,7 @@ mod rows;
 mod sandbox;
 mod smtp;
 pub mod tls;
+pub mod tools;
 mod wait;
 pub mod wording;
 mod world;

@@ -5,7 +5,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::json;
 
-use super::super::harness::{Channel, Gives, World, body};
+use crate::harness::{Channel, Gives, World, body};
 use super::execute;
 
 /// Every program's `now()` in this database is two hours ahead of every other clock here.

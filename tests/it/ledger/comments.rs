@@ -2,7 +2,7 @@
 
 use sqlx::Connection as _;
 
-use super::super::harness::World;
+use crate::harness::World;
 use super::open;
 
 /// Tables and views without a comment.

@@ -6,7 +6,7 @@ use nuncio::domain::identity::GENERATIONS;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
-use super::super::harness::World;
+use crate::harness::World;
 use super::{execute, open};
 
 const NOW: &str = "2027-01-31T09:00:00Z";

@@ -5,7 +5,7 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::sandbox::Fault;
 use serde_json::Value;
 
-use super::super::harness::{Channel, Config, Gives, World, recipient, wait_until};
+use crate::harness::{Channel, Config, Gives, World, recipient, wait_until};
 use super::execute;
 
 fn sms(world: &World) -> Config {

@@ -8,7 +8,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::sandbox::Fault;
 use serde_json::json;
 
-use super::super::harness::{Channel, Config, Gives, Row, World, body, recipient};
+use crate::harness::{Channel, Config, Gives, Row, World, body, recipient};
 use super::execute;
 
 fn sms(world: &World) -> Config {

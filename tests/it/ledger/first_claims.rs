@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::super::harness::World;
+use crate::harness::World;
 use super::{claim, execute, first, open, take_over, terms};
 
 fn accepted(id: Uuid, token: Uuid) -> Move {

@@ -3,7 +3,7 @@
 use nuncio::domain::policy::Policy::AtMostOnce;
 use sqlx::PgConnection;
 
-use super::super::harness::{Channel, Config, Gives, World, wait_until};
+use crate::harness::{Channel, Config, Gives, World, wait_until};
 use super::{execute, open};
 use crate::harness::wording::{last_line, stable};
 

@@ -3,7 +3,7 @@
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use super::super::harness::{Channel, Config, Gives, PgBouncer, World};
+use crate::harness::{Channel, Config, Gives, PgBouncer, World};
 use super::execute;
 
 fn sms(world: &World) -> Config {

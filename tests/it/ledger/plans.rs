@@ -11,7 +11,7 @@ use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
 use nuncio::ledger::transition::Move;
 use uuid::Uuid;
 
-use super::super::harness::{World, wait_until};
+use crate::harness::{World, wait_until};
 use super::{claim, execute, first, open, terms};
 
 /// Most rows are at rest; of the open ones most wait for their time, and nothing was tried yet.

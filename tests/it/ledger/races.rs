@@ -13,7 +13,7 @@ use nuncio::ledger::transition::unclassified::NewUnclassified;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use uuid::Uuid;
 
-use super::super::harness::World;
+use crate::harness::World;
 use super::{claim, execute, first, open, take_over, terms};
 
 fn sent(id: Uuid, attempt: u32) -> Move {

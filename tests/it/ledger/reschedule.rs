@@ -9,7 +9,7 @@ use nuncio::ledger::claim::{Claim, NewClaim};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::super::harness::World;
+use crate::harness::World;
 use super::{claim, execute, open, terms};
 use crate::harness::wording::stable;
 
@@ -162,7 +162,7 @@ async fn a_message_that_does_not_ask_moves_nothing_and_history_says_so_a_few_tim
         assert_eq!(became.expect("the database answers").concat(), expected);
     }
     assert_eq!(times(&world, id).await, before);
-    let told = |lines: Vec<super::super::harness::Line>| -> Vec<String> {
+    let told = |lines: Vec<crate::harness::Line>| -> Vec<String> {
         lines.into_iter().map(|line| line.detail).collect()
     };
     assert_eq!(

@@ -5,7 +5,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, PgConnection};
 
-use super::super::harness::{Channel, Config, Gives, World, wait_until};
+use crate::harness::{Channel, Config, Gives, World, wait_until};
 use super::execute;
 use crate::harness::wording::{last_line, lines_with};
 

@@ -8,18 +8,24 @@
     reason = "a test that cannot go on should stop at that line"
 )]
 
-pub(crate) mod audit;
-mod by_file;
+pub mod audit;
+mod bulk;
 mod explain;
-pub(crate) mod exports;
-pub(crate) mod harness;
+mod explain_pending;
+pub mod exports;
+mod filters;
+mod find_and_forget;
+mod gauges;
+pub mod harness;
+pub mod health;
+mod held_rows;
 mod list;
-mod many;
 mod orphans;
-mod people;
-pub(crate) mod prune;
+mod pause;
+mod proof_files;
+mod providers;
+pub mod prune;
 mod resolve;
 mod stats;
-mod stop;
 mod suppress;
-mod which;
+mod workers;

@@ -62,7 +62,7 @@ fn gateway(body: &str) -> String {
 }
 
 async fn parse_mime(message: &[u8]) -> Value {
-    let mut python = crate::tools::python().await;
+    let mut python = crate::harness::tools::python().await;
     python.arg(concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/tests/it/providers/mime.py"

@@ -98,7 +98,7 @@ sys.stdin.read()";
 
 #[tokio::test]
 async fn moto_takes_a_mail_from_a_sender_that_it_knows() {
-    let mut process = crate::tools::python()
+    let mut process = crate::harness::tools::python()
         .await
         .args(["-c", MOTO])
         .stdin(Stdio::piped())

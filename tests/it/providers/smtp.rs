@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpListener;
 use tokio::process::{Child, ChildStdout};
 
-use super::super::harness::{Channel, Gives, World};
+use crate::harness::{Channel, Gives, World};
 use super::account::Account;
 use super::fake::{Fake, Reply};
 
@@ -23,7 +23,7 @@ pub(super) struct Relay {
 
 impl Relay {
     pub(super) async fn start(arguments: &[&str]) -> Self {
-        let mut process = crate::tools::python()
+        let mut process = crate::harness::tools::python()
             .await
             .arg(concat!(
                 env!("CARGO_MANIFEST_DIR"),

@@ -1,12 +1,12 @@
 //! Receipts: from a provider's post to the ledger, and what they do to doubt.
 
-mod again;
-mod barred;
-mod beyond;
 mod consent;
 mod gateway;
 mod listener;
 mod order;
 mod phases;
 mod postmark;
-mod strangers;
+mod resend;
+mod suppression;
+mod unmatched;
+mod without_message;

@@ -1,0 +1,5 @@
+//! Command-line usage, and the commands that check an installation.
+
+mod check_account;
+mod time_zones;
+mod usage;

@@ -1,0 +1,93 @@
+//! What the start page says is wrong, and what can be done there at once.
+
+use serde_json::Value;
+
+use super::{Answer, Asker, address, config, person};
+use crate::harness::World;
+
+const ANN: [(&str, &str); 2] = [
+    ("authorization", "Bearer annann"),
+    ("accept", "application/json"),
+];
+
+fn told(page: &Answer) -> Vec<String> {
+    let page = page.json();
+    let troubles = page["troubles"].as_array().expect("a list");
+    let told = |one: &Value| one["told"].as_str().expect("a text").to_owned();
+    troubles.iter().map(told).collect()
+}
+
+#[tokio::test]
+async fn closed_and_paused_providers_and_dying_workers_are_told_with_what_to_do() {
+    let world = World::new().await;
+    let config = config(&world, &person("ann", "act"));
+    let mut process = world.start_as(&config, "console").await;
+    let console = Asker::new(address(&mut process).await);
+    assert_eq!(told(&console.get("/", &ANN).await), [""; 0]);
+    for statement in [
+        "insert into closed_provider (provider, cause, detail, opens_at, times)
+         values ('sms', 'account_refused', 'http 401', now() + interval '1 hour', 1)",
+        "insert into process (id, host, pid, version, roles, started_at, seen_at)
+         select 'dead-' || n, 'web-2', n, '1', 'worker', now() - n * interval '1 minute',
+            now() - n * interval '50 seconds' from generate_series(1, 3) n",
+    ] {
+        let done = sqlx::query(statement).execute(&world.database.pool).await;
+        done.expect("the ledger takes it");
+    }
+    let page = console.get("/", &ANN).await;
+    let [closed, dying] = &told(&page)[..] else {
+        panic!("two things are wrong: {}", page.text)
+    };
+    assert!(closed.contains("it refuses the account"), "{closed}");
+    assert!(dying.contains("web-2 is crash-looping"), "{dying}");
+    let headline = &page.json()["troubles"][0]["headline"];
+    assert_eq!(headline, "Provider sms is unavailable");
+    assert_eq!(page.json()["troubles"][0]["act"]["path"], "/test");
+
+    let typo = [("channel", "smss"), ("reason", "ticket 7")];
+    let typo = console.post("/pause", &ANN, &typo).await;
+    assert_eq!(typo.status, 400);
+    assert!(typo.text.contains("did you mean sms"), "{}", typo.text);
+    let sms = ("provider", "sms");
+    let no_time = [sms, ("reason", "ticket 7"), ("end", "soon")];
+    assert_eq!(console.post("/pause", &ANN, &no_time).await.status, 400);
+    let pause = [sms, ("reason", "ticket 7"), ("end", "2h")];
+    let paused = console.post("/pause", &ANN, &pause).await;
+    let last = told(&paused).pop().expect("a sentence");
+    assert!(last.contains("by ann: ticket 7. It resumes at"), "{last}");
+    let html = console.get("/", &ANN[..1]).await.text;
+    assert!(html.contains("It resumes at <time datetime="), "{html}");
+    for path in ["/channels/sms", "/workers"] {
+        assert_eq!(console.get(path, &ANN[..1]).await.status, 200, "{path}");
+    }
+    let tested = console.post("/test", &ANN, &[sms]).await;
+    let notice = tested.json()["notice"].to_string();
+    assert!(notice.contains("has been paused"), "{notice}");
+    let resumed = console.post("/resume", &ANN, &[sms]).await;
+    assert!(!resumed.text.contains("ticket 7"), "{}", resumed.text);
+    let deeds = console.get("/decisions", &ANN).await.json();
+    assert_eq!(deeds["deeds"][0]["detail"], "resumed the provider sms");
+    process.stop().await;
+}
+
+#[tokio::test]
+async fn a_backlog_in_progress_is_shown_with_the_time_left_and_is_not_urgent() {
+    let world = World::new().await;
+    let config = config(&world, &person("ann", "act"));
+    crate::resolver::backlog::seed(&world, "sms", 600).await;
+    let mut process = world.start_as(&config, "console").await;
+    let console = Asker::new(address(&mut process).await);
+    assert_eq!(console.get("/", &ANN).await.json()["urgent"], 1);
+    let progress = sqlx::query("insert into resolver_progress values ('sms', 60, 30)");
+    progress
+        .execute(&world.database.pool)
+        .await
+        .expect("written");
+    let page = console.get("/", &ANN).await;
+    assert_eq!(page.json()["urgent"], 0);
+    assert_eq!(
+        told(&page)[1],
+        "Resolver backlog at sms: 600 to check. About 5 min left at 120 a minute."
+    );
+    process.stop().await;
+}

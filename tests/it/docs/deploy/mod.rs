@@ -1,0 +1,132 @@
+//! What ships for those who run nuncio in production: alert rules, a dashboard, a Kubernetes manifest, and an image.
+
+mod image;
+mod installations;
+mod metric_names;
+mod prometheus;
+mod served_metrics;
+
+use std::path::Path;
+use std::process::{Command, Output};
+use std::time::Duration;
+
+use crate::docs::references::leads_to_a_heading;
+
+const ALERTS: &str = include_str!("../../../../deploy/alerts.yaml");
+const DASHBOARD: &str = include_str!("../../../../deploy/dashboard.json");
+const MANIFEST: &str = include_str!("../../../../deploy/kubernetes.yaml");
+
+fn ran(command: &mut Command) -> Output {
+    let root = env!("CARGO_MANIFEST_DIR");
+    let output = command.current_dir(root).output();
+    output.unwrap_or_else(|error| panic!("{command:?} cannot be run: {error}"))
+}
+
+#[test]
+fn people_are_called_for_what_they_have_to_do_and_for_nothing_else() {
+    let promtool = prometheus::program("promtool");
+    for arguments in [
+        ["check", "rules", "deploy/alerts.yaml"],
+        ["test", "rules", "tests/deploy/alerts.yaml"],
+    ] {
+        let told = ran(Command::new(&promtool).args(arguments));
+        assert!(told.status.success(), "{arguments:?}: {told:?}");
+    }
+    for rule in rules() {
+        let link = rule.split("runbook_url: ").nth(1).unwrap_or_default();
+        let link = link.lines().next().unwrap_or_default();
+        let (page, heading) = link.split_once('#').unwrap_or_default();
+        assert!(
+            page == "runbook.md" && leads_to_a_heading(Path::new(page), heading),
+            "leads nowhere: {rule}"
+        );
+    }
+}
+
+/// Operators keep their copy of the rules across upgrades.
+#[test]
+fn the_runbook_keeps_every_anchor_that_released_alerts_link_to() {
+    for task in [
+        "a-channel-or-provider-is-not-configured-any-more",
+        "a-provider-is-closed",
+        "a-receipt-contradicts-a-decision",
+        "a-worker-dies-again-and-again",
+        "a-worker-is-not-ready",
+        "duplicates-are-rising",
+        "events-wait",
+        "messages-in-a-dead-letter-queue",
+        "messages-in-quarantine",
+        "most-messages-are-refused",
+        "no-request-can-be-built-for-messages",
+        "no-rule-fits-an-answer",
+        "receipts-do-not-come",
+        "settle-a-parked-notification",
+        "the-database-is-away",
+        "the-resolver-stands-still",
+        "why-is-it-still-in-doubt",
+    ] {
+        let anchor = format!("task-{task}");
+        assert!(
+            leads_to_a_heading(Path::new("runbook.md"), &anchor),
+            "{anchor}"
+        );
+    }
+}
+
+/// The rules, each with what is said of it.
+fn rules() -> impl Iterator<Item = &'static str> {
+    ALERTS.split("- alert: ").skip(1)
+}
+
+#[tokio::test]
+async fn the_manifest_is_what_kubernetes_and_nuncio_take() {
+    let validate = ["-m", "kubernetes_validate", "--strict", "--no-warn"];
+    let told = ran(crate::harness::tools::python()
+        .await
+        .as_std_mut()
+        .args(validate)
+        .arg("deploy/kubernetes.yaml"));
+    assert!(told.status.success(), "{told:?}");
+
+    let (_, rest) = MANIFEST
+        .split_once("nuncio.toml: |\n")
+        .expect("a configuration");
+    let (block, _) = rest.split_once("\n---\n").expect("its end");
+    let toml: String = block
+        .lines()
+        .flat_map(|line| [line.strip_prefix("    ").unwrap_or(line), "\n"])
+        .collect();
+    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("kubernetes.toml");
+    std::fs::write(&file, toml).expect("a file can be made");
+    let secret = |name: &str| {
+        let url = match name {
+            "NUNCIO_DATABASE_URL" => "postgres://nuncio@db/nuncio?sslmode=verify-full",
+            "NUNCIO_AMQP_URL" => "amqps://nuncio@broker/nuncio",
+            _ => "secret",
+        };
+        Some(url.to_owned())
+    };
+    let config = nuncio::config::load(&file, &secret).unwrap_or_else(|errors| panic!("{errors}"));
+    let grace = MANIFEST
+        .split("terminationGracePeriodSeconds: ")
+        .nth(1)
+        .and_then(|rest| rest.lines().next()?.parse().ok())
+        .map(Duration::from_secs);
+    assert!(
+        grace > Some(config.shutdown_grace + Duration::from_secs(2)),
+        "Kubernetes would kill a worker that finishes its requests"
+    );
+    let probed = format!("containerPort: {}", config.http.listen.port());
+    assert!(MANIFEST.contains(&probed), "its probes ask another port");
+    let console = config.console.expect("the person on call needs it");
+    let told = format!("port-forward deployment/nuncio {}", console.listen.port());
+    for text in [
+        MANIFEST,
+        &crate::docs::references::page("docs/operations/deploy.md"),
+    ] {
+        assert!(
+            console.listen.ip().is_loopback() && text.contains(&told),
+            "{told}"
+        );
+    }
+}

@@ -1,0 +1,216 @@
+//! `nuncio init`, secret files, and the commands of docs/get-started/shop.md.
+
+use std::path::{Path, PathBuf};
+use std::process::Output;
+
+use nuncio::domain::phase::Phase::{Queued, Sent, Suppressed};
+use nuncio::domain::policy::Policy::AtMostOnce;
+use tokio::process::Command;
+
+use crate::harness::{Channel, Config, Gives, World, wait_until};
+use crate::docs::references::page;
+
+fn directory(world: &World) -> PathBuf {
+    let file = world.file(&world.config());
+    file.parent().expect("a directory").to_owned()
+}
+
+/// Runs a shell command in the world's directory, with only these variables and `PATH`.
+async fn shell(directory: &Path, command: &str, variables: &[(&str, String)]) -> Output {
+    let programs = Path::new(env!("CARGO_BIN_EXE_nuncio"))
+        .parent()
+        .expect("a directory");
+    let mut shell = Command::new("/bin/sh");
+    shell
+        .args(["-ec", command])
+        .current_dir(directory)
+        .env_clear();
+    shell.env("PATH", format!("{}:/usr/bin:/bin", programs.display()));
+    shell
+        .envs(variables.iter().cloned())
+        .output()
+        .await
+        .expect("a shell")
+}
+
+/// A generated configuration with the world's sandbox, exchange and queues.
+fn isolate(world: &World, generated: &str) -> Config {
+    let mut config = world.config();
+    let mut text = generated.replace("127.0.0.1:8025", &world.sandbox.address.to_string());
+    for name in generated
+        .lines()
+        .filter_map(|line| line.strip_prefix("[channels.")?.strip_suffix(']'))
+    {
+        config = config.channel(Channel::new(name, AtMostOnce, Gives::Replay));
+        let table = format!("[channels.{name}]\n");
+        text = text.replace(
+            &table,
+            &format!("{table}queue = {:?}\n", config.queue(name)),
+        );
+    }
+    config.whole = Some(format!(
+        "{text}\n[database]\nurl = \"{}\"\n[broker]\nurl = \"{}\"\nexchange = \"{}\"\n[http]\nlisten = \"127.0.0.1:0\"\n",
+        world.database.url,
+        world.broker.url,
+        config.exchange()
+    ));
+    config
+}
+
+#[tokio::test]
+async fn the_shop_tutorial_works_as_written() {
+    let world = World::new().await;
+    let directory = directory(&world);
+    let tutorial = page("docs/get-started/shop.md").replace("\\\n", "");
+    let blocks = tutorial
+        .split("```sh\n")
+        .skip(1)
+        .filter_map(|rest| rest.split("```").next());
+    let mut blocks: Vec<&str> = blocks.collect();
+    assert_eq!(blocks.pop(), Some("kill %1 %2\n"));
+    let start = blocks
+        .iter()
+        .position(|block| *block == "nuncio sandbox &\nnuncio run &\n");
+    let (setup, steps) = blocks.split_at(start.expect("it starts a worker"));
+
+    let output = shell(&directory, &setup.concat(), &[]).await;
+    assert!(output.status.success(), "{output:?}");
+    let generated = std::fs::read_to_string(directory.join("nuncio.toml")).expect("written");
+    let config = isolate(&world, &generated);
+    let worker = world.start(&config).await;
+    let variables = [
+        ("NUNCIO_CONFIG", world.file(&config).display().to_string()),
+        ("USER", "ann".to_owned()),
+    ];
+    for command in steps[1..].iter().flat_map(|block| block.lines()) {
+        let Some((_, quoted)) = command.split_once(" # ") else {
+            let output = shell(&directory, command, &variables).await;
+            assert!(output.status.success(), "{command}: {output:?}");
+            continue;
+        };
+        wait_until(command, async || {
+            let output = shell(&directory, command, &variables).await;
+            assert!(
+                matches!(output.status.code(), Some(0 | 1)),
+                "{command}: {output:?}"
+            );
+            String::from_utf8_lossy(&output.stdout)
+                .contains(quoted.trim_matches('"'))
+                .then_some(())
+        })
+        .await;
+    }
+
+    let expected = [
+        ("login/1", Sent, 1),
+        ("login/2", Suppressed, 1),
+        ("invoice/", Sent, 1),
+        ("parcel/", Queued, 1),
+        ("sale/ann", Suppressed, 1),
+        ("sale/bob", Sent, 1),
+        ("order/", Sent, 1),
+        ("loop/", Sent, 5),
+        ("loop/", Suppressed, 2),
+    ];
+    wait_until("each message has its documented result", async || {
+        let rows = world.rows().await;
+        let holds = expected.iter().all(|(prefix, phase, count)| {
+            rows.iter()
+                .filter(|row| row.key.starts_with(prefix) && row.phase == *phase)
+                .count()
+                == *count
+        });
+        holds.then_some(())
+    })
+    .await;
+    assert_eq!(world.sandbox.summary().await["sent"], 9);
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn the_generated_sandbox_passes_headers_on_and_only_email_channels_take_files() {
+    let world = World::new().await;
+    let directory = directory(&world);
+    let setup = "nuncio init --provider sandbox; head -c 300000 /dev/zero > large.pdf";
+    assert!(shell(&directory, setup, &[]).await.status.success());
+    let preview = "nuncio preview --channel email-marketing --to ann@example.org --subject Sale --text Sale \
+        --unsubscribe https://example.com/leave";
+    let output = shell(&directory, preview, &[]).await;
+    let request = String::from_utf8_lossy(&output.stdout);
+    assert!(request.contains(r#""List-Unsubscribe""#), "{output:?}");
+
+    let variables = [
+        ("NUNCIO_DATABASE_URL", world.database.url.to_string()),
+        ("NUNCIO_AMQP_URL", world.broker.url.to_string()),
+    ];
+    let publish =
+        "nuncio publish --channel sms-codes --key k --to +442079460018 --text a --attach large.pdf";
+    let output = shell(&directory, publish, &variables).await;
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && error.contains("--attach needs an email channel"),
+        "{output:?}"
+    );
+}
+
+#[tokio::test]
+async fn init_replaces_a_file_only_with_force() {
+    let world = World::new().await;
+    let directory = directory(&world);
+    for (arguments, code, has_smtp) in [
+        ("twilio postmark --provider twilio", 0, false),
+        ("smtp", 3, false),
+        ("smtp --print", 0, false),
+        ("smtp --force --regions XX", 2, false),
+        ("smtp --force", 0, true),
+    ] {
+        let output = shell(
+            &directory,
+            &format!("nuncio init --provider {arguments}"),
+            &[],
+        )
+        .await;
+        assert_eq!(output.status.code(), Some(code), "{arguments}: {output:?}");
+        let text = std::fs::read_to_string(directory.join("nuncio.toml")).expect("written");
+        assert_eq!(text.contains("[providers.smtp]"), has_smtp, "{arguments}");
+        assert_eq!(
+            text.matches("[providers.twilio]").count(),
+            usize::from(!has_smtp)
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_command_needs_only_the_secret_files_that_it_uses() {
+    let world = World::new().await;
+    let directory = directory(&world);
+    let generated = shell(&directory, "nuncio init --provider twilio --print", &[]).await;
+    let secret = |name: &str| format!("file:{}", directory.join(name).display());
+    let text = String::from_utf8_lossy(&generated.stdout)
+        .replace("env:TWILIO_AUTH_TOKEN", &secret("token"));
+    let text = format!("{text}[database]\nurl = \"{}\"\n", secret("database"));
+    std::fs::write(directory.join("nuncio.toml"), text).expect("writable");
+    let variables = [("NUNCIO_AMQP_URL", world.broker.url.to_string())];
+    let code = async |command: &str| shell(&directory, command, &variables).await.status.code();
+
+    let preview = "nuncio preview --channel sms-codes --to +442079460018 --text Hello";
+    let preview = shell(&directory, preview, &[]).await;
+    assert!(
+        String::from_utf8_lossy(&preview.stdout).contains(&secret("token")),
+        "{preview:?}"
+    );
+    assert_eq!(code("nuncio migrate").await, Some(64));
+    std::fs::write(
+        directory.join("database"),
+        format!("{}\n", world.database.url),
+    )
+    .expect("writable");
+    assert_eq!(code("nuncio migrate").await, Some(0));
+    assert_eq!(code("nuncio check --offline").await, Some(64));
+    std::fs::write(
+        directory.join("token"),
+        "0123456789abcdef0123456789abcdef\n",
+    )
+    .expect("writable");
+    assert_eq!(code("nuncio check --offline").await, Some(0));
+}

@@ -1,0 +1,72 @@
+//! The programs in `examples/`, as they stand there, and the first steps of a new user.
+
+mod first_steps;
+mod ledgers;
+
+use std::path::Path;
+
+use nuncio::domain::phase::Phase::Sent;
+use nuncio::domain::policy::Policy::AtMostOnce;
+
+use crate::harness::{Channel, Gives, World};
+use crate::harness::tools;
+
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples");
+
+#[tokio::test]
+async fn each_example_sends_one_text_however_often_it_runs() {
+    let world = World::new().await;
+    let mut config = world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+    config.end = format!(
+        "[intake]\nlisten = \"127.0.0.1:0\"\n[outbox.shop]\nurl = \"{}\"\n",
+        world.database.url
+    );
+    let installed = world
+        .nuncio(&config, &["outbox", "install", "--apply", "shop"])
+        .await;
+    assert_eq!(installed.code, Some(0), "{}", installed.stderr);
+    let mut worker = world
+        .start_as(&config, "worker,resolver,intake,outbox")
+        .await;
+    let line = worker.says("listening for notifications").await;
+    let (_, address) = line
+        .split_once("address=")
+        .expect("the log has the address");
+    let environment = [
+        ("AMQP_URL", world.broker.url.to_string()),
+        ("NUNCIO_EXCHANGE", config.exchange()),
+        ("NUNCIO_URL", format!("http://{}", address.trim())),
+        ("DATABASE_URL", world.database.url.to_string()),
+    ];
+    let programs = [
+        "queue_.py",
+        "http_.py",
+        "outbox.py",
+        "queue.mjs",
+        "http.mjs",
+        "outbox.mjs",
+    ];
+    for (order, name) in programs.iter().enumerate() {
+        let mut run = if name.ends_with(".mjs") {
+            tools::node(&Path::new(EXAMPLES).join("node").join(name)).await
+        } else {
+            let mut python = tools::python().await;
+            python.arg(Path::new(EXAMPLES).join("python").join(name));
+            python
+        };
+        run.arg(order.to_string()).envs(environment.clone());
+        for _ in 0..2 {
+            let ended = run.output().await.expect("an interpreter");
+            assert!(ended.status.success(), "{name}: {ended:?}");
+        }
+    }
+    let rows = world.rest(programs.len()).await;
+    assert!(
+        rows.iter().all(|row| (row.phase, row.sends) == (Sent, 1)),
+        "{rows:#?}"
+    );
+    worker.stop().await;
+    world.audit(&config).await;
+}

@@ -1,0 +1,7 @@
+//! The manual, the runbook, the examples and the deployment files, run as written.
+
+mod deploy;
+mod examples;
+mod queries;
+pub mod references;
+mod runbook;

@@ -1,8 +1,0 @@
-//! Requests to a provider that does everything wrong, through the real client, the declarative
-//! provider and the real worker.
-
-mod certificate;
-mod connections;
-mod markers;
-mod stages;
-mod token;

@@ -1,0 +1,440 @@
+//! Notifications over HTTP, as applications post them.
+
+mod listener;
+
+use std::collections::BTreeSet;
+
+use nuncio::domain::phase::Phase::{Cancelled, Sent};
+use nuncio::domain::policy::Policy::AtMostOnce;
+use reqwest::{Method, RequestBuilder};
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+
+use crate::harness::{Channel, Config, Cut, Flow, Gives, Proxy, Worker, World, body};
+
+/// What an application gets.
+struct Answer {
+    status: u16,
+    headers: reqwest::header::HeaderMap,
+    json: Value,
+}
+
+/// An application with a token.
+struct Application {
+    client: reqwest::Client,
+    address: String,
+    token: &'static str,
+}
+
+impl Application {
+    async fn of(worker: &mut Worker, token: &'static str) -> Self {
+        let line = worker.says("listening for notifications").await;
+        let (_, address) = line
+            .split_once("address=")
+            .expect("the log has the address");
+        Self {
+            client: reqwest::Client::new(),
+            address: format!("http://{}/v1/notifications", address.trim()),
+            token,
+        }
+    }
+
+    fn request(&self, method: Method, more: &str) -> RequestBuilder {
+        let request = self
+            .client
+            .request(method, format!("{}{more}", self.address));
+        request.bearer_auth(self.token)
+    }
+
+    async fn post(&self, message: &Value) -> Answer {
+        answer(with(self.request(Method::POST, ""), message)).await
+    }
+}
+
+fn with(request: RequestBuilder, message: &Value) -> RequestBuilder {
+    let request = request.header("Content-Type", "application/json");
+    request.body(message.to_string())
+}
+
+async fn answer(request: RequestBuilder) -> Answer {
+    let answer = request.send().await.expect("an answer");
+    Answer {
+        status: answer.status().as_u16(),
+        headers: answer.headers().clone(),
+        json: {
+            let text = answer.text().await.expect("a whole answer");
+            serde_json::from_str(&text).expect("JSON")
+        },
+    }
+}
+
+/// Two channels; the application `shop` may use one.
+fn config(world: &World) -> Config {
+    let channel = |name: &str| Channel::new(name, AtMostOnce, Gives::Nothing);
+    let mut config = world
+        .config()
+        .channel(channel("sms"))
+        .channel(channel("other"));
+    let hash = hex::encode(Sha256::digest("secret"));
+    config.end = format!(
+        "[intake]\nlisten = \"127.0.0.1:0\"\n\
+         [intake.tokens.shop]\nsha256 = \"{hash}\"\nchannels = [\"sms\"]\n"
+    );
+    config
+}
+
+const ROLES: &str = "worker,resolver,intake";
+
+#[tokio::test]
+async fn what_is_posted_again_is_sent_once_and_answered_alike() {
+    let world = World::new().await;
+    let config = config(&world);
+    let mut worker = world.start_as(&config, ROLES).await;
+    let shop = Application::of(&mut worker, "secret").await;
+
+    let first = shop.post(&body("sms", "order-1")).await;
+    assert_eq!(first.status, 202, "{}", first.json);
+    assert_eq!(first.json["duplicate"], false);
+    let again = shop.post(&body("sms", "order-1")).await;
+    assert_eq!(
+        (again.status, &again.json["duplicate"]),
+        (202, &json!(true))
+    );
+    assert_eq!(again.headers["idempotent-replayed"], "true");
+    for same in ["id", "key", "channel", "accepted_at"] {
+        assert_eq!(first.json[same], again.json[same], "{same}");
+    }
+    assert_eq!(first.headers["location"], again.headers["location"]);
+
+    let mut other = body("sms", "order-1");
+    other["text"] = json!("something else");
+    let conflict = shop.post(&other).await;
+    assert_eq!(
+        (conflict.status, &conflict.json["reason"]),
+        (422, &json!("key_conflict"))
+    );
+    assert_ne!(
+        conflict.json["standing_hash"],
+        conflict.json["arrived_hash"]
+    );
+    assert!(world.quarantine().await.is_empty());
+
+    let rows = world.rest(1).await;
+    assert_eq!((rows[0].phase, rows[0].sends), (Sent, 1));
+    let id = first.json["id"].as_str().expect("an id");
+    let told = answer(shop.request(Method::GET, &format!("/{id}"))).await;
+    assert_eq!(
+        (&told.json["phase"], &told.json["settled_by"]),
+        (&json!("sent"), &json!("answer"))
+    );
+    assert!(told.json.get("content").is_none());
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+#[tokio::test]
+async fn an_array_is_one_commit_and_its_bad_ones_do_not_fail_the_others() {
+    let world = World::new().await;
+    let config = config(&world);
+    let mut worker = world.start_as(&config, ROLES).await;
+    let shop = Application::of(&mut worker, "secret").await;
+    shop.post(&body("sms", "order-0")).await;
+    let mut messages: Vec<Value> = (0..10)
+        .map(|n| body("sms", &format!("order-{n}")))
+        .collect();
+    messages[3]["to"] = json!("nobody");
+    messages[4]["channel"] = json!("other");
+    let posted = shop.post(&json!(messages)).await;
+    let results = posted.json["results"].as_array().expect("results");
+    let statuses: Vec<u64> = results
+        .iter()
+        .filter_map(|one| one["status"].as_u64())
+        .collect();
+    assert_eq!(statuses, [202, 202, 202, 422, 422, 202, 202, 202, 202, 202]);
+    assert_eq!(results[0]["duplicate"], true);
+    assert_eq!(
+        (&results[3]["reason"], &results[3]["field"]),
+        (&json!("bad_recipient"), &json!("to"))
+    );
+    assert_eq!(results[4]["reason"], "unknown_channel");
+    // The database's clock stands still within a transaction.
+    let times = results.iter().filter(|one| one["duplicate"] == false);
+    let times: BTreeSet<String> = times.map(|one| one["accepted_at"].to_string()).collect();
+    assert_eq!(times.len(), 1, "{times:?}");
+    world.rest(8).await;
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+#[tokio::test]
+async fn what_names_no_notification_or_comes_from_a_stranger_is_refused() {
+    let world = World::new().await;
+    let config = config(&world);
+    let mut worker = world.start_as(&config, ROLES).await;
+    let shop = Application::of(&mut worker, "secret").await;
+    let mut keyless = body("sms", "order-1");
+    keyless.as_object_mut().expect("an object").remove("key");
+    let with_header = |key: &str, message: &Value| {
+        let request = shop
+            .request(Method::POST, "")
+            .header("Idempotency-Key", key);
+        answer(with(request, message))
+    };
+    assert_eq!(shop.post(&keyless).await.json["reason"], "missing_key");
+    assert_eq!(
+        with_header("order-2", &body("sms", "order-1")).await.status,
+        400
+    );
+    assert_eq!(
+        with_header("\"order-1\"", &keyless).await.json["key"],
+        "order-1"
+    );
+    assert_eq!(
+        with_header("order-1", &keyless).await.json["duplicate"],
+        true
+    );
+    let broken = shop
+        .request(Method::POST, "")
+        .header("Content-Type", "application/json");
+    let broken = answer(broken.body("{\"channel\": \"sms\"")).await;
+    assert_eq!(broken.json["reason"], "not_json");
+    // Whether it means itself or a blank, only the client knows.
+    let plus = answer(shop.request(Method::DELETE, "?channel=sms&key=a+b")).await;
+    assert_eq!(
+        (plus.status, &plus.json["reason"]),
+        (400, &json!("bad_key"))
+    );
+    let stranger = Application {
+        token: "guessed",
+        client: shop.client.clone(),
+        address: shop.address.clone(),
+    };
+    assert_eq!(stranger.post(&body("sms", "order-3")).await.status, 401);
+    assert_eq!(
+        answer(stranger.request(Method::GET, "?channel=sms&key=order-1"))
+            .await
+            .status,
+        401
+    );
+    let rows = world.rest(1).await;
+    assert_eq!(rows[0].key, "order-1");
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn while_the_broker_is_away_what_is_posted_is_sent() {
+    let world = World::new().await;
+    let proxy = Proxy::before_url(&world.broker.url).await;
+    proxy.flow(Flow::Refuse);
+    let config = config(&world).broker_through(proxy.address);
+    let mut worker = world.spawn(&config, &["--role", ROLES]);
+    let shop = Application::of(&mut worker, "secret").await;
+    assert_eq!(shop.post(&body("sms", "order-1")).await.status, 202);
+    world
+        .row_when("sent without a broker", "sms", "order-1", |row| {
+            row.phase == Sent
+        })
+        .await;
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn while_the_database_is_away_nothing_is_taken_and_the_same_may_come_again() {
+    let world = World::new().await;
+    let proxy = Proxy::before_postgres(&world.database.url).await;
+    let config = config(&world).database_through(proxy.address);
+    let mut worker = world.start_as(&config, ROLES).await;
+    let shop = Application::of(&mut worker, "secret").await;
+    proxy.flow(Flow::Refuse);
+    proxy.cut();
+    let refused = shop.post(&body("sms", "order-1")).await;
+    assert_eq!(refused.status, 503, "{}", refused.json);
+    assert!(refused.headers.contains_key("retry-after"));
+    proxy.flow(Flow::Pass);
+    let taken = crate::harness::wait_until("the ledger takes it", async || {
+        let answer = shop.post(&body("sms", "order-1")).await;
+        (answer.status == 202).then_some(answer)
+    });
+    assert_eq!(taken.await.json["key"], "order-1");
+    let rows = world.rest(1).await;
+    assert_eq!((rows[0].phase, rows[0].sends), (Sent, 1));
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+#[tokio::test]
+async fn a_client_that_hangs_up_leaves_no_claim_that_nobody_sends() {
+    let world = World::new().await;
+    let proxy = Proxy::before_postgres(&world.database.url).await;
+    let config = config(&world).database_through(proxy.address);
+    let mut worker = world.start_as(&config, ROLES).await;
+    let shop = Application::of(&mut worker, "secret").await;
+    proxy.hold_after_statement("insert into entry");
+    let post = with(shop.request(Method::POST, ""), &body("sms", "order-1"));
+    let waiting = tokio::spawn(post.send());
+    proxy.has_caught().await;
+    waiting.abort();
+    assert!(
+        waiting.await.is_err(),
+        "it had its answer before it hung up"
+    );
+    proxy.let_go();
+    let rows = world.rest(1).await;
+    assert_eq!(
+        (rows[0].phase, rows[0].sends, rows[0].attempt),
+        (Sent, 1, 1)
+    );
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+#[tokio::test]
+async fn what_was_claimed_before_the_ledger_was_lost_is_sent() {
+    let world = World::new().await;
+    let proxy = Proxy::before_postgres(&world.database.url).await;
+    let config = config(&world).database_through(proxy.address);
+    let mut worker = world.start_as(&config, ROLES).await;
+    let shop = Application::of(&mut worker, "secret").await;
+    shop.post(&body("sms", "order-1")).await;
+    // The second statement of a claim asks about what was known before.
+    proxy.cut_around(Cut::Before, "as expires_in");
+    let both = json!([body("sms", "order-1"), body("sms", "order-2")]);
+    let posted = shop.post(&both).await;
+    assert_eq!(
+        posted.json["results"][1]["duplicate"], false,
+        "{}",
+        posted.json
+    );
+    let rows = world.rest(2).await;
+    assert!(
+        rows.iter().all(|row| (row.phase, row.sends) == (Sent, 1)),
+        "{rows:#?}"
+    );
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+#[tokio::test]
+async fn an_array_may_be_larger_than_any_message() {
+    let world = World::new().await;
+    let config = config(&world);
+    let mut worker = world.start_as(&config, ROLES).await;
+    let shop = Application::of(&mut worker, "secret").await;
+    let messages = (0..250).map(|n| {
+        let mut message = body("sms", &format!("order-{n}"));
+        message["text"] = json!("a".repeat(1500));
+        message
+    });
+    let messages: Vec<Value> = messages.collect();
+    let posted = shop.post(&json!(messages)).await;
+    let results = posted.json["results"].as_array().expect("results");
+    assert!(
+        results.iter().all(|one| one["status"] == 202),
+        "{}",
+        posted.json
+    );
+    world.rest(250).await;
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn what_was_cancelled_before_it_came_is_not_sent() {
+    let world = World::new().await;
+    let config = config(&world);
+    let mut worker = world.start_as(&config, ROLES).await;
+    let shop = Application::of(&mut worker, "secret").await;
+    let cancel = |key: &str| {
+        let query = format!("?channel=sms&key={key}");
+        answer(shop.request(Method::DELETE, &query))
+    };
+    assert_eq!(cancel("order-1").await.json["phase"], "cancelled");
+    // By a queue, as well as over HTTP.
+    world.publisher(&config).await.send("sms", "order-1").await;
+    let posted = shop.post(&body("sms", "order-1")).await;
+    assert_eq!(
+        (&posted.json["duplicate"], &posted.json["phase"]),
+        (&json!(true), &json!("cancelled"))
+    );
+
+    let mut later = body("sms", "order-2");
+    later["send_at"] = json!("2100-01-01T00:00:00Z");
+    assert_eq!(shop.post(&later).await.json["phase"], "queued");
+    assert_eq!(cancel("order-2").await.json["phase"], "cancelled");
+    shop.post(&body("sms", "order-3")).await;
+    world
+        .row_when("sent", "sms", "order-3", |row| row.phase == Sent)
+        .await;
+    let begun = cancel("order-3").await;
+    assert_eq!((begun.status, &begun.json["phase"]), (409, &json!("sent")));
+    let rows = world.rest(3).await;
+    let cancelled = rows.iter().filter(|row| row.phase == Cancelled);
+    assert_eq!(cancelled.count(), 2);
+    assert!(world.quarantine().await.is_empty());
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+#[tokio::test]
+async fn who_only_takes_notifications_leaves_them_to_a_worker() {
+    let world = World::new().await;
+    let config = config(&world);
+    let worker = world.start_as(&config, "worker,resolver").await;
+    let mut desk = world.start_as(&config, "intake").await;
+    let shop = Application::of(&mut desk, "secret").await;
+    assert_eq!(
+        shop.post(&body("sms", "order-1")).await.json["phase"],
+        "queued"
+    );
+    let rows = world.rest(1).await;
+    assert_eq!((rows[0].phase, rows[0].sends), (Sent, 1));
+    desk.stop().await;
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+#[tokio::test]
+async fn the_interface_answers_as_its_description_says() {
+    let world = World::new().await;
+    let config = config(&world);
+    let mut worker = world.start_as(&config, ROLES).await;
+    let shop = Application::of(&mut worker, "secret").await;
+    let address = shop.address.trim_end_matches("/v1/notifications");
+    let served = answer(shop.client.get(format!("{address}/v1/openapi.json")))
+        .await
+        .json;
+    let description = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/openapi.json");
+    let committed = std::fs::read(description).expect("a file");
+    assert_eq!(
+        served,
+        serde_json::from_slice::<Value>(&committed).expect("JSON")
+    );
+    // What a schema allows may still be no phone number: so no check of which requests are taken.
+    let checks = "not_a_server_error,status_code_conformance,content_type_conformance,\
+                  response_schema_conformance,response_headers_conformance,ignored_auth";
+    let mut tried = crate::harness::tools::python().await;
+    tried
+        .args([
+            "-m",
+            "schemathesis.cli",
+            "run",
+            description,
+            "--url",
+            address,
+        ])
+        .args([
+            "--header",
+            "Authorization: Bearer secret",
+            "--checks",
+            checks,
+        ])
+        .args(["--max-examples", "30", "--seed", "1", "--no-color"])
+        .env("HYPOTHESIS_STORAGE_DIRECTORY", env!("CARGO_TARGET_TMPDIR"))
+        .current_dir(env!("CARGO_TARGET_TMPDIR"));
+    let tried = tried.output().await.expect("python3 can be run");
+    assert!(
+        tried.status.success(),
+        "{}",
+        String::from_utf8_lossy(&tried.stdout)
+    );
+    worker.stop().await;
+}

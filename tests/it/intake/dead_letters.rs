@@ -1,0 +1,504 @@
+//! `nuncio redrive`: dead letters go back through intake, whatever interrupts it.
+
+use futures_util::StreamExt;
+use lapin::options::{
+    BasicConsumeOptions, BasicGetOptions, BasicPublishOptions, BasicRejectOptions,
+    QueueBindOptions, QueueDeclareOptions, QueuePurgeOptions,
+};
+use lapin::types::{AMQPValue, FieldTable};
+use lapin::{BasicProperties, Channel as AmqpChannel};
+use nuncio::domain::phase::Phase;
+use nuncio::domain::policy::Policy::AtMostOnce;
+use serde_json::{Value, json};
+
+use crate::harness::wording::{last_line, stable, stdout_json, transcript};
+use crate::harness::{Channel, Config, Ended, Gives, Proxy, World, body, wait_until};
+use crate::intake::queue::unreadable;
+use crate::ops::audit::audit_entries;
+
+fn sms(world: &World) -> Config {
+    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    world.config().channel(channel)
+}
+
+async fn redrive(world: &World, config: &Config, more: &[&str]) -> Ended {
+    let line = [&["redrive", "--channel", "sms"], more].concat();
+    world.nuncio(config, &line).await
+}
+
+/// The counts of a redrive with `--json`.
+fn counts(ended: &Ended) -> Value {
+    let report = stdout_json(ended);
+    json!({ "there": report["there"], "moved": report["moved"], "others": report["others"] })
+}
+
+/// Publishes messages, and has the broker give them up as it does at the delivery limit.
+pub async fn dead(world: &World, config: &Config, keys: &[&str]) {
+    let publisher = world.publisher(config).await;
+    for key in keys {
+        publisher.send("sms", key).await;
+    }
+    give_up(world, config, keys.len()).await;
+}
+
+/// Rejects what waits in the channel's queue.
+async fn give_up(world: &World, config: &Config, messages: usize) {
+    let (_connection, amqp) = world.broker.channel().await;
+    for _ in 0..messages {
+        let message = take(&amqp, &config.queue("sms")).await;
+        let for_good = BasicRejectOptions { requeue: false };
+        message.reject(for_good).await.expect("rejected");
+    }
+    wait_until("they are dead letters", async || {
+        (waiting(world, config).await.1 as usize >= messages).then_some(())
+    })
+    .await;
+}
+
+async fn take(amqp: &AmqpChannel, queue: &str) -> lapin::message::Delivery {
+    wait_until("a message can be taken", async || {
+        let got = amqp.basic_get(queue.into(), BasicGetOptions::default());
+        got.await.expect("the queue is there")
+    })
+    .await
+    .delivery
+}
+
+/// Messages ready in the channel's queue, and in its dead-letter queue.
+async fn waiting(world: &World, config: &Config) -> (u32, u32) {
+    let queue = config.queue("sms");
+    let dead = format!("{queue}.dead");
+    (
+        world.broker.ready(&queue).await.0,
+        world.broker.ready(&dead).await.0,
+    )
+}
+
+async fn dead_when(world: &World, config: &Config, messages: u32) {
+    wait_until(&format!("{messages} dead letters wait"), async || {
+        let dead = format!("{}.dead", config.queue("sms"));
+        let there = world.broker.ready(&dead).await.0;
+        if there != messages {
+            eprintln!("{there} dead letters, and {messages} are waited for");
+        }
+        (there == messages).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redriven_message_keeps_its_properties_and_gains_no_death_headers() {
+    let world = World::new().await;
+    let config = sms(&world);
+    let (_connection, amqp) = world.broker.channel().await;
+    drop(world.publisher(&config).await); // declares the queues
+    let mut headers = FieldTable::default();
+    headers.insert("trace".into(), AMQPValue::LongString("t-1".into()));
+    headers.insert(
+        "cloudEvents:id".into(),
+        AMQPValue::LongString("orders/7".into()),
+    );
+    let user = match world.broker.url.username() {
+        "" => "guest",
+        user => user,
+    };
+    let original = BasicProperties::default()
+        .with_content_type("application/json".into())
+        .with_correlation_id("c-1".into())
+        .with_reply_to("answers".into())
+        .with_message_id("m-1".into())
+        .with_timestamp(1_800_000_000)
+        .with_type("order".into())
+        .with_app_id("shop".into())
+        .with_priority(3)
+        .with_headers(headers.clone());
+    let bytes = body("sms", "order-1").to_string().into_bytes();
+    amqp.basic_publish(
+        config.exchange().into(),
+        "sms".into(),
+        BasicPublishOptions::default(),
+        &bytes,
+        // The broker demands that this is who publishes; nuncio may be somebody else.
+        original.clone().with_user_id(user.into()),
+    )
+    .await
+    .expect("published");
+    world.was_published("sms", &bytes);
+    for _ in 0..3 {
+        give_up(&world, &config, 1).await;
+        let done = redrive(&world, &config, &["--json"]).await;
+        assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
+        assert_eq!(
+            counts(&done),
+            json!({ "there": 1, "moved": 1, "others": 0 })
+        );
+        assert_eq!(waiting(&world, &config).await, (1, 0));
+        let message = take(&amqp, &config.queue("sms")).await;
+        assert_eq!(message.data, bytes);
+        let persistent = original.clone().with_delivery_mode(2);
+        let mut came = message.properties.clone();
+        // A quorum queue counts deliveries in a header of its own.
+        let counted = |name: &str| name == "x-delivery-count";
+        let mut kept = FieldTable::default();
+        for (name, value) in came.headers().clone().expect("headers").inner() {
+            if !counted(name.as_str()) {
+                kept.insert(name.clone(), value.clone());
+            }
+        }
+        came = came.with_headers(kept);
+        assert_eq!(came, persistent);
+        let again = BasicRejectOptions { requeue: true };
+        message.reject(again).await.expect("given back");
+        wait_until("it is in the queue", async || {
+            (waiting(&world, &config).await == (1, 0)).then_some(())
+        })
+        .await;
+    }
+    let worker = world.start(&config).await;
+    assert_eq!(world.rest(1).await[0].phase, Phase::Sent);
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_killed_before_its_ack_leaves_two_copies_and_one_is_sent() {
+    let world = World::new().await;
+    let config = sms(&world);
+    dead(&world, &config, &["order-1", "order-2"]).await;
+    let proxy = Proxy::before_url(&world.broker.url).await;
+    let through = config.clone().broker_through(proxy.address);
+    // The broker's confirm stays in the proxy: the queue has the message, and its ack waits for that.
+    proxy.hold_after("content of order-1");
+    let mut killed = world.begin(&through, &["redrive", "--channel", "sms"]);
+    proxy.has_caught().await;
+    wait_until("the queue has it", async || {
+        (waiting(&world, &config).await.0 >= 1).then_some(())
+    })
+    .await;
+    killed.kill().await;
+    proxy.cut();
+    // Both: the first goes alone, so the second was there all the time.
+    dead_when(&world, &config, 2).await;
+
+    let done = redrive(&world, &config, &[]).await;
+    assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
+    assert_eq!(waiting(&world, &config).await.1, 0);
+    let mut worker = world.start(&config).await;
+    let rows = world.rest(2).await;
+    assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
+    wait_until("the one too many is a duplicate", async || {
+        let metrics = worker.metrics().await;
+        (metrics.sum("nuncio_duplicates_dropped_total", "") >= 1.0).then_some(())
+    })
+    .await;
+    worker.stop().await;
+    let counts = world.sandbox.counts().await;
+    assert!(counts.values().all(|sent| *sent == 1), "{counts:?}");
+    world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_that_is_lost_in_the_middle_loses_nothing_and_a_repeat_moves_the_rest() {
+    let world = World::new().await;
+    let config = sms(&world);
+    let keys: Vec<String> = (0..20).map(|n| format!("order-{n:02}")).collect();
+    let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+    dead(&world, &config, &keys).await;
+    let proxy = Proxy::before_url(&world.broker.url).await;
+    let through = config.clone().broker_through(proxy.address);
+    proxy.cut_after("content of order-07");
+    let cut = redrive(&world, &through, &["--json"]).await;
+    proxy.has_caught().await;
+    assert_eq!(cut.code, Some(2), "{} {}", cut.stdout, cut.stderr);
+    let cut = stdout_json(&cut);
+    assert!(cut["failed"].is_string(), "{cut}");
+    // What was taken and not acked comes back a moment after the connection has ended. The command has said
+    // how many do not.
+    let moved = cut["moved"].as_u64().expect("a number");
+    let moved = u32::try_from(moved).expect("at most 20");
+    wait_until("what was not acked is a dead letter again", async || {
+        (waiting(&world, &config).await.1 >= 20 - moved).then_some(())
+    })
+    .await;
+
+    let done = redrive(&world, &config, &["--json"]).await;
+    assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
+    let said: Value = serde_json::from_str(&done.stdout).expect("JSON");
+    assert_eq!(said["there"], said["moved"], "{said}");
+    let worker = world.start(&config).await;
+    let rows = world.rest(20).await;
+    assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
+    wait_until("the queue is empty", async || {
+        (waiting(&world, &config).await == (0, 0)).then_some(())
+    })
+    .await;
+    let counts = world.sandbox.counts().await;
+    assert!(
+        counts.len() == 20 && counts.values().all(|sent| *sent == 1),
+        "{counts:?}"
+    );
+    // With the worker at work: it may have a copy in hand that is not dropped yet.
+    world.audit(&config).await;
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unroutable_or_refused_message_stays_a_dead_letter() {
+    let world = World::new().await;
+    let config = sms(&world);
+    dead(&world, &config, &["order-1", "order-2", "order-3"]).await;
+    let queue = config.queue("sms");
+    // The binding goes with the queue.
+    world.broker.delete_queue(&queue).await;
+    let done = redrive(&world, &config, &[]).await;
+    assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
+    insta::assert_snapshot!(stable(&done.stdout), @r#"
+    Moved 0 of 3 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
+    The rest is still in WORLD.nuncio.sms.dead: there is no queue for channel "sms": start a worker with this channel first
+    "#);
+    dead_when(&world, &config, 3).await;
+
+    // A full queue that says so.
+    let (_connection, amqp) = world.broker.channel().await;
+    let mut full = FieldTable::default();
+    full.insert("x-max-length".into(), AMQPValue::LongInt(0));
+    full.insert(
+        "x-overflow".into(),
+        AMQPValue::LongString("reject-publish".into()),
+    );
+    let name = || queue.as_str().into();
+    amqp.queue_declare(name(), QueueDeclareOptions::durable(), full)
+        .await
+        .expect("declared");
+    amqp.queue_bind(
+        name(),
+        config.exchange().into(),
+        "sms".into(),
+        QueueBindOptions::default(),
+        FieldTable::default(),
+    )
+    .await
+    .expect("bound");
+    let done = redrive(&world, &config, &[]).await;
+    assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
+    insta::assert_snapshot!(stable(&done.stdout), @r#"
+    Moved 0 of 3 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
+    The rest is still in WORLD.nuncio.sms.dead: the queue of channel "sms" refused the message; it may be full
+    "#);
+    dead_when(&world, &config, 3).await;
+
+    world.broker.delete_queue(&queue).await;
+    let worker = world.start(&config).await; // declares the right one
+    let done = redrive(&world, &config, &[]).await;
+    assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
+    world.rest(3).await;
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_stops_at_the_initial_depth_even_if_messages_return_at_once() {
+    let world = World::new().await;
+    let config = sms(&world);
+    dead(&world, &config, &["a", "b", "c", "d", "e"]).await;
+    let dry = redrive(&world, &config, &["--dry-run", "--limit", "4"]).await;
+    let (queue, dead) = (config.queue("sms"), format!("{}.dead", config.queue("sms")));
+    assert_eq!(
+        (dry.code, &*dry.stdout),
+        (
+            Some(0),
+            &*format!("5 in {dead}; would move 4 to {queue}.\n")
+        )
+    );
+    assert_eq!(waiting(&world, &config).await, (0, 5));
+    let some = redrive(&world, &config, &["--limit", "2"]).await;
+    assert_eq!(
+        (some.code, &*some.stdout),
+        (Some(0), &*format!("Moved 2 of 5 from {dead} to {queue}.\n"))
+    );
+    assert_eq!(waiting(&world, &config).await, (2, 3));
+    // Whoever reads the queue gives each up at once.
+    let (_connection, amqp) = world.broker.channel().await;
+    let mut consumer = amqp
+        .basic_consume(
+            queue.as_str().into(),
+            "".into(),
+            BasicConsumeOptions::default(),
+            FieldTable::default(),
+        )
+        .await
+        .expect("a consumer");
+    let refuser = tokio::spawn(async move {
+        while let Some(Ok(message)) = consumer.next().await {
+            let for_good = BasicRejectOptions { requeue: false };
+            message.reject(for_good).await.expect("rejected");
+        }
+    });
+    // More than are under way at once, so that some are back while others still wait.
+    let many = (5..300).map(|n| ("sms".to_owned(), format!("order-{n}")));
+    world.publisher(&config).await.send_all(many).await;
+    dead_when(&world, &config, 300).await;
+    let done = redrive(&world, &config, &[]).await;
+    assert_eq!(
+        done.stdout,
+        format!("Moved 300 of 300 from {dead} to {queue}.\n")
+    );
+    dead_when(&world, &config, 300).await;
+    refuser.abort();
+    let _ = refuser.await;
+
+    let stranger = world
+        .nuncio(&config, &["redrive", "--channel", "mail"])
+        .await;
+    assert_eq!(stranger.code, Some(64), "{}", stranger.stderr);
+    insta::assert_snapshot!(stable(&stranger.stderr), @r#"nuncio: there is no channel "mail". There is only sms"#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_filtered_redrive_moves_only_matches_and_keeps_the_order_of_the_rest() {
+    let world = World::new().await;
+    let config = sms(&world);
+    let keys: Vec<String> = (0..120).map(|n| format!("{}/{n:03}", n % 3)).collect();
+    let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+    dead(&world, &config, &keys).await;
+    let line = ["--key-prefix", "1/"];
+    let dry = redrive(&world, &config, &[&line[..], &["--dry-run"]].concat()).await;
+    insta::assert_snapshot!(stable(&dry.stdout), @"120 in WORLD.nuncio.sms.dead; would move 40 to WORLD.nuncio.sms.");
+    dead_when(&world, &config, 120).await;
+    let some = redrive(
+        &world,
+        &config,
+        &[&line[..], &["--limit", "3", "--by", "anna", "--json"]].concat(),
+    )
+    .await;
+    let some = counts(&some);
+    assert_eq!((&some["moved"], &some["there"]), (&json!(3), &json!(120)));
+    assert_eq!(
+        audit_entries(&world.database.url).await,
+        [json!(["redrive", "anna", 3])]
+    );
+    dead_when(&world, &config, 117).await;
+    let done = redrive(&world, &config, &line).await;
+    assert_eq!(done.code, Some(0), "{done:?}");
+    insta::assert_snapshot!(stable(&done.stdout), @r"
+    Moved 37 of 117 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
+    80 do not match the filters and stay in WORLD.nuncio.sms.dead.
+    ");
+    dead_when(&world, &config, 80).await;
+    let (_connection, amqp) = world.broker.channel().await;
+    let dead = format!("{}.dead", config.queue("sms"));
+    let mut left = Vec::new();
+    for _ in 0..80 {
+        let message = take(&amqp, &dead).await;
+        let body: Value = serde_json::from_slice(&message.data).expect("JSON");
+        left.push(body["key"].as_str().expect("a key").to_owned());
+    }
+    let others = keys.iter().filter(|key| !key.starts_with("1/"));
+    assert!(others.eq(left.iter()), "{left:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_works_without_the_ledger_and_warns_that_it_is_not_audited() {
+    let world = World::new().await;
+    let config = sms(&world);
+    dead(&world, &config, &["order-1"]).await;
+    let mut without = config.clone();
+    without.database_url().set_path("nuncio_missing");
+    let done = redrive(&world, &without, &[]).await;
+    insta::assert_snapshot!(transcript(&done), @r#"
+    exit 0
+    Moved 1 of 1 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
+    nuncio: the redrive is not in the audit log: database error: error returned from database: database "nuncio_missing" does not exist
+    "#);
+    assert_eq!(waiting(&world, &config).await, (1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_dead_letter_is_reported_and_stays() {
+    let world = World::new().await;
+    let config = sms(&world);
+    dead(&world, &config, &["order-1", "order-2", "order-3"]).await;
+    let exchange = format!("{}.dead", config.exchange());
+    let queue = config.queue("sms");
+    unreadable::publish(&world.broker.url, &exchange, &queue, b"cl\xe9", b"{}").await;
+    dead_when(&world, &config, 4).await;
+    // However often it is tried, those in front of it go back once.
+    for _ in 0..4 {
+        let done = redrive(&world, &config, &[]).await;
+        assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
+        insta::allow_duplicates! {
+        insta::assert_snapshot!(last_line(&done.stdout), @"The rest is still in WORLD.nuncio.sms.dead: the next message in WORLD.nuncio.sms.dead cannot be read because its properties are not UTF-8, and blocks that queue. Move or delete it with RabbitMQ's tools first: each run counts towards its delivery limit");
+        }
+        // What was taken and not acked comes back a moment after the connection has ended.
+        let both = wait_until("none is lost", async || {
+            let both = waiting(&world, &config).await;
+            (both.0 + both.1 >= 4).then_some(both)
+        })
+        .await;
+        assert_eq!(both.0 + both.1, 4, "none is there twice: {both:?}");
+    }
+    assert_eq!(waiting(&world, &config).await, (3, 1));
+    let (_connection, amqp) = world.broker.channel().await;
+    let dead = format!("{queue}.dead");
+    amqp.queue_purge(dead.into(), QueuePurgeOptions::default())
+        .await
+        .expect("purged");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_are_in_the_stuck_list_and_the_metrics() {
+    let world = World::new().await;
+    let config = sms(&world);
+    let worker = world.start(&config).await;
+    worker.stop().await;
+    let nothing = world.nuncio(&config, &["list", "--stuck"]).await;
+    assert_eq!(nothing.stdout, "Nothing is stuck.\n");
+    dead(&world, &config, &["order-1", "order-2"]).await;
+    let listed = world.nuncio(&config, &["list", "--stuck"]).await.stdout;
+    let queue = format!("{}.dead", config.queue("sms"));
+    let line = listed.lines().find(|line| line.contains(&queue));
+    let words = line.map(|line| line.split_whitespace().collect::<Vec<_>>());
+    assert_eq!(words, Some(vec!["2", "sms", &*queue]), "{listed}");
+    insta::assert_snapshot!(last_line(&listed), @"Nothing else is stuck.");
+    let listed = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
+    let listed: Value = serde_json::from_str(&listed.stdout).expect("JSON");
+    assert_eq!(listed["dead_letters"][0]["messages"], 2, "{listed}");
+
+    let mut worker = world.start(&config).await;
+    wait_until("they are counted", async || {
+        let counted = worker.metrics().await.sum("nuncio_dead_letters", "");
+        (counted == 2.0).then_some(())
+    })
+    .await;
+    redrive(&world, &config, &[]).await;
+    world.rest(2).await;
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_runs_and_refused_runs_never_use_up_the_delivery_limit_of_dead_letters() {
+    let world = World::new().await;
+    let config = sms(&world);
+    let keys = ["a/1", "b/2", "a/3", "b/4"];
+    dead(&world, &config, &keys).await;
+    world.broker.delete_queue(&config.queue("sms")).await;
+    // RabbitMQ 4 deletes a message that is returned for the 21st time.
+    for _ in 0..22 {
+        let dry = redrive(&world, &config, &["--key-prefix", "a/", "--dry-run"]).await;
+        insta::allow_duplicates! {
+        insta::assert_snapshot!(stable(dry.stdout.split_once("; ").expect("a plan").1), @"would move 2 to WORLD.nuncio.sms.");
+        }
+    }
+    assert_eq!(
+        redrive(&world, &config, &["--limit", "1"]).await.code,
+        Some(2)
+    );
+    dead_when(&world, &config, 4).await;
+    let (_connection, amqp) = world.broker.channel().await;
+    for key in keys {
+        let message = take(&amqp, &format!("{}.dead", config.queue("sms"))).await;
+        assert_eq!(message.data, body("sms", key).to_string().into_bytes());
+        assert!(!message.redelivered, "{key} was returned to the queue");
+    }
+}

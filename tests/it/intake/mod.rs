@@ -1,0 +1,13 @@
+//! Every way in: RabbitMQ, HTTP and the outbox, with decoding and the quarantine.
+
+mod api;
+mod attachments;
+pub mod broker;
+mod content;
+pub mod dead_letters;
+mod duplicates;
+mod keys;
+mod outbox;
+mod quarantine;
+pub mod queue;
+mod traceparent;

@@ -1,0 +1,68 @@
+//! Messages that are compressed, or begin with a mark.
+
+use std::io::Write as _;
+
+use flate2::Compression;
+use flate2::write::{DeflateEncoder, GzEncoder};
+use lapin::BasicProperties;
+use nuncio::domain::phase::Phase;
+use serde_json::json;
+
+use crate::harness::{World, body, wait_until};
+use super::sms;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compressed_messages_are_sent_and_those_in_quarantine_can_be_read_and_released() {
+    let world = World::new().await;
+    let config = sms(&world);
+    let _declares = world.publisher(&config).await;
+    let (_connection, amqp) = world.broker.channel().await;
+    let publish = async |encoding: &str, bytes: Vec<u8>| {
+        let properties = BasicProperties::default().with_content_encoding(encoding.into());
+        let (exchange, options) = (config.exchange(), Default::default());
+        amqp.basic_publish(exchange.into(), "sms".into(), options, &bytes, properties)
+            .await
+            .expect("the broker takes a message");
+    };
+    let deflate = |text: &str| {
+        let mut packed = DeflateEncoder::new(Vec::new(), Compression::default());
+        packed.write_all(text.as_bytes()).expect("in memory");
+        packed.finish().expect("in memory")
+    };
+    let mut gzip = GzEncoder::new(Vec::new(), Compression::default());
+    gzip.write_all(body("sms", "gzip").to_string().as_bytes())
+        .expect("in memory");
+    publish("gzip", gzip.finish().expect("in memory")).await;
+    publish("deflate", deflate(&body("sms", "deflate").to_string())).await;
+    let marked = format!("\u{feff}{}", body("sms", "marked"));
+    publish("utf-8", marked.into_bytes()).await;
+    let mut national = body("sms", "national");
+    national["to"] = json!("020 7946 0018");
+    publish("deflate", deflate(&national.to_string())).await;
+
+    let worker = world.start(&config).await;
+    let rows = world.rest(3).await;
+    assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
+    let kept = wait_until("the bad one is kept", async || {
+        world.quarantine().await.pop()
+    })
+    .await;
+    assert_eq!(kept.reason, "bad_recipient");
+    assert_eq!(kept.body, national.to_string().into_bytes());
+    worker.stop().await;
+
+    let mut config = sms(&world);
+    let british = config.channels.remove(0).line("default_region = \"GB\"");
+    config.channels.push(british);
+    let worker = world.start(&config).await;
+    let id = kept.id.to_string();
+    let line = ["quarantine", "release", &id, "--by", "ann"];
+    let released = world.nuncio(&config, &line).await;
+    assert_eq!(released.code, Some(0), "{released:?}");
+    let row = world
+        .row_when("is sent", "sms", "national", |r| r.phase == Phase::Sent)
+        .await;
+    assert_eq!(row.recipient, "+442079460018");
+    worker.stop().await;
+    world.audit(&config).await;
+}

@@ -1,0 +1,101 @@
+//! What the ledger promises to everybody who writes to it.
+
+mod clock;
+mod comments;
+mod constraints;
+mod costs;
+mod database;
+mod due;
+mod erasure;
+mod first_claims;
+mod indexes;
+mod isolation_levels;
+mod keep_content;
+mod pgbouncer;
+mod plans;
+mod races;
+mod rate_schedule;
+mod reschedule;
+mod retention;
+mod rights;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use nuncio::domain::identity::notification_id;
+use nuncio::domain::notification::{Content, Notification};
+use nuncio::ledger::Ledger;
+use nuncio::ledger::claim::batch::OwnClaim;
+use nuncio::ledger::claim::{ClaimTerms, NewClaim};
+use nuncio::ledger::transition::takeover::StaleRow;
+use uuid::Uuid;
+
+use crate::harness::{World, recipient};
+
+/// A ledger of its own, with its own sessions.
+pub fn open(world: &World, pool: u32) -> Ledger {
+    Ledger::open(&world.database.url.to_string().into(), pool, false).expect("the URL can be read")
+}
+
+/// A claim on channel `sms`.
+fn claim(key: &str) -> NewClaim {
+    NewClaim {
+        notification: Arc::new(Notification {
+            id: notification_id("sms", key),
+            channel: "sms".into(),
+            key: key.into(),
+            to: recipient(key),
+            content: Content {
+                text: Some(format!("content of {key}")),
+                ..Content::default()
+            },
+            send_at: None,
+            expires_at: None,
+            occurred_at: None,
+            stream: None,
+            seq: None,
+        }),
+        request_hash: [7; 32],
+        redelivered: false,
+    }
+}
+
+/// What the claims on channel `sms` have in common.
+/// The claim of `id` that the statement with this token made.
+pub fn first(token: Uuid, id: Uuid) -> OwnClaim {
+    let mut claims = OwnClaim::first_claims(token, [id].into_iter());
+    claims.next().expect("one")
+}
+
+fn terms() -> ClaimTerms {
+    ClaimTerms {
+        channel: "sms".into(),
+        provider: "sms".into(),
+        lease: Duration::from_secs(60),
+        suppression: None,
+        retention: Duration::from_secs(90 * 86_400),
+        queued: false,
+    }
+}
+
+/// Takes rows of a channel over whose lease is past, after the first look has given their workers no time.
+async fn take_over(ledger: &Ledger, channel: &str, limit: u32, token: Uuid) -> Vec<StaleRow> {
+    let channels = [(channel.to_owned(), None)];
+    let looked = ledger.grant_lease_grace(&channels, Duration::ZERO).await;
+    looked.expect("the database answers");
+    let lease = Duration::from_secs(60);
+    let due = ledger
+        .peek_stale(&channels, limit, lease)
+        .await
+        .expect("the database answers");
+    let ids: Vec<Uuid> = due.iter().map(|row| row.notification.id).collect();
+    let taken = ledger.take_over(&channels, &ids, lease, token).await;
+    taken.expect("the database answers")
+}
+
+pub(crate) async fn execute(world: &World, statement: &'static str) {
+    sqlx::raw_sql(statement)
+        .execute(&world.database.pool)
+        .await
+        .expect("the database takes it");
+}

@@ -1,0 +1,240 @@
+//! A gateway that wants a token, and the service that gives them out.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::future::join_all;
+use nuncio::domain::outcome::{LookupResult, Outcome, label};
+use nuncio::provider::client::{Client, RequestFailure};
+use serde_json::json;
+use tokio::net::TcpListener;
+
+use crate::providers::account::{Account, accepted, says};
+use crate::providers::fake::{Book, Fake, Fault, Reply, Seen, Taken};
+use crate::harness::wording::stable;
+
+const SETTINGS: &str = r#"
+kind = "http"
+auth = { oauth = { token_url = "FAKE/token", client_id = "ann:1", client_secret = "env:SMS_SECRET", scope = "sms send", audience = "https://api.example", form = { resource = "r" } } }
+[providers.p.send]
+url = "FAKE/send"
+json = { messages = [{ to = "{{ to }}", ref = "{{ send_key }}" }] }
+answers = [{ id = "$.id", means = "accepted" }]
+[providers.p.lookup]
+by = "reference"
+url = "FAKE/log?ref={{ send_key }}"
+records = "$.found"
+reference = "$.ref"
+id = "$.id"
+settle = "1m"
+retention = "1d"
+"#;
+
+/// What the gateway keeps of a token that it gave out. The last one is good, unless it is spoilt.
+const TOKEN: &str = "a token";
+
+fn tokens(book: &Book) -> usize {
+    book.taken.iter().filter(|taken| taken.to == TOKEN).count()
+}
+
+fn sent(book: &Book) -> usize {
+    book.taken.len() - tokens(book)
+}
+
+fn gateway(book: &mut Book, seen: &Seen) -> Reply {
+    if seen.path == "/token" {
+        let pair = STANDARD.encode("ann%3A1:sms_secret");
+        let in_body = seen
+            .form()
+            .iter()
+            .any(|(name, value)| name == "client_secret" && value == "sms_secret");
+        if seen.header("authorization") != format!("Basic {pair}") && !in_body {
+            return Reply::json(401, json!({ "error": "invalid_client" }));
+        }
+        let token = book.take("", TOKEN, json!(seen.form()));
+        return Reply::json(200, json!({ "access_token": token, "expires_in": "3600" }));
+    }
+    let last = book.taken.iter().rfind(|taken| taken.to == TOKEN);
+    let is_good = last.is_some_and(|token| {
+        token.reference.is_empty() && seen.header("authorization") == format!("Bearer {}", token.id)
+    });
+    if !is_good {
+        return Reply::text(401, "who are you?");
+    }
+    if seen.path == "/log" {
+        let ours = |taken: &&Taken| taken.reference == seen.asked("ref");
+        let record = |taken: &Taken| json!({ "ref": taken.reference, "id": taken.id });
+        let found: Vec<_> = book.taken.iter().filter(ours).map(record).collect();
+        return Reply::json(200, json!({ "found": found }));
+    }
+    let message = &seen.json()["messages"][0];
+    let text = |name: &str| message[name].as_str().expect("a text").to_owned();
+    Reply::json(
+        200,
+        json!({ "id": book.take(&text("ref"), &text("to"), json!({})) }),
+    )
+}
+
+/// The service refuses every token that it has given out so far.
+fn spoil(account: &Account) {
+    for taken in &mut account.fake.book().taken {
+        if taken.to == TOKEN {
+            taken.reference = "spoilt".into();
+        }
+    }
+}
+
+async fn send_at_once(account: &Account, messages: usize) {
+    for outcome in join_all((0..messages).map(|_| account.send())).await {
+        assert_eq!(label(&outcome), "accepted", "{outcome:?}");
+    }
+}
+
+#[tokio::test]
+async fn many_requests_at_once_share_one_token_and_the_log_and_the_check_have_theirs() {
+    let account = Account::open(gateway, SETTINGS).await;
+    send_at_once(&account, 32).await;
+    {
+        let book = account.fake.book();
+        assert_eq!((tokens(&book), sent(&book)), (1, 32));
+        assert_eq!(
+            book.taken[0].request,
+            json!([
+                ["grant_type", "client_credentials"],
+                ["scope", "sms send"],
+                ["audience", "https://api.example"],
+                ["resource", "r"]
+            ])
+        );
+    }
+    let LookupResult::Found(ids) = account.look_up().await else {
+        panic!("the log has them");
+    };
+    assert_eq!(ids.len(), 32);
+    assert_eq!(tokens(&account.fake.book()), 1);
+    assert_eq!(account.credentials().await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_token_that_ended_early_is_renewed_once_for_all_and_no_message_goes_out_twice() {
+    let account = Account::open(gateway, SETTINGS).await;
+    assert_eq!(account.send().await, accepted("id-2"));
+    spoil(&account);
+    send_at_once(&account, 32).await;
+    {
+        let book = account.fake.book();
+        assert_eq!((tokens(&book), sent(&book)), (2, 33));
+    }
+    spoil(&account);
+    assert!(matches!(account.look_up().await, LookupResult::Found(_)));
+    assert_eq!(tokens(&account.fake.book()), 3);
+}
+
+#[tokio::test]
+async fn a_service_that_refuses_new_tokens_too_is_asked_no_third_time() {
+    let account = Account::open(gateway, SETTINGS).await;
+    account.fake.next(Fault::AnswerInstead(granted("one")));
+    account.fake.next(says(401, json!({})));
+    account.fake.next(Fault::AnswerInstead(granted("two")));
+    account.fake.next(says(401, json!({})));
+    assert_eq!(label(&account.send().await), "account_refused");
+    let book = account.fake.book();
+    assert_eq!((tokens(&book), sent(&book)), (2, 0));
+}
+
+#[tokio::test]
+async fn an_answer_that_may_hide_a_message_is_not_asked_for_again_whatever_its_status() {
+    let doubtful = SETTINGS.replace(
+        "answers = [",
+        "answers = [{ status = 401, means = \"unknown\" }, ",
+    );
+    let account = Account::open(gateway, &doubtful).await;
+    assert_eq!(label(&account.send().await), "accepted");
+    spoil(&account);
+    assert_eq!(label(&account.send().await), "server_error");
+    {
+        let book = account.fake.book();
+        assert_eq!((tokens(&book), sent(&book)), (1, 1));
+    }
+    // The next one gets a token that is good.
+    assert_eq!(label(&account.send().await), "accepted");
+}
+
+fn granted(token: &str) -> Reply {
+    Reply::json(200, json!({ "access_token": token, "expires_in": 3600 }))
+}
+
+#[tokio::test]
+async fn without_a_token_nothing_is_sent_and_the_reason_says_whose_fault_it_is() {
+    let account = Account::open(gateway, SETTINGS).await;
+    let repeated = json!({ "error": "invalid_client", "error_description": "not sms_secret" });
+    for (fault, expected, said) in [
+        (
+            says(401, repeated),
+            "account_refused",
+            "invalid_client not ***",
+        ),
+        (
+            says(400, json!({ "error": "invalid_scope" })),
+            "account_refused",
+            "invalid_scope",
+        ),
+        (says(302, json!({})), "account_refused", "HTTP 302"),
+        (
+            says(200, json!({ "token": "hush" })),
+            "account_refused",
+            "no access_token",
+        ),
+        (says(429, json!({})), "throttled", "HTTP 429"),
+        (says(503, json!({})), "unreachable", "HTTP 503"),
+        (
+            Fault::LoseAnswer,
+            "unreachable",
+            "no token could be fetched",
+        ),
+    ] {
+        account.fake.next(fault);
+        let outcome = account.send().await;
+        let Outcome::NotSent { text, .. } = &outcome else {
+            panic!("{expected}: {outcome:?}");
+        };
+        assert_eq!(label(&outcome), expected, "{text}");
+        assert!(text.contains(said) && !text.contains("hush"), "{text}");
+        assert_eq!(sent(&account.fake.book()), 0);
+    }
+    let wrong = SETTINGS.replace("env:SMS_SECRET", "env:OTHER");
+    let stranger = Account::new(&account.fake, &wrong);
+    let shown = stranger
+        .credentials()
+        .await
+        .expect_err("it is another secret");
+    assert!(shown.contains("invalid_client"), "{shown}");
+}
+
+#[tokio::test]
+async fn credentials_for_the_token_go_where_the_service_wants_them() {
+    let in_body = SETTINGS.replace("scope = ", "client_auth = \"body\", scope = ");
+    let account = Account::open(gateway, &in_body).await;
+    send_at_once(&account, 1).await;
+    let book = account.fake.book();
+    let form = &book.taken[0].request;
+    assert_eq!(form[1], json!(["client_id", "ann:1"]));
+    assert_eq!(form[2], json!(["client_secret", "sms_secret"]));
+}
+
+#[tokio::test]
+async fn a_token_that_does_not_come_leaves_the_request_half_of_its_time() {
+    let silent = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = silent.local_addr().expect("it has one");
+    let fake = Fake::serve(gateway).await;
+    let token_url = format!("http://{address}/token");
+    let account = Account::new(&fake, &SETTINGS.replace("FAKE/token", &token_url));
+    let client = Client::new().expect("there is TLS");
+    let limit = Duration::from_millis(600);
+    let failure = client.exchange(account.request(), limit).await;
+    let Err(RequestFailure::NoToken { text, .. }) = failure else {
+        panic!("there is no token");
+    };
+    insta::assert_snapshot!(stable(&text), @"no token could be fetched: no complete response within 0.3 s");
+}

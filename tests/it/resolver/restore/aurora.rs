@@ -1,0 +1,46 @@
+//! A server that refuses to report its WAL position, as Amazon Aurora does.
+
+use super::{config, execute};
+use crate::harness::World;
+
+const IMITATE: &str = "
+    create function public.pg_current_wal_lsn() returns pg_lsn language plpgsql as
+        $$ begin raise 'wal_level must be set to logical' using errcode = '55000'; end $$;
+    do $$ begin execute format('alter database %I set search_path = public, pg_catalog', current_database()); end $$";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_or_moved_ledger_works_without_wal_positions_and_check_names_the_limit() {
+    for is_new in [true, false] {
+        let world = World::new().await;
+        let config = config(&world);
+        let warns = async || {
+            world
+                .nuncio(&config, &["check"])
+                .await
+                .stdout
+                .contains("no usable WAL timeline")
+        };
+        let checksum = async || -> Vec<u8> {
+            let query =
+                sqlx::query_scalar("select checksum from nuncio_migration where version = 13");
+            query
+                .fetch_one(&world.database.pool)
+                .await
+                .expect("it is applied")
+        };
+        assert!(!warns().await);
+        if is_new {
+            execute(&world, "drop schema public cascade; create schema public").await;
+        }
+        execute(&world, IMITATE).await;
+        assert!(warns().await);
+        let worker = world.start(&config).await;
+        world.publisher(&config).await.send("amo", "one").await;
+        world.sandbox.sent(World::reference("amo", "one"), 1).await;
+        let released = <sha2::Sha384 as sha2::Digest>::digest(include_str!(
+            "../../../../migrations/0013_restored.sql"
+        ));
+        assert_eq!(checksum().await, released.to_vec());
+        worker.stop().await;
+    }
+}

@@ -1,0 +1,254 @@
+//! A ledger that went back in time.
+
+mod aurora;
+mod command;
+mod early_worker;
+mod lost_changes;
+mod release;
+mod strict_order;
+mod switchover;
+
+use chrono::Utc;
+use nuncio::domain::phase::Phase::{Parked, Queued, Sent};
+use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+use serde_json::{Value, json};
+use sqlx::AssertSqlSafe;
+
+use crate::harness::{Channel, Config, Gives, Row, Worker, World, body, wait_until};
+
+/// On each kind of channel: nothing to be learnt, a log, and repeats.
+const CHANNELS: [&str; 4] = ["amo", "amo-log", "alo-log", "alo-replay"];
+
+fn config(world: &World) -> Config {
+    world
+        .config()
+        .channel(Channel::new("amo", AtMostOnce, Gives::Nothing))
+        .channel(Channel::new("amo-log", AtMostOnce, Gives::LookUp))
+        .channel(Channel::new("alo-log", AtLeastOnce, Gives::LookUp))
+        .channel(Channel::new("alo-replay", AtLeastOnce, Gives::Replay))
+}
+
+/// A message that says when it happened, as it is published the first time and again.
+fn dated(channel: &str, key: &str) -> Value {
+    let mut message = body(channel, key);
+    message["occurred_at"] = json!(Utc::now());
+    message
+}
+
+async fn execute(world: &World, statement: &str) {
+    let done = sqlx::raw_sql(AssertSqlSafe(statement.to_owned())).execute(&world.database.pool);
+    done.await.expect("the ledger can be written");
+}
+
+/// Publishes notifications for an hour from now, and waits until the ledger has them.
+async fn schedule(
+    world: &World,
+    config: &Config,
+    channel: &str,
+    keys: impl IntoIterator<Item: AsRef<str>>,
+) {
+    let publisher = world.publisher(config).await;
+    let keys: Vec<_> = keys.into_iter().collect();
+    for key in &keys {
+        let mut message = dated(channel, key.as_ref());
+        message["send_at"] = json!(Utc::now() + chrono::TimeDelta::hours(1));
+        publisher.json(channel, &message).await;
+    }
+    for key in &keys {
+        world
+            .row_when("waits", channel, key.as_ref(), |row| row.phase == Queued)
+            .await;
+    }
+}
+
+/// What was scheduled is due: to the ledger the same as waiting.
+async fn its_time_comes(world: &World) {
+    execute(
+        world,
+        "update entry set due_at = now(), send_at = now() where phase = 'queued'",
+    )
+    .await;
+}
+
+/// Waits until a gap is on record, and all that may have been sent in it is in doubt.
+async fn noticed(world: &World) {
+    wait_until("the restore is noticed", async || {
+        let gaps: i64 = sqlx::query_scalar("select count(*) from gap where done")
+            .fetch_one(&world.database.pool)
+            .await
+            .ok()?;
+        (gaps > 0).then_some(())
+    })
+    .await;
+}
+
+/// How often the provider has sent a message.
+async fn sends(world: &World, channel: &str, key: &str) -> u64 {
+    let reference = World::reference(channel, key);
+    world.sandbox.so_far(reference).await.accepted
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_came_due_since_the_backup_is_looked_for_and_not_sent_again() {
+    let world = World::new().await;
+    let config = config(&world);
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    for channel in CHANNELS {
+        let mut later = dated(channel, "later");
+        later["send_at"] = json!(Utc::now() + chrono::TimeDelta::hours(1));
+        publisher.json(channel, &later).await;
+        let waits = |row: &Row| row.phase == Queued;
+        world.row_when("waits", channel, "later", waits).await;
+    }
+    let backup = world.database.dump().await;
+    its_time_comes(&world).await;
+    world.rest(CHANNELS.len()).await;
+    worker.stop().await;
+
+    world.database.restore(&backup).await;
+    its_time_comes(&world).await;
+    let worker = world.start(&config).await;
+    for row in world.rest(CHANNELS.len()).await {
+        let parked = row.channel == "amo";
+        assert_eq!(row.phase, if parked { Parked } else { Sent }, "{row:?}");
+        assert_eq!(sends(&world, &row.channel, "later").await, 1, "{row:?}");
+        if parked {
+            assert_eq!(row.doubt_cause.as_deref(), Some("ledger_restored"));
+        }
+    }
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_published_again_after_a_restore_is_sent_once_and_what_is_new_at_once() {
+    let world = World::new().await;
+    let config = config(&world);
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    let backup = world.database.dump().await;
+    let messages = CHANNELS.map(|channel| (channel, dated(channel, "lost")));
+    for (channel, message) in &messages {
+        publisher.json(channel, message).await;
+    }
+    world.rest(CHANNELS.len()).await;
+    worker.stop().await;
+
+    world.database.restore(&backup).await;
+    let worker = world.start(&config).await;
+    for (channel, message) in &messages {
+        publisher.json(channel, message).await;
+        publisher.json(channel, &dated(channel, "new")).await;
+    }
+    for row in world.rest(2 * CHANNELS.len()).await {
+        let (channel, key) = (&*row.channel, &*row.key);
+        let parked = (channel, key) == ("amo", "lost");
+        assert_eq!(row.phase, if parked { Parked } else { Sent }, "{row:?}");
+        assert_eq!(sends(&world, channel, key).await, 1, "{row:?}");
+        let at_once = row.settled_by.as_deref() == Some("answer") && row.attempt == 1;
+        assert_eq!(at_once, key == "new", "{row:?}");
+    }
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn workers_that_run_while_the_ledger_is_restored_notice_it_and_send_nothing_twice() {
+    let world = World::new().await;
+    let config = config(&world);
+    let [one, mut other] = [world.start(&config).await, world.start(&config).await];
+    let publisher = world.publisher(&config).await;
+    for channel in CHANNELS {
+        let mut later = dated(channel, "later");
+        later["send_at"] = json!(Utc::now() + chrono::TimeDelta::hours(1));
+        publisher.json(channel, &later).await;
+        let waits = |row: &Row| row.phase == Queued;
+        world.row_when("waits", channel, "later", waits).await;
+    }
+    // So that what comes back is due at once, before anybody has noticed.
+    [&one, &other].into_iter().for_each(Worker::stand_still);
+    its_time_comes(&world).await;
+    let backup = world.database.dump().await;
+    [&one, &other].into_iter().for_each(Worker::go_on);
+    let messages = CHANNELS.map(|channel| (channel, dated(channel, "lost")));
+    for (channel, message) in &messages {
+        publisher.json(channel, message).await;
+    }
+    world.rest(2 * CHANNELS.len()).await;
+
+    world.database.restore(&backup).await;
+    let latest_end = Utc::now() + nuncio::domain::gap::HEARTBEAT_SLACK;
+    noticed(&world).await;
+    // The worker that notices second extends the gap, so an earlier message would not count as new.
+    wait_until("the gap cannot grow any more", async || {
+        (Utc::now() > latest_end).then_some(())
+    })
+    .await;
+    other.ready().await;
+    for (channel, message) in &messages {
+        publisher.json(channel, message).await;
+        publisher.json(channel, &dated(channel, "new")).await;
+    }
+    for row in world.rest(3 * CHANNELS.len()).await {
+        let (channel, key) = (&*row.channel, &*row.key);
+        assert_eq!(sends(&world, channel, key).await, 1, "{row:?}");
+        let parked = channel == "amo" && key != "new";
+        assert_eq!(row.phase, if parked { Parked } else { Sent }, "{row:?}");
+    }
+    for worker in [one, other] {
+        assert_eq!(worker.stop().await.code, Some(0));
+    }
+    world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_whose_tables_are_gone_is_not_ready_and_sends_nothing_until_they_are_back() {
+    let world = World::new().await;
+    let config = config(&world);
+    let mut worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    let backup = world.database.dump().await;
+    execute(&world, "drop schema public cascade; create schema public").await;
+    wait_until("it is not ready", async || {
+        (worker.readiness().await.status == 503).then_some(())
+    })
+    .await;
+    publisher.send("amo", "meanwhile").await;
+    worker.says("claim failed, retrying").await;
+    assert_eq!(sends(&world, "amo", "meanwhile").await, 0);
+
+    let into_nothing = ["--exit-on-error"];
+    let restored = world.database.restore_with(&backup, &into_nothing).await;
+    assert!(restored.status.success(), "{restored:?}");
+    worker.ready().await;
+    world
+        .sandbox
+        .sent(World::reference("amo", "meanwhile"), 1)
+        .await;
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gap_that_reconcile_detects_allows_for_the_longest_configured_lease() {
+    let world = World::new().await;
+    let mut config = config(&world);
+    world.start(&config).await.stop().await;
+    execute(
+        &world,
+        r#"insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider,
+            request_hash, owner, first_request_at, last_request_at, due_at, doubt_since, doubt_cause, doubt_generation)
+         select gen_random_uuid(), 'amo', 'lost', '+442079460018', '{"text":"hello"}', t, 'sending', 1, 1, 'amo',
+            '', gen_random_uuid(), t, t, t, t, 'timeout', 1
+         from (select now() - interval '2 hours') past(t)"#,
+    )
+    .await;
+
+    // The lease was raised after the backup was taken.
+    config.channels[1].lease = "30m".into();
+    execute(&world, "update heartbeat set identity = 'another server'").await;
+    let ended = world.reconcile(&config, &[]).await;
+    let leases = sqlx::query_scalar("select (sends_end - until)::text from gap");
+    let leases: Vec<String> = leases.fetch_all(&world.database.pool).await.unwrap();
+    assert_eq!(leases, ["00:30:00"], "{ended:?}");
+}

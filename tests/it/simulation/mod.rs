@@ -1,0 +1,4 @@
+//! The sandbox and the demo.
+
+mod demo;
+mod sandbox;

@@ -1,0 +1,215 @@
+//! The send gate, where features meet. Messages are counted at the provider.
+
+mod cancel;
+mod only_to_and_same_text;
+mod suppression;
+mod waiting;
+
+use std::time::Duration;
+
+use nuncio::domain::phase::Phase::{self, Parked, Queued, Sent, Suppressed, Unconfirmed};
+use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+use nuncio::sandbox::Fault;
+use serde_json::{Value, json};
+
+use crate::harness::{Channel, Config, Gives, Row, World, body, recipient, wait_until};
+
+const ANN: &str = "+442079460018";
+
+fn message(key: &str, fields: Value) -> Value {
+    let mut message = body("sms", key);
+    for (name, value) in fields.as_object().expect("an object") {
+        message[name] = value.clone();
+    }
+    message
+}
+
+async fn run(world: &World, config: &Config, line: &str) -> String {
+    let arguments: Vec<&str> = line.split(' ').chain(["--by", "ann"]).collect();
+    let ended = world.nuncio(config, &arguments).await;
+    assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
+    ended.stdout
+}
+
+async fn execute(world: &World, statement: &'static str) {
+    let done = sqlx::query(statement).execute(&world.database.pool).await;
+    done.expect(statement);
+}
+
+async fn delivered(world: &World) -> u64 {
+    world.sandbox.counts().await.values().sum()
+}
+
+fn count(rows: &[Row], phase: Phase) -> usize {
+    rows.iter().filter(|row| row.phase == phase).count()
+}
+
+/// Blocks statements on a table until the transaction is dropped.
+async fn lock(world: &World, statement: &'static str) -> sqlx::PgTransaction<'static> {
+    let mut transaction = world.database.pool.begin().await.expect("a transaction");
+    sqlx::query(statement)
+        .execute(&mut *transaction)
+        .await
+        .expect(statement);
+    transaction
+}
+
+/// Leaves these messages in doubt, although none has reached the provider, and no worker running.
+async fn lose_requests(world: &World, config: &Config, messages: &[Value]) {
+    let mut unguarded = config.clone();
+    unguarded.channels[0].more.clear();
+    unguarded.channels[0].more_of_provider.clear();
+    let worker = world.start_as(&unguarded, "worker").await;
+    let publisher = world.publisher(config).await;
+    for message in messages {
+        let key = message["key"].as_str().expect("a key");
+        world
+            .sandbox
+            .script([(World::reference("sms", key), vec![Fault::Drop])])
+            .await;
+        publisher.json("sms", message).await;
+        world
+            .row_when("in doubt", "sms", key, |row| row.doubt_since.is_some())
+            .await;
+    }
+    worker.stop().await;
+    world.let_pass(Duration::from_secs(600)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_three_equal_texts_in_doubt_one_is_replayed_or_resent() {
+    for (policy, gives, others) in [
+        (AtMostOnce, Gives::Replay, Unconfirmed),
+        (AtMostOnce, Gives::ReplayAndLookUp, Suppressed),
+        (AtLeastOnce, Gives::Nothing, Unconfirmed),
+    ] {
+        let world = World::new().await;
+        let channel = Channel::new("sms", policy, gives).line("same_text_within = \"10m\"");
+        let config = world.config().channel(channel);
+        let copies = ["a", "b", "c"]
+            .map(|key| message(key, json!({ "to": ANN, "text": "Your order has left" })));
+        lose_requests(&world, &config, &copies).await;
+        let worker = world.start(&config).await;
+        let rows = world.rest(3).await;
+        assert_eq!(delivered(&world).await, 1, "{rows:#?}");
+        assert_eq!(
+            (count(&rows, Sent), count(&rows, others)),
+            (1, 2),
+            "{rows:#?}"
+        );
+        worker.stop().await;
+        world.audit(&config).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_in_doubt_is_not_blocked_by_its_own_text() {
+    for gives in [Gives::Replay, Gives::Nothing] {
+        let world = World::new().await;
+        let channel = Channel::new("sms", AtLeastOnce, gives).line("same_text_within = \"10m\"");
+        let config = world.config().channel(channel);
+        world
+            .sandbox
+            .script([(recipient("k"), vec![Fault::Drop])])
+            .await;
+        let worker = world.start(&config).await;
+        world.publisher(&config).await.send("sms", "k").await;
+        assert_eq!(world.rest(1).await[0].phase, Sent);
+        assert_eq!(delivered(&world).await, 1);
+        worker.stop().await;
+    }
+}
+
+/// Opts Ann out while a statement waits for `lock`, and releases it once what was read before is stale.
+async fn opt_out_during(world: &World, config: &Config, lock: sqlx::PgTransaction<'static>) {
+    wait_until("a statement has waited for over a second", async || {
+        let waiting = sqlx::query(
+            "select from pg_stat_activity where datname = current_database()
+                and wait_event_type = 'Lock' and query_start < now() - interval '1.1 s'",
+        );
+        waiting
+            .fetch_optional(&world.database.pool)
+            .await
+            .expect("readable")
+    })
+    .await;
+    run(world, config, &format!("suppress add {ANN} --reason STOP")).await;
+    lock.rollback().await.expect("released");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_opt_out_stops_a_replay_that_waits_for_the_limiter() {
+    let world = World::new().await;
+    let mut channel = Channel::new("sms", AtLeastOnce, Gives::Replay);
+    channel.more_of_provider = "rate = \"10/s\"".into();
+    let config = world.config().channel(channel);
+    lose_requests(&world, &config, &[message("k", json!({ "to": ANN }))]).await;
+    let pace = lock(&world, "lock provider_pace in exclusive mode").await;
+    let resolver = world.start_as(&config, "resolver").await;
+    opt_out_during(&world, &config, pace).await;
+    assert_eq!(world.rest(1).await[0].phase, Unconfirmed);
+    assert_eq!(delivered(&world).await, 0);
+    resolver.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_opt_out_stops_a_message_that_waits_after_its_claim() {
+    let world = World::new().await;
+    let channel =
+        Channel::new("sms", AtLeastOnce, Gives::Nothing).line("same_text_within = \"10m\"");
+    let config = world.config().channel(channel);
+    let worker = world.start(&config).await;
+    let texts = lock(&world, "lock recent_text in exclusive mode").await;
+    world
+        .publisher(&config)
+        .await
+        .json("sms", &message("k", json!({ "to": ANN })))
+        .await;
+    opt_out_during(&world, &config, texts).await;
+    let row = &world.rest(1).await[0];
+    assert_eq!((row.phase, row.sends), (Suppressed, 0));
+    assert_eq!(delivered(&world).await, 0);
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn undecodable_content_is_held_and_listed_until_it_can_be_read() {
+    let world = World::new().await;
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtLeastOnce, Gives::Replay));
+    lose_requests(&world, &config, &[body("sms", "in-doubt")]).await;
+    execute(&world, "update entry set content = 'damaged'").await;
+    let worker = world.start(&config).await;
+    let later = message("held", json!({ "send_at": "2126-01-31T09:00:00Z" }));
+    world.publisher(&config).await.json("sms", &later).await;
+    world
+        .row_when("queued", "sms", "held", |row| row.phase == Queued)
+        .await;
+    execute(&world, r#"update entry set due_at = now(), content = '{"text":"Hi","future":1}' where key = 'held'"#).await;
+    world
+        .row_when("tried", "sms", "held", |row| {
+            row.last_text.is_some() || row.phase.is_final()
+        })
+        .await;
+    assert_eq!(delivered(&world).await, 0);
+    world
+        .row_when("parked", "sms", "in-doubt", |row| row.phase == Parked)
+        .await;
+    worker.stop().await;
+    assert_eq!(delivered(&world).await, 0);
+    let stuck = world.nuncio(&config, &["list", "--stuck"]).await.stdout;
+    for key in ["held", "in-doubt"] {
+        assert!(stuck.contains(key), "{stuck}");
+        let story = world.nuncio(&config, &["explain", key]).await.stdout;
+        assert!(story.contains("content cannot be decoded"), "{story}");
+    }
+
+    execute(&world, r#"update entry set due_at = now(), content = '{"text":"content of held"}' where key = 'held'"#).await;
+    let worker = world.start(&config).await;
+    let row = world
+        .row_when("sent", "sms", "held", |row| row.phase == Sent)
+        .await;
+    assert_eq!((row.sends, row.generation), (1, 1));
+    worker.stop().await;
+}

@@ -1,0 +1,145 @@
+//! Guards of a channel against messages that nobody wanted to send: `only_to` and `same_text_within`.
+
+use std::time::Duration;
+
+use chrono::{TimeDelta, Utc};
+use nuncio::domain::phase::Phase;
+use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+use nuncio::sandbox::Fault;
+use serde_json::json;
+
+use crate::harness::{Channel, Config, Gives, Publisher, Row, World, body};
+use crate::harness::wording::lines_with;
+
+const ANN: &str = "+442079460018";
+const BOB: &str = "+442079460019";
+
+async fn send(publisher: &Publisher, key: &str, to: &str, text: &str) {
+    let mut message = body("sms", key);
+    message["to"] = json!(to);
+    message["text"] = json!(text);
+    publisher.json("sms", &message).await;
+}
+
+async fn at_rest(world: &World, key: &str) -> Row {
+    world
+        .row_when("rests", "sms", key, |row| row.phase.is_final())
+        .await
+}
+
+fn with(world: &World, line: &str) -> Config {
+    let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing);
+    world.config().channel(match line {
+        "" => channel,
+        line => channel.line(line),
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_production_sends_only_to_recipients_in_only_to() {
+    let world = World::new().await;
+    let production = with(&world, "");
+    let publisher = world.publisher(&production).await;
+    world.sandbox.script([("*", vec![Fault::Hang])]).await;
+    let mut worker = world.start(&production).await;
+    // One is to be sent later, of another nobody knows whether it was sent.
+    let mut later = body("sms", "later");
+    later["to"] = json!(BOB);
+    later["send_at"] = json!(Utc::now() + TimeDelta::hours(1));
+    publisher.json("sms", &later).await;
+    world
+        .row_when("queued", "sms", "later", |row| row.phase == Phase::Queued)
+        .await;
+    send(&publisher, "in doubt", BOB, "hello").await;
+    world
+        .sandbox
+        .sent(World::reference("sms", "in doubt"), 1)
+        .await;
+    worker.kill().await;
+
+    world.let_pass(Duration::from_secs(3600)).await;
+    sqlx::query("update entry set due_at = now() where key = 'later'")
+        .execute(&world.database.pool)
+        .await
+        .expect("the ledger can be written");
+    world.sandbox.script([("*", vec![Fault::Ok])]).await;
+    let staging = with(&world, &format!("only_to = [\"{ANN}\"]"));
+    let worker = world.start(&staging).await;
+    send(&publisher, "new", BOB, "hello").await;
+    send(&publisher, "allowed", "020 7946 0018", "hello").await;
+    for (key, phase, sends) in [
+        ("later", Phase::Suppressed, 0),
+        ("in doubt", Phase::Unconfirmed, 1),
+        ("new", Phase::Suppressed, 0),
+    ] {
+        let row = at_rest(&world, key).await;
+        assert_eq!((row.phase, row.sends), (phase, sends), "{key}");
+    }
+    let told = world.nuncio(&staging, &["explain", "new"]).await.stdout;
+    insta::assert_snapshot!(lines_with(&told, "outcome:"), @"TIME attempt 1 worker outcome: not sent: `only_to` of this channel does not name the recipient");
+    worker.stop().await;
+    for key in ["later", "new"] {
+        let arrived = world.sandbox.so_far(World::reference("sms", key)).await;
+        assert!(arrived.requests.is_empty(), "{key}");
+    }
+    world.audit(&staging).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_equal_text_under_another_key_is_sent_once_by_all_workers_together() {
+    let world = World::new().await;
+    let channel =
+        Channel::new("sms", AtMostOnce, Gives::Nothing).line("same_text_within = \"10m\"");
+    let config = world.config().channel(channel);
+    let publisher = world.publisher(&config).await;
+    let workers = [world.start(&config).await, world.start(&config).await];
+    for copy in 0..20 {
+        send(
+            &publisher,
+            &format!("copy {copy}"),
+            ANN,
+            "Your order has left",
+        )
+        .await;
+    }
+    send(&publisher, "other person", BOB, "Your order has left").await;
+    send(&publisher, "other text", ANN, "Your order is here").await;
+    let rows = world.rest(22).await;
+    let sent: Vec<&str> = rows
+        .iter()
+        .filter(|row| row.phase == Phase::Sent)
+        .map(|row| &*row.key)
+        .collect();
+    assert_eq!(sent.len(), 3, "{sent:?}");
+    assert!(sent.contains(&"other person") && sent.contains(&"other text"));
+    let first = sent
+        .iter()
+        .find(|key| key.starts_with("copy"))
+        .expect("one");
+    let others = rows.iter().filter(|row| row.phase == Phase::Suppressed);
+    let named = others.filter(|row| {
+        let told = row.last_text.as_deref().unwrap_or_default();
+        told.contains(&format!("{first:?}"))
+    });
+    assert!(named.count() > 0, "none names the one that it repeats");
+
+    // Once the time is over it is news again, and so it is if the first was certainly not sent.
+    for (ended, key) in [
+        ("update recent_text set until = now()", "a day later"),
+        (
+            "update recent_text set notification_id = (select id from entry where phase = 'suppressed' limit 1)",
+            "after a refusal",
+        ),
+    ] {
+        sqlx::query(ended)
+            .execute(&world.database.pool)
+            .await
+            .expect("written");
+        send(&publisher, key, ANN, "Your order has left").await;
+        assert_eq!(at_rest(&world, key).await.phase, Phase::Sent, "{key}");
+    }
+    for worker in workers {
+        worker.stop().await;
+    }
+    world.audit(&config).await;
+}

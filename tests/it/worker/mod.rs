@@ -1,0 +1,20 @@
+//! The send path: claims, the gate, limits, ordering, failover and shutdown.
+
+mod claim;
+mod crashes;
+mod end_to_end;
+mod expired_leases;
+mod expiry;
+mod failover;
+mod failure_isolation;
+mod gate;
+mod idle;
+mod in_flight;
+mod ordering;
+mod orphans;
+mod panics;
+mod rate_limiter;
+mod send_limits;
+mod shutdown;
+mod unclassified;
+mod unrenderable;

@@ -1,0 +1,4 @@
+//! Provider rate limits, whether configured or learned from throttling.
+
+mod adaptive;
+mod configured;

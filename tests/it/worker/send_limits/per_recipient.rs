@@ -1,0 +1,90 @@
+//! Which notifications hold a recipient's quota.
+
+use nuncio::domain::phase::Phase::{
+    Failed, Queued, Sending, Sent, Superseded, Suppressed, Unconfirmed,
+};
+use nuncio::domain::policy::Policy::AtLeastOnce;
+use nuncio::sandbox::Fault;
+use serde_json::json;
+
+use super::{ANN, BAD_NUMBER, config, delivered, execute, message};
+use crate::harness::{Channel, Gives, World};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_notification_that_waits_for_a_retry_holds_no_quota_and_passes_the_gate_again() {
+    for (ordering, end) in [("", Suppressed), ("ordering = \"latest\"", Superseded)] {
+        let world = World::new().await;
+        let retry = "retry = { first = \"10m\", longest = \"10m\" }";
+        let lines = format!("per_recipient = \"1/h\"\n{retry}\n{ordering}");
+        let config = config(&world, &lines);
+        world.sandbox.script([(ANN, vec![Fault::Refuse503])]).await;
+        let worker = world.start(&config).await;
+        let publisher = world.publisher(&config).await;
+        let code = |key, seq| match ordering {
+            "" => message(key, json!({ "to": ANN })),
+            _ => message(key, json!({ "to": ANN, "stream": "ann", "seq": seq })),
+        };
+        publisher.json("sms", &code("first", 1)).await;
+        let waits = world.row_when("waits", "sms", "first", |row| {
+            row.phase == Queued && row.sends == 1
+        });
+        waits.await;
+
+        publisher.json("sms", &code("second", 2)).await;
+        let second = world.row_when("final", "sms", "second", |row| row.phase.is_final());
+        assert_eq!(second.await.phase, Sent);
+
+        let retry_now = "update entry set due_at = now() where phase = 'queued'";
+        execute(&world, retry_now).await;
+        assert_eq!(world.rest(2).await[0].phase, end);
+        assert_eq!(delivered(&world).await, 1);
+        worker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_in_flight_delays_the_next_and_suppresses_it_only_if_it_is_accepted() {
+    for (to, ends) in [(ANN, [Sent, Suppressed]), (BAD_NUMBER, [Failed, Failed])] {
+        let world = World::new().await;
+        let mut config = config(&world, "per_recipient = \"1/h\"").grace("120s");
+        config.channels[0] = config.channels[0].clone().times("100s", "120s");
+        world.sandbox.script([(to, vec![Fault::HangBefore])]).await;
+        let worker = world.start(&config).await;
+        let publisher = world.publisher(&config).await;
+        let code = |key| message(key, json!({ "to": to }));
+        publisher.json("sms", &code("first")).await;
+        let first = World::reference("sms", "first");
+        world.sandbox.asked(first, 1).await;
+
+        publisher.json("sms", &code("second")).await;
+        let second = world.row_when("blocked", "sms", "second", |row| {
+            row.attempt > 0 && row.sends == 0
+        });
+        assert_eq!(second.await.phase, Queued);
+
+        world.sandbox.release().await;
+        let rows = world.rest(2).await;
+        assert_eq!([rows[0].phase, rows[1].phase], ends);
+        worker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_resend_ends_unconfirmed_instead_of_being_counted_again() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing).line("per_recipient = \"1/h\"");
+    let config = world.config().channel(channel);
+    let worker = world.start(&config).await;
+    let first = message("first", json!({ "to": "+447900100001" }));
+    world.publisher(&config).await.json("sms", &first).await;
+    world.rest(1).await;
+    // In doubt for two hours, and to the same recipient.
+    crate::resolver::backlog::seed(&world, "sms", 1).await;
+    let row = world.row_when("ends", "sms", "1", |row| {
+        !matches!(row.phase, Queued | Sending)
+    });
+    let row = row.await;
+    assert_eq!((row.phase, row.possible_duplicates), (Unconfirmed, 1));
+    assert_eq!(delivered(&world).await, 1);
+    worker.stop().await;
+}
