@@ -7,9 +7,9 @@ RUN apt-get update && apt-get install -y --no-install-recommends make && rm -rf 
 
 # The dependencies, compiled with empty sources: a layer that only Cargo.toml and Cargo.lock change.
 COPY Cargo.toml Cargo.lock ./
-RUN mkdir -p src jobs/names benches \
+RUN mkdir -p src jobs/bin benches \
     && touch src/lib.rs \
-    && for main in src/main.rs jobs/names/reconcile.rs jobs/names/prune.rs benches/throughput.rs; do \
+    && for main in src/main.rs jobs/bin/reconcile.rs jobs/bin/prune.rs benches/throughput.rs; do \
         echo 'fn main() {}' >"$main"; \
     done \
     && cargo build --profile dist --features jemalloc --locked --bins

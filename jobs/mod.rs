@@ -1,5 +1,5 @@
 //! Commands for a scheduler: `nuncio reconcile` and `nuncio prune`. Both are also installed under their own names
-//! (`jobs/names`).
+//! (`jobs/bin`).
 
 mod full_reconcile;
 pub mod prune;

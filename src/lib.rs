@@ -56,7 +56,7 @@
 //!
 //! A module may import only those listed after it. A test enforces this.
 //!
-//! - commands: [`cli`], [`demo`], [`app`], [`check`], [`plan`], [`preview`], [`sandbox`]
+//! - commands: [`cli`], [`simulation`], [`app`], [`check`], [`preview`]
 //! - roles: [`api`], [`console`], [`outbox`], [`ops`], [`resolver`], [`import`], [`events`], [`broker`], [`intake`], [`worker`], [`receipts`]
 //! - infrastructure: [`http`], [`telemetry`], [`ledger`]
 //! - configuration: [`config`], [`provider`], [`section`], [`output`]
@@ -73,7 +73,6 @@ pub mod check;
 pub mod cli;
 pub mod config;
 pub mod console;
-pub mod demo;
 pub mod domain;
 pub mod duration;
 pub mod events;
@@ -86,15 +85,14 @@ pub mod ledger;
 pub mod ops;
 pub mod outbox;
 pub mod output;
-pub mod plan;
 pub mod preview;
 pub mod provider;
 pub mod receipts;
 pub mod reconnect;
 pub mod resolver;
-pub mod sandbox;
 pub mod section;
 pub mod signals;
+pub mod simulation;
 pub mod telemetry;
 pub mod time_zone;
 pub mod worker;

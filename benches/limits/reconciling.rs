@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use axum::http::Method;
 use axum::{Json, Router};
 use futures_util::{StreamExt as _, stream};
-use nuncio::sandbox::{Fault, FaultPlan, Settings};
+use nuncio::simulation::sandbox::{Fault, FaultPlan, Settings};
 use serde_json::json;
 use tokio::net::TcpListener;
 use uuid::Uuid;

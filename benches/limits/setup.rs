@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use nuncio::domain::policy::Policy;
-use nuncio::sandbox::FaultPlan;
+use nuncio::simulation::sandbox::FaultPlan;
 
 use crate::harness::{Channel, Config, Gives, Publisher, Sandbox, Worker, World};
 

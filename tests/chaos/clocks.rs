@@ -56,7 +56,7 @@ const READ: &[(&str, &str)] = &[
 const WAYS: [&str; 3] = ["SystemTime::now", "Utc::now", "Local::now"];
 
 /// Parts that run in no worker: the sandbox is a provider, with clocks of its own.
-const ELSEWHERE: [&str; 2] = ["src/sandbox", "src/plan"];
+const ELSEWHERE: [&str; 1] = ["src/simulation"];
 
 #[test]
 fn the_wall_clock_is_read_only_where_it_decides_nothing() {

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use fastrand::Rng;
-use nuncio::sandbox::ApiLimit;
+use nuncio::simulation::sandbox::ApiLimit;
 
 use crate::action::{Action, Statement};
 use crate::harness::{Cut, Flow};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chrono::Utc;
 use fastrand::Rng;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::{ApiLimit, FaultPlan, Settings};
+use nuncio::simulation::sandbox::{ApiLimit, FaultPlan, Settings};
 use rustix::process::Signal;
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use nuncio::sandbox::ApiLimit;
+use nuncio::simulation::sandbox::ApiLimit;
 
 use crate::action::{self, Action, read_time};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::routing::{get, post};
 use axum::{Router, extract::RawQuery, http::StatusCode};
 use nuncio::domain::policy::Policy;
-use nuncio::sandbox::{Fault, FaultPlan, Settings};
+use nuncio::simulation::sandbox::{Fault, FaultPlan, Settings};
 use reqwest::Method;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};

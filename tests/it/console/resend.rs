@@ -1,7 +1,7 @@
 //! Resending failed notifications from the console.
 
 use nuncio::domain::phase::Phase;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 
 use super::{Asker, address, config, person};
 use crate::harness::{World, wait_until};

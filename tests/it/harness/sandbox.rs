@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use nuncio::sandbox::{Fault, FaultPlan, Settings, serve};
+use nuncio::simulation::sandbox::{Fault, FaultPlan, Settings, serve};
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use nuncio::broker::publisher::Publisher as Confirmed;
 use nuncio::broker::topology;
 use nuncio::domain::identity;
-use nuncio::sandbox::Settings;
+use nuncio::simulation::sandbox::Settings;
 use uuid::Uuid;
 
 use super::broker::Broker;

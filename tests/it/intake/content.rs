@@ -2,7 +2,7 @@
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use crate::harness::{Channel, Gives, Worker, World, body, wait_until};

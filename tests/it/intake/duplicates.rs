@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use crate::harness::{Channel, Config, Gives, Publisher, World, body, wait_until};

@@ -5,8 +5,8 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::json;
 
-use crate::harness::{Channel, Gives, World, body};
 use super::execute;
+use crate::harness::{Channel, Gives, World, body};
 
 /// Every program's `now()` in this database is two hours ahead of every other clock here.
 const AHEAD: &str = "

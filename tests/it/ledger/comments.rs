@@ -2,8 +2,8 @@
 
 use sqlx::Connection as _;
 
-use crate::harness::World;
 use super::open;
+use crate::harness::World;
 
 /// Tables and views without a comment.
 const SILENT: &str = "

@@ -6,8 +6,8 @@ use nuncio::domain::identity::GENERATIONS;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
-use crate::harness::World;
 use super::{execute, open};
+use crate::harness::World;
 
 const NOW: &str = "2027-01-31T09:00:00Z";
 

@@ -2,11 +2,11 @@
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::Value;
 
-use crate::harness::{Channel, Config, Gives, World, recipient, wait_until};
 use super::execute;
+use crate::harness::{Channel, Config, Gives, World, recipient, wait_until};
 
 fn sms(world: &World) -> Config {
     world

@@ -5,11 +5,11 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
-use crate::harness::{Channel, Config, Gives, Row, World, body, recipient};
 use super::execute;
+use crate::harness::{Channel, Config, Gives, Row, World, body, recipient};
 
 fn sms(world: &World) -> Config {
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);

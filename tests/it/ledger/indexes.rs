@@ -3,9 +3,9 @@
 use nuncio::domain::policy::Policy::AtMostOnce;
 use sqlx::PgConnection;
 
-use crate::harness::{Channel, Config, Gives, World, wait_until};
 use super::{execute, open};
 use crate::harness::wording::{last_line, stable};
+use crate::harness::{Channel, Config, Gives, World, wait_until};
 
 /// More than a start builds an index for. No tuple is long enough to be compressed.
 const LARGE: &str = "

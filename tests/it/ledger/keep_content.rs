@@ -3,7 +3,7 @@
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{Failed, Queued, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::sandbox::Settings;
+use nuncio::simulation::sandbox::Settings;
 use serde_json::{Value, json};
 
 use crate::harness::{Channel, Config, Gives, World, body, wait_until};

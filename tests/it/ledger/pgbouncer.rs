@@ -3,8 +3,8 @@
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use crate::harness::{Channel, Config, Gives, PgBouncer, World};
 use super::execute;
+use crate::harness::{Channel, Config, Gives, PgBouncer, World};
 
 fn sms(world: &World) -> Config {
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);

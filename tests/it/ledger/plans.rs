@@ -11,8 +11,8 @@ use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
 use nuncio::ledger::transition::Move;
 use uuid::Uuid;
 
-use crate::harness::{World, wait_until};
 use super::{claim, execute, first, open, terms};
+use crate::harness::{World, wait_until};
 
 /// Most rows are at rest; of the open ones most wait for their time, and nothing was tried yet.
 const PAST: &str = "

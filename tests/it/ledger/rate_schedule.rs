@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use nuncio::ledger::control::pace::{Span, SpanRequest};
 
-use crate::harness::World;
 use super::{execute, open};
+use crate::harness::World;
 
 const WANTED: SpanRequest = SpanRequest {
     span: Duration::from_secs(1),

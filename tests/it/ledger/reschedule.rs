@@ -9,8 +9,8 @@ use nuncio::ledger::claim::{Claim, NewClaim};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use crate::harness::World;
 use super::{claim, execute, open, terms};
+use crate::harness::World;
 use crate::harness::wording::stable;
 
 /// So many hours after noon of a day to come.

@@ -5,9 +5,9 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, PgConnection};
 
-use crate::harness::{Channel, Config, Gives, World, wait_until};
 use super::execute;
 use crate::harness::wording::{last_line, lines_with};
+use crate::harness::{Channel, Config, Gives, World, wait_until};
 
 const MANUAL: &str = include_str!("../../../docs/reference/configuration.md");
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nuncio::domain::phase::Phase::{Queued, Sending, Sent};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::{Fault, Settings};
+use nuncio::simulation::sandbox::{Fault, Settings};
 use serde_json::{Value, json};
 
 use crate::harness::wording::{lines_with, stable};

@@ -1,7 +1,7 @@
 //! `nuncio providers try` probes an unavailable provider.
 
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::sandbox::{Fault, FaultPlan};
+use nuncio::simulation::sandbox::{Fault, FaultPlan};
 use serde_json::Value;
 
 use crate::harness::wording::last_line;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::Value;
 
 use crate::harness::wording::lines_with;

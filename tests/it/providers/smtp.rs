@@ -11,9 +11,9 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpListener;
 use tokio::process::{Child, ChildStdout};
 
-use crate::harness::{Channel, Gives, World};
 use super::account::Account;
 use super::fake::{Fake, Reply};
+use crate::harness::{Channel, Gives, World};
 
 pub(super) struct Relay {
     pub(super) port: u16,

@@ -7,7 +7,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::domain::receipt::Delivery;
 use nuncio::provider::client::Client;
 use nuncio::provider::listing::PageQuery;
-use nuncio::sandbox::{Fault, FaultPlan};
+use nuncio::simulation::sandbox::{Fault, FaultPlan};
 use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use nuncio::domain::phase::Phase::{self, Sent, Suppressed};
-use nuncio::sandbox::Settings;
+use nuncio::simulation::sandbox::Settings;
 use reqwest::Method;
 use serde_json::{Value, json};
 

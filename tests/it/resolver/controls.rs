@@ -7,8 +7,8 @@ use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 use serde_json::json;
 use sqlx::AssertSqlSafe;
 
-use crate::ops::health::findings;
 use crate::harness::{Channel, Config, Gives, World};
+use crate::ops::health::findings;
 use crate::providers::fake::{Fake, Fault, Reply, Seen};
 use crate::providers::postmark::postmark;
 

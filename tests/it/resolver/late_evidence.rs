@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nuncio::domain::phase::Phase::{Parked, Queued, Sending, Sent};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use sqlx::{Connection, Postgres, Transaction};
 
 use crate::harness::wording::stable;

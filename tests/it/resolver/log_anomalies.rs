@@ -3,7 +3,7 @@
 use nuncio::domain::identity::send_key;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 
 use crate::harness::{Channel, Gives, Proxy, World};
 

@@ -3,7 +3,7 @@
 
 use chrono::{DateTime, Utc};
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 
 use crate::harness::{Channel, Gives, World};
 

@@ -2,7 +2,7 @@
 
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 
 use crate::harness::Gives::{Replay, Tombstone};
 use crate::harness::{Channel, Config, World};

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use nuncio::sandbox::{FaultPlan, SandboxArgs, Settings, serve};
+use nuncio::simulation::sandbox::{FaultPlan, SandboxArgs, Settings, serve};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use nuncio::domain::phase::Phase::{self, Parked, Sending, Sent};
 use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use sqlx::Connection;
 
 use crate::harness::Gives::{FuzzyLookUp, LookUp, Nothing, Replay, ReplayAndLookUp, Tombstone};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use nuncio::domain::phase::Phase::{Parked, Sending, Sent};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 
 use crate::harness::wording::stable;
 use crate::harness::{Channel, Gives, Proxy, Row, Worker, World, wait_until};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use chrono::{DateTime, SubsecRound, TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{Expired, Queued, Sent, Unconfirmed};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::{Fault, Settings};
+use nuncio::simulation::sandbox::{Fault, Settings};
 use serde_json::{Value, json};
 
 use crate::harness::wording::stable;

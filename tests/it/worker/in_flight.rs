@@ -2,7 +2,7 @@
 
 use nuncio::domain::phase::Phase::{Queued, Sending, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 
 use crate::harness::{Channel, Gives, World, wait_until};
 

@@ -3,7 +3,7 @@
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{Parked, Queued, Sending, Sent};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 

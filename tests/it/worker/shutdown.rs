@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nuncio::domain::phase::Phase::{Parked, Sending, Sent};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use rustix::process::Signal;
 
 use crate::harness::wording::lines_with;

@@ -8,13 +8,13 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::ledger::control::pauses::PauseTarget;
 use serde_json::{Value, json};
 
-use crate::ops::health::{Sent, collect, record_reconciliation};
 use super::metric_names::{labels_used, metrics};
 use super::prometheus::Prometheus;
 use super::{ALERTS, DASHBOARD, rules};
 use crate::harness::{Channel, Config, Gives, World, wait_until};
 use crate::ledger;
 use crate::ops::harness::{Harness, notification};
+use crate::ops::health::{Sent, collect, record_reconciliation};
 
 /// Labels that Prometheus adds to what it scrapes, or to an alert.
 const OF_PROMETHEUS: [&str; 7] = [

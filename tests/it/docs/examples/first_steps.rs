@@ -7,8 +7,8 @@ use nuncio::domain::phase::Phase::{Queued, Sent, Suppressed};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use tokio::process::Command;
 
-use crate::harness::{Channel, Config, Gives, World, wait_until};
 use crate::docs::references::page;
+use crate::harness::{Channel, Config, Gives, World, wait_until};
 
 fn directory(world: &World) -> PathBuf {
     let file = world.file(&world.config());

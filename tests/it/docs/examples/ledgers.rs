@@ -11,8 +11,8 @@ use tokio::process::{Child, ChildStdout};
 use tokio::time::timeout;
 
 use super::EXAMPLES;
-use crate::harness::{Channel, Config, Gives, PATIENCE, Worker, World};
 use crate::harness::tools;
+use crate::harness::{Channel, Config, Gives, PATIENCE, Worker, World};
 
 const ANN: &str = "+442079460018";
 const BOB: &str = "+442079460019";

@@ -8,8 +8,8 @@ use std::path::Path;
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use crate::harness::{Channel, Gives, World};
 use crate::harness::tools;
+use crate::harness::{Channel, Gives, World};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples");
 

@@ -2,14 +2,14 @@
 
 use nuncio::domain::receipt::Delivery::{self, Delivered, Undelivered};
 use nuncio::ledger::control::pauses::PauseTarget;
-use nuncio::sandbox::FaultPlan;
+use nuncio::simulation::sandbox::FaultPlan;
 use serde_json::json;
 
 use super::incidents::change;
 use super::page::{Step, Task};
 use super::system::System;
-use crate::ops::health::{Sent, collect, findings, record_reconciliation};
 use crate::harness::{body, wait_until};
+use crate::ops::health::{Sent, collect, findings, record_reconciliation};
 
 pub const FRANCE: &str = "messages are not being delivered";
 pub const BILL: &str = "the log or the bill differs from the ledger";

@@ -11,8 +11,8 @@ use serde_json::json;
 
 use super::system::System;
 use super::{delivery, nights};
-use crate::intake::dead_letters::dead;
 use crate::harness::{Channel, Gives, body};
+use crate::intake::dead_letters::dead;
 use crate::ops::harness::notification;
 use nuncio::domain::policy::Policy::AtMostOnce;
 

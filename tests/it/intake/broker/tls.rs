@@ -6,10 +6,10 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use url::Url;
 
-use crate::intake::broker::hosts::with_hosts;
 use crate::harness::tls::{Authority, Clients, before};
-use crate::harness::{Channel, Config, Gives, World};
 use crate::harness::wording::lines_with;
+use crate::harness::{Channel, Config, Gives, World};
+use crate::intake::broker::hosts::with_hosts;
 
 /// The configuration, with the broker behind TLS, which lets only in whom the authority has certified.
 async fn behind_tls(world: &World, authority: &Authority) -> Config {

@@ -5,9 +5,9 @@ use sqlx::AssertSqlSafe;
 
 use super::relays::{behind_proxy, with_url};
 use super::{ROLES, set_up};
-use crate::ops::health::findings;
 use crate::harness::wording::stdout_json;
 use crate::harness::{Config, Flow, Http, World, wait_until};
+use crate::ops::health::findings;
 
 const SEND: &str =
     r#"select shop.send('sms', 'order/43', '{"to": "+442079460018", "text": "On its way"}')"#;

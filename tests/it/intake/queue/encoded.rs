@@ -8,8 +8,8 @@ use lapin::BasicProperties;
 use nuncio::domain::phase::Phase;
 use serde_json::json;
 
-use crate::harness::{World, body, wait_until};
 use super::sms;
+use crate::harness::{World, body, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn compressed_messages_are_sent_and_those_in_quarantine_can_be_read_and_released() {

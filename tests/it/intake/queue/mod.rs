@@ -523,7 +523,8 @@ async fn depth(world: &World, config: &Config) -> Depth {
 }
 
 async fn needs_acks(world: &World) -> bool {
-    let listed = crate::intake::broker::ctl(world, &["list_consumers", "queue_name", "ack_required"]).await;
+    let listed =
+        crate::intake::broker::ctl(world, &["list_consumers", "queue_name", "ack_required"]).await;
     let mut ours = listed
         .lines()
         .filter(|line| line.starts_with(&world.broker.prefix));

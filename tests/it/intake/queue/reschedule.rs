@@ -4,9 +4,9 @@ use chrono::{DateTime, SubsecRound as _, TimeDelta, Utc};
 use nuncio::domain::phase::Phase;
 use serde_json::{Value, json};
 
-use crate::harness::{Depth, Row, Worker, World, body, wait_until};
 use super::{depth, sms};
 use crate::harness::wording::lines_with;
+use crate::harness::{Depth, Row, Worker, World, body, wait_until};
 
 fn at(key: &str, send_at: DateTime<Utc>) -> Value {
     let mut message = body("sms", key);

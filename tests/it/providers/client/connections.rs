@@ -12,8 +12,8 @@ use nuncio::provider::client::{Client, RequestFailure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::harness::{Channel, Gives, World, wait_until};
 use crate::harness::wording::stable;
+use crate::harness::{Channel, Gives, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_to_this_machine_never_go_through_a_proxy() {

@@ -2,7 +2,7 @@
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 
 use crate::harness::{Channel, Gives, World};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 
 use crate::harness::{Channel, Gives, World, recipient, wait_until};
 
@@ -90,9 +90,8 @@ async fn each_answer_teaches_what_it_proves_and_no_more() {
     }
     for (fault, seen, sent) in TABLE {
         let key = key(fault);
-        let settled = |row: &crate::harness::Row| {
-            row.phase == Phase::Sent || row.doubt_cause.is_some()
-        };
+        let settled =
+            |row: &crate::harness::Row| row.phase == Phase::Sent || row.doubt_cause.is_some();
         let row = world
             .row_when("has an outcome", "once", &key, settled)
             .await;

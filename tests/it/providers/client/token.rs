@@ -10,9 +10,9 @@ use nuncio::provider::client::{Client, RequestFailure};
 use serde_json::json;
 use tokio::net::TcpListener;
 
+use crate::harness::wording::stable;
 use crate::providers::account::{Account, accepted, says};
 use crate::providers::fake::{Book, Fake, Fault, Reply, Seen, Taken};
-use crate::harness::wording::stable;
 
 const SETTINGS: &str = r#"
 kind = "http"

@@ -6,7 +6,7 @@ mod order;
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::{Fault, Settings};
+use nuncio::simulation::sandbox::{Fault, Settings};
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 use uuid::Uuid;

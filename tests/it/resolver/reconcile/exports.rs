@@ -2,7 +2,7 @@
 
 use nuncio::domain::phase::Phase::{Parked, Sent};
 use nuncio::domain::receipt::Delivery;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::{FULL, age_requests, count, counts, limitations, reconcile, send, sms};

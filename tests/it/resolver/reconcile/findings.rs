@@ -3,7 +3,7 @@
 use nuncio::domain::phase::Phase::{Failed, Parked, Sent};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::domain::receipt::Delivery;
-use nuncio::sandbox::{Fault, FaultPlan};
+use nuncio::simulation::sandbox::{Fault, FaultPlan};
 use serde_json::{Value, json};
 
 use super::{FULL, age_requests, count, counts, limitations, reconcile, send, sms};

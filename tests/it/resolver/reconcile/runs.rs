@@ -1,7 +1,7 @@
 //! Throttling, crashes, large logs and continuous runs.
 
 use nuncio::domain::receipt::Delivery;
-use nuncio::sandbox::FaultPlan;
+use nuncio::simulation::sandbox::FaultPlan;
 use serde_json::{Value, json};
 
 use super::{FULL, count, reconcile, send, sms};

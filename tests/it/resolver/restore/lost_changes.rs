@@ -5,7 +5,7 @@ use std::time::Duration;
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{Parked, Unconfirmed};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::{Fault, Settings};
+use nuncio::simulation::sandbox::{Fault, Settings};
 use serde_json::json;
 
 use super::{dated, its_time_comes, schedule};

@@ -5,7 +5,7 @@ use nuncio::domain::phase::Phase::{Parked, Sent, Unconfirmed};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::domain::schedule::Schedule;
 use nuncio::domain::settle::{Attempt, settle};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
 use super::{config, dated, execute, its_time_comes, schedule, sends};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nuncio::domain::phase::Phase::{Queued, Sent};
 use nuncio::domain::policy::Policy::AtLeastOnce;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::{dated, sends};

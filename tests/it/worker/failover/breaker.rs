@@ -2,7 +2,7 @@
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::{Fault, FaultPlan};
+use nuncio::simulation::sandbox::{Fault, FaultPlan};
 
 use crate::harness::{Channel, Gives, Row, Worker, World, body, wait_until};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::{Fault, FaultPlan, Settings};
+use nuncio::simulation::sandbox::{Fault, FaultPlan, Settings};
 
 use super::breaker::{always, close, keys, knows, open};
 use crate::harness::{Audit, Channel, Config, Gives, Row, Sandbox, World, wait_until};

@@ -3,7 +3,7 @@
 use futures_util::StreamExt as _;
 use nuncio::domain::phase::Phase::{Sent, Unconfirmed};
 use nuncio::domain::policy::Policy::AtLeastOnce;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
 use super::{count, delivered, lose_requests, message, run};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use nuncio::domain::phase::Phase::{self, Parked, Queued, Sent, Suppressed, Unconfirmed};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
 use crate::harness::{Channel, Config, Gives, Row, World, body, recipient, wait_until};

@@ -5,11 +5,11 @@ use std::time::Duration;
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
-use crate::harness::{Channel, Config, Gives, Publisher, Row, World, body};
 use crate::harness::wording::lines_with;
+use crate::harness::{Channel, Config, Gives, Publisher, Row, World, body};
 
 const ANN: &str = "+442079460018";
 const BOB: &str = "+442079460019";

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 use sqlx::Connection as _;
 
-use crate::harness::{Channel, Config, Ended, Gives, Publisher, Row, World, body, wait_until};
 use crate::harness::wording::{last_line, lines_with};
+use crate::harness::{Channel, Config, Ended, Gives, Publisher, Row, World, body, wait_until};
 
 /// The sandbox refuses it: opted out.
 const OPTED_OUT: &str = "+15550000002";

@@ -3,7 +3,7 @@
 use chrono::Utc;
 use nuncio::domain::phase::Phase::{Queued, Sent, Superseded};
 use nuncio::domain::policy::Policy::AtLeastOnce;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
 use super::{ANN, count, delivered, execute, message, run};

@@ -2,7 +2,7 @@
 
 use nuncio::domain::phase::Phase::{Parked, Queued, Sent, Superseded, Unconfirmed};
 use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::at;

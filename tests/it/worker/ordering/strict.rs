@@ -6,7 +6,7 @@ use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 use nuncio::domain::settle::Source;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::transition::Move;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 
 use super::at;
 use crate::harness::wording::lines_with;

@@ -7,7 +7,7 @@ use nuncio::domain::limit::{RateControl, Sample};
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::ledger::Ledger;
-use nuncio::sandbox::Settings;
+use nuncio::simulation::sandbox::Settings;
 
 use crate::harness::{Channel, Gives, RelayLimits, Sandbox, SmtpRelay, World, body, wait_until};
 

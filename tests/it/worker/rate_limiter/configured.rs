@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 
 use crate::harness::{Channel, Config, Gives, World, wait_until};
 

@@ -8,7 +8,7 @@ use nuncio::domain::policy::Policy::AtLeastOnce;
 use nuncio::domain::quota::Quota;
 use nuncio::ledger::claim::gate::BudgetState;
 use nuncio::ledger::claim::quota::RequestId;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::{ANN, BAD_NUMBER, config, count, delivered, execute, message, send};

@@ -7,7 +7,7 @@ mod window;
 
 use nuncio::domain::phase::Phase::{self, Failed, Sent, Suppressed};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
 use crate::harness::{Channel, Config, Gives, Row, World, body};

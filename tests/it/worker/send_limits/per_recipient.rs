@@ -4,7 +4,7 @@ use nuncio::domain::phase::Phase::{
     Failed, Queued, Sending, Sent, Superseded, Suppressed, Unconfirmed,
 };
 use nuncio::domain::policy::Policy::AtLeastOnce;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::{ANN, BAD_NUMBER, config, delivered, execute, message};

@@ -2,7 +2,7 @@
 
 use nuncio::domain::phase::Phase::{Queued, Sending, Sent, Suppressed};
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::sandbox::{Fault, Settings};
+use nuncio::simulation::sandbox::{Fault, Settings};
 use serde_json::json;
 
 use super::{ANN, config, count, delivered, message};

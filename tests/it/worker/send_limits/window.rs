@@ -5,7 +5,7 @@ use std::time::Duration;
 use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{Expired, Queued, Sent};
 use nuncio::domain::policy::Policy::AtLeastOnce;
-use nuncio::sandbox::Fault;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::{config, delivered, execute, message};

@@ -211,7 +211,7 @@ impl Drop for Folder {
 mod tests {
     use super::*;
     use crate::config;
-    use crate::demo::setup::servers;
+    use crate::simulation::demo::setup::servers;
 
     #[test]
     fn the_configuration_is_valid_and_uses_the_demos_own_database() {

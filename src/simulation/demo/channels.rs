@@ -14,8 +14,8 @@ use super::args::DemoArgs;
 use super::promise::Promise;
 use crate::domain::capability::{Dedupe, Lookup};
 use crate::domain::policy::Policy;
-use crate::plan::Situation;
-use crate::sandbox::{Fault, FaultPlan, Settings, serve};
+use crate::simulation::plan::Situation;
+use crate::simulation::sandbox::{Fault, FaultPlan, Settings, serve};
 
 /// Requests in flight per channel and worker, and so the maximum that one kill leaves in doubt there.
 pub(super) const CONCURRENCY: u32 = 8;

@@ -6,7 +6,7 @@ use super::channels::CONCURRENCY;
 use super::promise::kept;
 use super::report::{ChannelReport, DemoReport};
 use crate::output::table::{align_right, table};
-use crate::plan::ExpectedCount;
+use crate::simulation::plan::ExpectedCount;
 
 const HEADER: [&str; 9] = [
     "channel",

@@ -12,8 +12,8 @@ use super::promise::{Breach, breaches};
 use super::render;
 use crate::domain::policy::Policy;
 use crate::domain::reconciliation::ReconciliationCounts;
-use crate::plan::{Prediction, Probability, predict};
-use crate::sandbox::ApiLimit;
+use crate::simulation::plan::{Prediction, Probability, predict};
+use crate::simulation::sandbox::ApiLimit;
 
 /// What happened on one channel.
 pub(super) struct ChannelReport {

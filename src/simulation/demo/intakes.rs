@@ -25,7 +25,7 @@ use crate::broker::topology;
 use crate::config;
 use crate::config::outbox::SCHEMA;
 use crate::outbox;
-use crate::sandbox::{Settings, serve};
+use crate::simulation::sandbox::{Settings, serve};
 
 /// The channel's name, and its provider's.
 const CHANNEL: &str = "hello";

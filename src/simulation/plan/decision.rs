@@ -241,7 +241,7 @@ pub fn compare_capabilities(situation: &Situation, prices: &Prices) -> [Comparis
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::probability::Probability;
+    use crate::simulation::plan::probability::Probability;
 
     /// 2 % of requests and 5 % of responses lost, and no evidence.
     const BLIND: Situation = Situation {

@@ -6,7 +6,7 @@ use super::super::formulas::ClosedForms;
 use super::super::simulation::Mulberry32;
 use super::*;
 use crate::domain::capability::{Dedupe, Lookup};
-use crate::plan::probability::Probability;
+use crate::simulation::plan::probability::Probability;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const SETTLE: Duration = Duration::from_secs(300);

@@ -1,9 +1,9 @@
 //! `nuncio demo`: runs the whole system on real Postgres and RabbitMQ with injected faults, and reports the result.
 //!
-//! Three channels get the same notifications through RabbitMQ. Their providers ([`sandbox`](crate::sandbox), in this
+//! Three channels get the same notifications through RabbitMQ. Their providers ([`sandbox`](crate::simulation::sandbox), in this
 //! process) lose requests and responses, and workers are killed while sending. Once every notification is final or
 //! parked, the providers' physical sends are compared with the ledger, row by row, and with the prediction of
-//! [`plan`](crate::plan).
+//! [`plan`](crate::simulation::plan).
 //!
 //! | file | what |
 //! |---|---|

@@ -2,8 +2,8 @@
 
 use clap::builder::RangedU64ValueParser;
 
-use crate::plan::Probability;
-use crate::sandbox::ApiLimit;
+use crate::simulation::plan::Probability;
+use crate::simulation::sandbox::ApiLimit;
 
 /// The prefix of every name that a demo uses, so that it never touches other data.
 const NAME: &str = "nuncio-demo";

@@ -1,0 +1,5 @@
+//! Ways to try nuncio without a provider account. No worker runs this code.
+
+pub mod demo;
+pub mod plan;
+pub mod sandbox;
