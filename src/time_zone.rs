@@ -26,7 +26,6 @@ pub struct TimeZone {
 }
 
 impl TimeZone {
-    /// UTC.
     pub const UTC: Self = Self {
         name: "UTC",
         rules: &UTC_RULES,

@@ -40,7 +40,6 @@ const PREFETCH_BYTES: usize = 64 << 20;
 pub struct QueueConsumer {
     /// The channel.
     pub lane: Arc<Lane>,
-    /// The broker.
     pub broker: Arc<Broker>,
     /// The process's connections.
     pub connections: Arc<ConnectionPool>,

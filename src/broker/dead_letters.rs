@@ -81,7 +81,6 @@ pub enum RedriveError {
     NotPublished(#[from] PublishError),
 }
 
-/// The result of a redrive.
 #[derive(Debug, Default)]
 pub struct RedriveResult {
     /// The depth of the dead-letter queue at the start.

@@ -8,12 +8,9 @@ use lapin::protocol::AMQPSoftError::NOTFOUND;
 use super::connection::{BrokerError, with_timeout};
 use super::topology::{find_queue, has_code};
 
-/// The depth of one queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueDepth {
-    /// The name of its channel.
     pub channel: Arc<str>,
-    /// The queue.
     pub queue: String,
     /// Ready messages. Those that a worker has prefetched are not counted.
     pub messages: u32,

@@ -24,7 +24,6 @@ impl Terminal<'_> {
         Ok(ignore_broken_pipe(written.and_then(|()| self.out.flush()))?)
     }
 
-    /// Prints a value as JSON.
     pub(crate) fn print_json(&mut self, value: &impl serde::Serialize) -> Result<(), OpsError> {
         self.print(&crate::output::json::print(value))
     }

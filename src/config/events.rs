@@ -37,7 +37,6 @@ pub struct EventsConfig {
 pub struct WebhookConfig {
     /// The endpoint.
     pub url: Url,
-    /// The signing secret.
     pub secret: SigningSecret,
     /// The requests' media type.
     pub content_type: &'static str,

@@ -27,7 +27,6 @@ pub struct Outline {
     pub log: LogConfig,
     /// The channels, by name.
     pub channels: Vec<NamedChannel>,
-    /// Event destinations.
     pub events: Vec<Destination>,
     /// The broker is disabled only because its URL is missing, which may differ in the workers' environment.
     pub lacks_broker_url: bool,
@@ -43,7 +42,6 @@ pub struct Outline {
 
 /// The settings of a channel that commands need.
 pub struct NamedChannel {
-    /// Its name.
     pub name: String,
     /// The queue that it reads.
     pub queue: String,

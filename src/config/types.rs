@@ -160,7 +160,6 @@ pub enum LogFormat {
 
 /// `[channels.NAME]`: a queue with its policy and providers.
 pub struct Channel {
-    /// Its name.
     pub name: Arc<str>,
     /// SMS or email.
     pub kind: Kind,

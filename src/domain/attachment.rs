@@ -51,7 +51,6 @@ pub struct Attachment {
 /// Why an attachment is rejected. Never quotes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidAttachment {
-    /// The name of the invalid field.
     pub field: &'static str,
     /// What is wrong with it.
     pub problem: &'static str,

@@ -96,7 +96,6 @@ impl TripCause {
     }
 }
 
-/// The health signal of an outcome.
 #[must_use]
 pub fn health_signal(outcome: &Outcome) -> HealthSignal {
     match outcome {

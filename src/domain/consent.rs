@@ -81,9 +81,7 @@ impl Consent {
 /// What attributes a provider's report to a channel.
 #[derive(Clone, Debug)]
 pub struct ChannelConsent {
-    /// The channel's name.
     pub name: Arc<str>,
-    /// Its kind.
     pub kind: Kind,
     /// The name of each of its providers, with the default sender there.
     pub senders: Vec<(Arc<str>, Option<String>)>,
@@ -98,7 +96,6 @@ pub struct ChannelConsent {
 pub struct ReportOrigin<'a> {
     /// SMS or email.
     pub kind: Kind,
-    /// The provider.
     pub provider: &'a str,
     /// For an inbound text: our number.
     pub number: Option<&'a str>,
@@ -232,7 +229,6 @@ pub struct InboundText {
     pub from: String,
     /// Our number.
     pub to: Option<String>,
-    /// The text.
     pub text: String,
     /// `None` for an ordinary reply.
     pub keyword: Option<Keyword>,

@@ -40,7 +40,6 @@ pub fn notification_of(send_key: Uuid) -> Uuid {
     of_generation(send_key, 1)
 }
 
-/// Which generation a send key is of.
 #[must_use]
 pub fn generation_of(send_key: Uuid) -> u32 {
     let [.., high, low] = send_key.into_bytes();

@@ -134,7 +134,6 @@ impl Content {
 pub struct Notification {
     /// The ledger's id, derived from channel and key.
     pub id: Uuid,
-    /// The channel's name.
     pub channel: Arc<str>,
     /// The producer's stable name for it: 1 to 1,024 bytes of any Unicode but NUL.
     pub key: String,

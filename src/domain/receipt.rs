@@ -105,7 +105,6 @@ impl Receipt {
 /// What a receipt reports about the account, or about a recipient without naming a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReceiptScope {
-    /// Nothing.
     Nothing,
     /// The provider accepted the message but drops it because of the account, and will drop the next ones too.
     Account,

@@ -56,7 +56,6 @@ pub enum ReconciliationStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReconciliationCounts {
-    /// Messages in the log.
     pub log_messages: u64,
     /// Notifications that the ledger has as sent through this provider, including those just settled.
     pub ledger_messages: u64,
@@ -139,7 +138,6 @@ pub struct ReconciliationTotal {
     pub ledger_messages: u64,
     /// Their SMS segments, computed from the text.
     pub ledger_segments: u64,
-    /// Messages in the log.
     pub log_messages: u64,
     /// Their SMS segments. `None` if the log has none.
     pub log_segments: Option<u64>,
@@ -156,9 +154,7 @@ pub struct Finding {
     pub kind: FindingKind,
     /// When it was sent. For a group, the start of its hour.
     pub at: DateTime<Utc>,
-    /// The notification.
     pub notification_id: Option<Uuid>,
-    /// Its channel.
     pub channel: Option<String>,
     /// Its key. Never stored with the finding, because a key may name its recipient.
     pub key: Option<String>,

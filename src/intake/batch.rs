@@ -31,7 +31,6 @@ pub(crate) const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// Writes messages to the ledger.
 pub struct Ingester {
-    /// The ledger.
     pub ledger: Ledger,
     /// Throttles the log of quarantined messages.
     pub log_throttle: LogThrottle,
@@ -43,7 +42,6 @@ pub struct Ingester {
 /// A decoded message and the result of its claim.
 #[derive(Clone, Debug)]
 pub struct Ingested {
-    /// The notification.
     pub notification: Arc<Notification>,
     /// The result of its claim.
     pub claim: Claim,

@@ -38,7 +38,6 @@ struct Submission {
 /// Submits messages to one channel. Holding it does not delay shutdown.
 #[derive(Clone)]
 pub struct Submissions {
-    /// The channel's name.
     pub channel: Arc<str>,
     /// Its first provider.
     pub provider: Arc<str>,

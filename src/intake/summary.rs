@@ -17,11 +17,9 @@ use crate::domain::recipient;
 /// The filterable fields of a message, normalized as intake would store them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MessageSummary {
-    /// Its key.
     pub key: Option<String>,
     /// The recipient in canonical form.
     pub to: Option<String>,
-    /// Its stream.
     pub stream: Option<String>,
     /// The producer's metadata.
     pub metadata: BTreeMap<String, String>,

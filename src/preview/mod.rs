@@ -24,7 +24,6 @@ use crate::worker::gate::{not_in_only_to, region_fault};
 pub use classification::ResponsePreview;
 pub use request::{MessageSize, RequestPreview};
 
-/// What to preview.
 #[derive(Default)]
 pub struct PreviewInput<'a> {
     /// The provider to use instead of the channel's first.

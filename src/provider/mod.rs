@@ -59,7 +59,6 @@ pub struct Message<'a> {
     pub kind: Kind,
     /// Recipient in canonical form.
     pub to: &'a str,
-    /// The content.
     pub content: &'a Content,
     /// The channel's default sender.
     pub default_from: Option<&'a str>,
@@ -254,7 +253,6 @@ pub trait Adapter: Send + Sync {
 pub struct Provider {
     /// Its name in the configuration.
     pub name: Arc<str>,
-    /// Its adapter.
     pub adapter: Arc<dyn Adapter>,
     /// The timeout of one request, from connecting to the last byte of the response.
     pub request_timeout: Duration,

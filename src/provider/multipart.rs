@@ -9,13 +9,11 @@ use crate::domain::attachment::Attachment;
 
 /// A file in a form.
 pub struct FilePart<'a> {
-    /// The name of the field.
     pub field: &'static str,
     /// The file name, without quotes or line breaks.
     pub filename: &'a str,
     /// Its type and hash.
     pub attachment: &'a Attachment,
-    /// The file.
     pub bytes: &'a [u8],
 }
 

@@ -20,7 +20,6 @@ use super::token::TokenSource;
 /// A complete HTTP request. The same notification and send key always yield the same bytes.
 #[derive(Clone)]
 pub struct Request {
-    /// The method.
     pub method: Method,
     /// Without credentials. It may contain a recipient, so it is never logged.
     pub url: Url,
@@ -28,7 +27,6 @@ pub struct Request {
     pub headers: HeaderMap,
     /// Excluded from [`Request::hash`], so that rotating a secret does not change the hash.
     pub credentials: Option<Credentials>,
-    /// The body.
     pub body: Bytes,
     /// If the body contains secrets: the body with their names instead, for [`Request::hash`].
     pub without_secrets: Option<Bytes>,

@@ -24,7 +24,6 @@ const MAX_UNCLASSIFIED_BYTES: usize = 4096;
 pub struct Response {
     /// The HTTP status or SMTP reply code.
     pub status: u16,
-    /// Headers.
     pub headers: HeaderMap,
     /// Body, at most [`BODY_LIMIT`](super::client::MAX_RESPONSE_BYTES) bytes. Untrusted.
     pub body: Bytes,
@@ -141,7 +140,6 @@ impl Response {
         }
     }
 
-    /// The outcome is unknown.
     #[must_use]
     pub fn unknown(&self, cause: Doubt, detail: &str) -> Outcome {
         Outcome::Unknown {

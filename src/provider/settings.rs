@@ -73,7 +73,6 @@ pub(crate) struct ProviderEntry {
     pub(crate) provider: Option<Provider>,
 }
 
-/// The providers by name.
 pub(crate) type ProviderEntries = BTreeMap<String, ProviderEntry>;
 
 /// Reads `[providers]`. `receipts` returns each provider's webhook URL.

@@ -28,7 +28,6 @@ const MAX_RETRY_AGE: Duration = Duration::from_secs(86_400);
 /// Records receipts in the ledger. Cheap to clone.
 #[derive(Clone)]
 pub struct ReceiptRecorder {
-    /// The ledger.
     pub ledger: Ledger,
     /// Counts each receipt's result.
     pub metrics: Arc<Metrics>,

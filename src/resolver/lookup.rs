@@ -30,7 +30,6 @@ const MAX_THROTTLED: u32 = 10;
 /// The longest `Retry-After` that a lookup in progress, or a single run, waits for.
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(120);
 
-/// A provider's log.
 pub(super) struct ProviderLog {
     pub(super) provider: Provider,
     pub(super) limiter: Arc<Limiter>,

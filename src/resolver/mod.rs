@@ -104,7 +104,6 @@ impl Lease {
 
 /// The resolver's dependencies and state, shared by all passes of a process.
 pub struct Resolver {
-    /// The ledger.
     pub ledger: Ledger,
     /// The HTTP client for providers.
     pub client: Client,
@@ -127,7 +126,6 @@ pub struct Resolver {
     every: Duration,
     resends: Mutex<ResendBudget>,
     reconciler: Reconciler,
-    /// By provider.
     logs: HashMap<Arc<str>, ProviderLog>,
     /// Unclassified responses up to this number have been reclassified.
     read_again: AtomicI64,

@@ -40,10 +40,8 @@ pub struct ResolverReport {
     pub(super) held_back: usize,
 }
 
-/// One row of a report.
 #[derive(Clone, Debug, Serialize)]
 pub struct ReportedRow {
-    /// Channel name.
     pub channel: String,
     /// The producer's key.
     pub key: String,

@@ -99,7 +99,6 @@ pub(crate) fn is_variable(word: &str) -> bool {
 /// A placeholder that a shell, envsubst, Helm or Kubernetes should have replaced.
 pub(crate) struct Placeholder<'t> {
     name: Option<&'t str>,
-    /// The placeholder is the whole value.
     pub(crate) is_whole_value: bool,
 }
 

@@ -42,7 +42,6 @@ pub enum Route {
 
 /// A claim with all that its request needs.
 pub struct Job {
-    /// The claim.
     pub claim: OwnClaim,
     /// The provider's index in the channel.
     pub provider: usize,
@@ -62,7 +61,6 @@ pub struct Job {
 
 /// What all lanes of a process share. [`Lane`] documents the fields.
 #[derive(Clone)]
-#[expect(missing_docs, reason = "see Lane")]
 pub struct LaneContext {
     pub settler: Settler,
     pub ledger: Ledger,

@@ -49,7 +49,6 @@ pub struct Settled {
 pub struct RefusedRecipient {
     /// The kind of the channel.
     pub kind: Kind,
-    /// The provider.
     pub provider: Arc<str>,
     /// Why the recipient is suppressed.
     pub reason: SuppressionReason,

@@ -16,7 +16,6 @@ pub struct Streams {
 }
 
 impl Streams {
-    /// Schedules a check of a stream.
     pub fn schedule_check(&self, stream: &str) {
         let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         names.insert(stream.to_owned());

@@ -70,7 +70,6 @@ pub(super) struct Judge<'a> {
 }
 
 impl Assumption {
-    /// The assumption as a statement.
     pub(crate) const fn statement(self) -> &'static str {
         match self {
             Self::Accepted => "a message is accepted",

@@ -64,9 +64,7 @@ const fn rule(code: FindingCode, level: Level, hours: i64, min_count: u64, share
 pub struct Cohort {
     /// The start of the period. Recent periods last a minute.
     pub start: DateTime<Utc>,
-    /// Channel name.
     pub channel: String,
-    /// Provider name.
     pub provider: String,
     /// The recipients' region, for SMS.
     pub country: Option<String>,
@@ -106,7 +104,6 @@ pub struct RateFinding<'a> {
     pub code: FindingCode,
     /// `None` if it concerns the provider's whole account.
     pub channel: Option<&'a str>,
-    /// Provider name.
     pub provider: &'a str,
     /// Set if the other countries are not affected.
     pub country: Option<&'a str>,

@@ -16,7 +16,6 @@ pub struct UnnamedRecord<'a> {
     pub from: Option<&'a str>,
     /// The text or subject.
     pub text: Option<&'a str>,
-    /// Its time.
     pub at: Option<DateTime<Utc>>,
     /// It has a send key, which must be another ledger's.
     pub has_reference: bool,
@@ -58,7 +57,6 @@ pub struct MatchGroup {
 /// The result of [`by_recipient`]. Each record is in one of the three lists.
 #[derive(Clone, Debug, Default)]
 pub struct RecipientMatches {
-    /// The matches.
     pub groups: Vec<MatchGroup>,
     /// Records that match nothing, but might be about their recipient's notifications.
     pub unexplained: Vec<usize>,

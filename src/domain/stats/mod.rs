@@ -14,7 +14,6 @@ use super::receipt::Delivery;
 /// What statistics can be grouped by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dimension {
-    /// The channel.
     Channel,
     /// The provider of the last attempt.
     Provider,
@@ -43,9 +42,7 @@ impl Dimension {
 /// What a group has in common. A field is `None` if it is not grouped by, or has no value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 pub struct GroupKey {
-    /// The channel.
     pub channel: Option<String>,
-    /// The provider.
     pub provider: Option<String>,
     /// The region code.
     pub country: Option<String>,
@@ -94,7 +91,6 @@ pub struct Totals {
     pub suppressed: u64,
     /// Overtaken in its stream.
     pub superseded: u64,
-    /// Cancelled.
     pub cancelled: u64,
     /// Closed in doubt.
     pub unconfirmed: u64,

@@ -46,7 +46,6 @@ impl Resolution {
 /// The buckets of one resolution that start in a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// Their resolution.
     pub resolution: Resolution,
     /// Inclusive.
     pub since: DateTime<Utc>,

@@ -12,7 +12,6 @@ use crate::domain::receipt::Delivery;
 /// The state of a notification, as far as statistics depend on it.
 #[derive(Clone, Copy, Debug)]
 pub struct Snapshot<'s> {
-    /// Its channel.
     pub channel: &'s str,
     /// The provider of its last attempt.
     pub provider: &'s str,
@@ -20,7 +19,6 @@ pub struct Snapshot<'s> {
     pub country: Option<&'static str>,
     /// Zero for an email.
     pub segments: u32,
-    /// Its phase.
     pub phase: Phase,
     /// Its delivery status.
     pub delivery: Option<Delivery>,
@@ -47,9 +45,7 @@ pub struct RollupKey {
     pub detail: i16,
     /// The start of its period.
     pub at: DateTime<Utc>,
-    /// The channel.
     pub channel: String,
-    /// The provider.
     pub provider: String,
     /// The region code.
     pub country: &'static str,

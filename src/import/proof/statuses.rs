@@ -11,7 +11,6 @@ pub enum ExportStatus {
     Accepted,
     /// It did not arrive, or was never sent.
     Failed,
-    /// It arrived.
     Arrived,
 }
 

@@ -78,10 +78,8 @@ struct StructuredEvent<'a> {
     data: &'a RawValue,
 }
 
-/// A decoded message.
 #[derive(Debug)]
 pub struct DecodedMessage {
-    /// The notification.
     pub notification: Notification,
     /// Apply its times to the existing notification, if no request has been made for it.
     pub reschedule: bool,

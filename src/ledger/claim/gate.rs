@@ -72,7 +72,6 @@ impl Snapshot {
 pub enum SameText {
     /// Not decided yet.
     Unreserved,
-    /// This one.
     Reserved,
     /// The one with this key, which has sent it or may have.
     Sent(String),

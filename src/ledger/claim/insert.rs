@@ -16,11 +16,9 @@ use crate::ledger::{Ledger, LedgerError, seconds, to_deadline, to_usize};
 /// Parameters shared by all claims of a batch. Scalars are cheaper for Postgres than arrays of equal values.
 #[derive(Clone, Debug)]
 pub struct ClaimTerms {
-    /// The channel.
     pub channel: Arc<str>,
     /// The provider to send through.
     pub provider: Arc<str>,
-    /// The lease of the claims.
     pub lease: Duration,
     /// The suppression list that applies, if any.
     pub suppression: Option<Kind>,
@@ -35,7 +33,6 @@ pub struct ClaimTerms {
 pub struct NewClaim {
     /// The decoded message.
     pub notification: Arc<Notification>,
-    /// The hash of its request.
     pub request_hash: [u8; 32],
     /// The broker has delivered it before.
     pub redelivered: bool,

@@ -24,7 +24,6 @@ pub enum RecipientQuota {
 /// A request or its replay, as a budget knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestId {
-    /// The notification.
     pub notification: Uuid,
     /// The request's number among those of its notification.
     pub sends: u32,

@@ -14,7 +14,6 @@ use crate::ledger::{Ledger, LedgerError};
 pub struct SubmissionStatus {
     /// The notification.
     pub id: Uuid,
-    /// Its phase.
     pub phase: Phase,
     /// When the ledger accepted it.
     pub accepted_at: DateTime<Utc>,

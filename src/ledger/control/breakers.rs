@@ -13,7 +13,6 @@ use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 /// A provider that is unavailable, or was throttled and has accepted nothing since.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnavailableProvider {
-    /// Its name.
     pub provider: String,
     /// Why.
     pub trouble: TripCause,

@@ -69,13 +69,11 @@ impl ItemResult {
 /// One notification of a bulk decision, as it was shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecisionItem {
-    /// Its position in the decision.
     pub position: u32,
     /// The notification.
     pub id: Uuid,
     /// Its phase, by name.
     pub phase: String,
-    /// Its attempt.
     pub attempt: u32,
     /// The number of requests made for it.
     pub sends: u32,
@@ -90,7 +88,6 @@ pub struct DecisionItem {
 /// A bulk decision and its progress.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct BulkDecision {
-    /// Its id.
     pub id: i64,
     /// When it was stored.
     pub at: DateTime<Utc>,

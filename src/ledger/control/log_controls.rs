@@ -21,7 +21,6 @@ const REPORTED_FOR: Duration = Duration::from_secs(86_400);
 
 /// Whose controls to find.
 pub struct ControlQuery<'a> {
-    /// The provider's name.
     pub provider: &'a str,
     /// Each configured channel, with the scope in which its lookups search.
     pub scopes: &'a [(&'a str, String)],
@@ -60,7 +59,6 @@ pub struct ControlRow {
 /// A provider whose log does not show a control.
 #[derive(Clone, Debug)]
 pub struct MissingControl {
-    /// The provider's name.
     pub provider: String,
     /// When the first one was missing.
     pub since: DateTime<Utc>,

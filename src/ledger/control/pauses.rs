@@ -36,9 +36,7 @@ impl PauseTarget {
 /// An active pause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pause {
-    /// What is paused.
     pub part: PauseTarget,
-    /// Its name.
     pub name: String,
     /// Since when.
     pub since: DateTime<Utc>,

@@ -29,7 +29,6 @@ pub struct FailedEvent {
     pub key: Option<String>,
     /// When the change happened.
     pub at: DateTime<Utc>,
-    /// Failed attempts.
     pub attempts: i32,
     /// The earliest time of the next attempt. `None` once the automatic retries are used up.
     pub next_attempt_at: Option<DateTime<Utc>>,
@@ -44,7 +43,6 @@ pub struct FailedEvent {
 pub struct FailedEventFilter {
     /// CloudEvent ids.
     pub ids: Vec<String>,
-    /// The destination.
     pub destination: Option<Destination>,
     /// The notification's channel.
     pub channel: Option<String>,

@@ -30,11 +30,9 @@ const RECEIPT_WINDOW: Duration = Duration::from_secs(3 * 86_400);
 pub struct PendingEvent {
     /// Its row in the `event` table, which may hold many events.
     pub row: i64,
-    /// The notification.
     pub notification_id: Uuid,
     /// The attempt that it belongs to.
     pub attempt: u32,
-    /// The change.
     pub news: StatusChange,
     /// When it happened.
     pub at: DateTime<Utc>,
@@ -49,13 +47,10 @@ pub struct PendingEvent {
 /// The notification's details in an event. Phase and delivery are the current ones unless the event is about them.
 #[derive(Clone, Debug)]
 pub struct EventDetails {
-    /// Its channel.
     pub channel: String,
-    /// Its key.
     pub key: String,
     /// The recipient, if requested.
     pub recipient: Option<String>,
-    /// Its stream.
     pub stream: Option<String>,
     /// Its position in the stream.
     pub seq: Option<i64>,
@@ -63,7 +58,6 @@ pub struct EventDetails {
     pub metadata: std::collections::BTreeMap<String, String>,
     /// When nuncio accepted it.
     pub accepted_at: DateTime<Utc>,
-    /// Its phase.
     pub phase: Phase,
     /// What proves that it was sent.
     pub settled_by: Option<String>,
@@ -84,7 +78,6 @@ pub struct EventDetails {
 /// One destination's backlog.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct EventBacklog {
-    /// The destination.
     pub destination: Destination,
     /// The number of pending events.
     pub events: i64,

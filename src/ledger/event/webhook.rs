@@ -16,7 +16,6 @@ const MAX_BACKOFF_SECS: f64 = 300.0;
 pub struct NewWebhookEvent {
     /// Its source [row](super::PendingEvent::row).
     pub row: i64,
-    /// The notification.
     pub notification_id: Uuid,
     /// The CloudEvent id.
     pub event_id: String,
@@ -29,7 +28,6 @@ pub struct NewWebhookEvent {
 /// An event that is due to be posted.
 #[derive(Clone, Debug)]
 pub struct DueWebhookEvent {
-    /// The notification.
     pub notification_id: Uuid,
     /// The CloudEvent id.
     pub event_id: String,
@@ -79,7 +77,6 @@ impl Pick {
 /// The result of one request.
 #[derive(Clone, Debug)]
 pub struct WebhookResult {
-    /// The notification.
     pub notification_id: Uuid,
     /// The CloudEvent id.
     pub event_id: String,

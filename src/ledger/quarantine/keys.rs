@@ -21,9 +21,7 @@ pub const QUARANTINE_EVENT: &str = "notification.quarantined";
 /// A quarantined message whose key is known. No field contains NUL.
 #[derive(Clone, Debug)]
 pub struct KeyedMessage<'m> {
-    /// The message.
     pub quarantined: &'m Quarantined,
-    /// Its key.
     pub key: String,
     /// The producer's metadata, as far as it is valid.
     pub metadata: BTreeMap<String, String>,
@@ -34,9 +32,7 @@ pub struct KeyedMessage<'m> {
 /// The latest quarantined message with some key.
 #[derive(Clone, Debug)]
 pub struct QuarantineStatus {
-    /// Its id in the quarantine.
     pub id: i64,
-    /// Its channel.
     pub channel: String,
     /// The reason code.
     pub reason: String,

@@ -27,18 +27,15 @@ pub struct Quarantined {
     pub reason: &'static str,
     /// The explanation. It never quotes the content.
     pub detail: String,
-    /// The message.
     pub message: StoredMessage,
 }
 
 /// A message's body and the AMQP properties that can determine its key, so that it decodes the same when republished.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredMessage {
-    /// The body.
     pub body: Vec<u8>,
     /// The broker's message id, where there is one.
     pub message_id: Option<String>,
-    /// Its content type.
     pub content_type: Option<String>,
     /// Source and id of a CloudEvent in binary mode.
     pub cloud_event: Option<(String, String)>,

@@ -10,7 +10,6 @@ use crate::ledger::{Ledger, LedgerError};
 /// A quarantined message, without its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuarantinedRow {
-    /// Its id.
     pub id: i64,
     /// The queue that it came from.
     pub queue: String,

@@ -22,15 +22,12 @@ const MAX_NEARBY_ROWS: i64 = 20_000;
 pub struct Requested {
     /// The notification.
     pub id: Uuid,
-    /// Its channel.
     pub channel: String,
     /// Empty if it was erased.
     pub recipient: String,
-    /// Its phase.
     pub phase: Phase,
     /// The provider of its last attempt.
     pub provider: String,
-    /// That provider's id for it.
     pub provider_id: Option<String>,
     /// The provider itself, not an operator, said that it was sent.
     pub is_confirmed: bool,

@@ -19,7 +19,6 @@ use crate::ledger::{Ledger, LedgerError, count, seconds};
 /// An absolute or relative time. Queries resolve relative times with the database's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// This time.
     At(DateTime<Utc>),
     /// This long ago.
     Ago(Duration),
@@ -55,7 +54,6 @@ pub struct Filter {
     pub channel: Option<String>,
     /// Last sent, or to be sent, through this provider.
     pub provider: Option<String>,
-    /// In doubt for this cause.
     pub cause: Option<Doubt>,
     /// With one of these delivery statuses.
     pub deliveries: Vec<Delivery>,
@@ -69,7 +67,6 @@ pub struct Filter {
     pub until: Option<Moment>,
     /// To this recipient, in canonical form. Case-insensitive.
     pub to: Option<String>,
-    /// In this stream.
     pub stream: Option<String>,
     /// With all of these names and values in its metadata.
     pub metadata: Vec<(String, String)>,
@@ -96,7 +93,6 @@ pub struct RowPosition {
     pub doubt_since: DateTime<Utc>,
     /// When it was accepted.
     pub accepted_at: DateTime<Utc>,
-    /// Its id.
     pub id: Uuid,
 }
 

@@ -13,7 +13,6 @@ use crate::domain::receipt::Delivery;
 pub struct Row {
     /// The ledger's id, which is the send key of generation 1.
     pub id: Uuid,
-    /// The channel's name.
     pub channel: String,
     /// The producer's key. Any Unicode but NUL: escape it before it is printed.
     pub key: String,
@@ -113,7 +112,6 @@ impl Row {
             .or_else(|| self.due_at.filter(|_| self.past_lease()))
     }
 
-    /// The cause of the doubt.
     #[must_use]
     pub fn cause(&self) -> Option<Doubt> {
         match &self.doubt_cause {

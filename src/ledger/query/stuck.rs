@@ -17,7 +17,6 @@ pub(crate) const MAX_DETAIL_MATCHES: u32 = 1_000_000;
 /// Stuck rows that have channel, provider and cause in common.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StuckGroup {
-    /// The channel's name.
     pub channel: String,
     /// The provider of their last attempts.
     pub provider: String,

@@ -17,7 +17,6 @@ use crate::domain::receipt::{Delivery, Receipt};
 pub struct IncomingReceipt {
     /// The provider's name in the configuration.
     pub provider: Arc<str>,
-    /// The receipt.
     pub receipt: Receipt,
 }
 
@@ -57,7 +56,6 @@ pub struct ReceiptTarget {
     pub provider_id: Option<String>,
 }
 
-/// A history entry for a receipt.
 #[derive(Clone, Debug)]
 pub struct ReceiptHistoryEntry {
     /// The row.

@@ -26,7 +26,6 @@ pub const END_POSITION: i64 = 1 << 52;
 pub struct StagedPage {
     /// The notifications.
     pub rows: Vec<ComparedRow>,
-    /// The records.
     pub records: Vec<StagedRecord>,
     /// The page has only part of a recipient with very many messages, so nothing can be matched by recipient.
     pub is_partial: bool,
@@ -37,11 +36,8 @@ pub struct StagedPage {
 /// A notification as it is now.
 #[derive(Clone, Debug)]
 pub struct ComparedRow {
-    /// Its id.
     pub id: Uuid,
-    /// Its channel.
     pub channel: String,
-    /// Its key.
     pub key: String,
     /// Empty if it was erased.
     pub recipient: String,
@@ -51,7 +47,6 @@ pub struct ComparedRow {
     pub segments: u32,
     /// `keep_content` has erased it, so only its id or reference identifies it.
     pub content_erased: bool,
-    /// Its phase.
     pub phase: Phase,
     /// The fencing token for a transition.
     pub attempt: u32,
@@ -65,7 +60,6 @@ pub struct ComparedRow {
     pub possible_duplicates: u32,
     /// The provider of the last attempt.
     pub provider: String,
-    /// That provider's id for it.
     pub provider_id: Option<String>,
     /// The ids of the messages that an operator has resent, where they are known.
     pub earlier_ids: Vec<String>,
@@ -100,7 +94,6 @@ impl ComparedRow {
 /// All records of one message, merged.
 #[derive(Clone, Debug, Default)]
 pub struct StagedRecord {
-    /// The provider's id.
     pub provider_id: Option<String>,
     /// See [`crate::domain::log_record::LogRecord::rejected`].
     pub is_rejected: bool,
@@ -112,7 +105,6 @@ pub struct StagedRecord {
     pub recipient: Option<String>,
     /// The text or subject. Only without an owner.
     pub content: Option<String>,
-    /// The sender.
     pub sender: Option<String>,
     /// The time of its first record.
     pub at: DateTime<Utc>,
@@ -120,7 +112,6 @@ pub struct StagedRecord {
     pub delivery: Option<Delivery>,
     /// The time of the record with that status.
     pub delivery_at: DateTime<Utc>,
-    /// The error code of that record.
     pub error_code: Option<String>,
     /// The time of the last record with an opt-out.
     pub opted_out_at: Option<DateTime<Utc>>,
@@ -128,7 +119,6 @@ pub struct StagedRecord {
     pub segments: Option<i32>,
     /// The price, in millionths.
     pub cost_micros: Option<i64>,
-    /// Its currency.
     pub currency: Option<String>,
 }
 

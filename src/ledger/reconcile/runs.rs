@@ -22,7 +22,6 @@ const DELETE_BATCH: i64 = 20_000;
 /// A run to start.
 #[derive(Clone, Copy, Debug)]
 pub struct NewRun<'a> {
-    /// The provider.
     pub provider: &'a str,
     /// A provider has at most one run with each name. Never empty: that marks a run that is over.
     pub name: &'a str,
@@ -46,7 +45,6 @@ pub struct RunClaim {
 /// A result to store.
 #[derive(Clone, Copy, Debug)]
 pub struct RunResult<'a> {
-    /// The report.
     pub report: &'a Reconciliation,
     /// Its findings, in order.
     pub findings: &'a [Finding],

@@ -16,7 +16,6 @@ const SCAN_PAGE: i64 = 10_000;
 /// The notifications to compare with a provider's log.
 #[derive(Clone, Copy, Debug)]
 pub struct RowSelection<'a> {
-    /// The provider.
     pub provider: &'a str,
     /// Channels whose notifications may be in its log although they name another provider.
     pub channels: &'a [String],
@@ -50,9 +49,7 @@ pub struct NewRecord {
     pub recipient: Option<String>,
     /// The text or subject.
     pub content: Option<String>,
-    /// The sender.
     pub sender: Option<String>,
-    /// Its time.
     pub at: DateTime<Utc>,
     /// See [`Delivery::as_str`].
     pub delivery: Option<&'static str>,
@@ -64,7 +61,6 @@ pub struct NewRecord {
     pub segments: Option<u16>,
     /// The price, in millionths.
     pub cost_micros: Option<i64>,
-    /// Its currency.
     pub currency: Option<String>,
 }
 

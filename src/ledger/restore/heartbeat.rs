@@ -17,7 +17,6 @@ const LEGACY_WRITER_MARGIN: TimeDelta = TimeDelta::minutes(1);
 
 /// What a process knows about the server that it last wrote to.
 pub(crate) struct Witness {
-    /// Its last heartbeat.
     pub last: Option<Heartbeat>,
     /// That heartbeat's [session marker](switchover), if the server announced its shutdown afterwards.
     pub shut_down: Option<String>,
@@ -192,7 +191,6 @@ pub(crate) async fn reset_heartbeat(
     Ok(())
 }
 
-/// Records a gap.
 pub(crate) async fn record_gap(
     connection: &mut PgConnection,
     since: DateTime<Utc>,

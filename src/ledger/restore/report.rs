@@ -34,7 +34,6 @@ pub struct DeclaredGap {
     pub sign: GapSignal,
 }
 
-/// A recorded gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedGap {
     /// Its period.

@@ -15,7 +15,6 @@ use crate::output::format;
 /// The rows in doubt at one provider that are due for a check.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Backlog {
-    /// Provider name.
     pub provider: String,
     /// The channels they belong to.
     pub channels: Vec<String>,
@@ -95,9 +94,7 @@ pub enum ResolverStep {
 
 /// Selects the due rows of one provider that need one [`ResolverStep`].
 pub struct BacklogSelection<'a> {
-    /// Provider name.
     pub provider: &'a str,
-    /// The step.
     pub step: ResolverStep,
     /// The channels to include.
     pub channels: Vec<SelectedChannel<'a>>,
@@ -113,7 +110,6 @@ pub struct BacklogSelection<'a> {
 
 /// A channel in a [`BacklogSelection`].
 pub struct SelectedChannel<'a> {
-    /// Channel name.
     pub name: &'a str,
     /// A paused channel makes no replays.
     pub paused: bool,

@@ -13,7 +13,6 @@ pub const MAX_COUNTED: i64 = 10_000;
 /// One channel's open notifications.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ChannelCounts {
-    /// Channel name.
     #[serde(rename = "name")]
     pub channel: String,
     /// Notifications that could be sent now, up to one more than [`MAX_COUNTED`].
@@ -44,7 +43,6 @@ pub struct ChannelCounts {
 pub struct ChannelSample {
     /// The start of the minute.
     pub at: DateTime<Utc>,
-    /// Channel name.
     pub channel: String,
     /// Notifications accepted in the minute before.
     pub accepted: i64,

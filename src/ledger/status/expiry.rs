@@ -8,7 +8,6 @@ use crate::ledger::{Ledger, LedgerError};
 /// What the ledger knows about the expiry of one channel's waiting messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelExpiry {
-    /// Channel name.
     pub channel: String,
     /// Of the first [`MAX_WAITING`] due notifications, those that expire within a day: the time left, rounded up to
     /// minutes, and their number.

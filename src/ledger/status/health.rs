@@ -29,11 +29,9 @@ pub struct OpenRows {
 /// Rows of one channel that are in doubt for one cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InDoubt {
-    /// Channel name.
     pub channel: String,
     /// `sending` or `parked`.
     pub phase: String,
-    /// The cause of the doubt.
     pub cause: String,
     /// How many rows.
     pub rows: i64,

@@ -8,7 +8,6 @@ use crate::ledger::{Ledger, LedgerError};
 /// Notifications of one channel and provider that have no request template.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct MissingTemplate {
-    /// The channel's name.
     pub channel: String,
     /// The provider they were routed to.
     pub provider: String,

@@ -25,13 +25,10 @@ pub const MAX_ORPHANS: i64 = 10_000;
 /// The names in a configuration, and how they relate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfiguredNames {
-    /// Its channels.
     pub channels: Vec<String>,
     /// The category of each channel that has one.
     pub categories: HashMap<String, String>,
-    /// Its outboxes.
     pub outboxes: Vec<String>,
-    /// Its providers.
     pub providers: Vec<String>,
     /// Each channel's providers, in failover order.
     pub channel_providers: HashMap<String, Vec<String>>,
@@ -178,7 +175,6 @@ impl ConfiguredNames {
 /// Open notifications of one channel and provider, at least one of which is not configured.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Orphans {
-    /// Their channel.
     pub channel: String,
     /// The provider of their last attempts, or of the first to come.
     pub provider: String,

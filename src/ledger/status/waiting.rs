@@ -8,7 +8,6 @@ use crate::output::format;
 /// One channel's waiting notifications in the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WaitingCounts {
-    /// The channel.
     pub channel: String,
     /// How many would be sent now, counted up to [`MAX_WAITING`].
     pub rows: usize,

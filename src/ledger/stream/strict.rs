@@ -17,10 +17,8 @@ use crate::ledger::claim::insert::{ClaimColumns, Inserted, InsertedBatch};
 use crate::ledger::claim::{Claim, ClaimTerms, NewClaim};
 use crate::ledger::{Ledger, LedgerError, age, seconds};
 
-/// A snapshot of a stream.
 #[derive(Clone, Debug)]
 pub struct StreamSnapshot {
-    /// Its name.
     pub stream: String,
     /// The first row in line, if any.
     pub waiting: Option<WaitingRow>,
@@ -39,7 +37,6 @@ impl StreamSnapshot {
 /// The first in line.
 #[derive(Clone, Copy, Debug)]
 pub struct WaitingRow {
-    /// The row.
     pub id: Uuid,
     /// What its turn depends on.
     pub line: StreamHead,

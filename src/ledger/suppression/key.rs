@@ -72,7 +72,6 @@ impl ListKey {
     }
 }
 
-/// The key as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct StoredKey {
     key: Vec<u8>,

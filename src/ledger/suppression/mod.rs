@@ -23,7 +23,6 @@ use crate::domain::consent::ConsentRules;
 pub use crate::domain::consent::SuppressionReason;
 use crate::domain::notification::Kind;
 
-/// One list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SuppressionList<'a> {
     /// SMS or email.

@@ -46,14 +46,12 @@ pub struct DuePage {
 pub struct FinalizedRow {
     /// The final phase.
     pub phase: Phase,
-    /// Its stream.
     pub stream: Option<String>,
 }
 
 /// Which due rows to claim.
 #[derive(Clone, Debug)]
 pub struct DueQuery<'a> {
-    /// The channel.
     pub channel: &'a Arc<str>,
     /// Unavailable providers. Rows in doubt with one of them are skipped, because they cannot fail over.
     pub unavailable: &'a [&'a str],
@@ -81,7 +79,6 @@ pub struct RequestRecord {
     pub attempt: u32,
     /// The provider that it goes to.
     pub provider: Arc<str>,
-    /// The hash of the request.
     pub hash: [u8; 32],
     /// Starts a new generation, because a different request was made under the current send key.
     pub new_key: bool,

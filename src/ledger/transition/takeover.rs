@@ -32,7 +32,6 @@ pub struct StaleRow {
     pub generation: u32,
     /// The provider of the last attempt.
     pub provider: String,
-    /// The hash of its request.
     pub request_hash: Vec<u8>,
     /// Why it is in doubt.
     pub cause: Doubt,

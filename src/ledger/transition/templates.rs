@@ -7,11 +7,8 @@ use crate::ledger::{Ledger, LedgerError, seconds};
 /// The part of the configuration that determines a channel's requests to one provider.
 #[derive(Clone, Debug)]
 pub struct StoredTemplate {
-    /// The channel's name.
     pub channel: String,
-    /// The provider's name.
     pub provider: String,
-    /// The template's hash.
     pub hash: [u8; 32],
     /// The template, without secrets.
     pub form: String,

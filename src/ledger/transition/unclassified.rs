@@ -13,7 +13,6 @@ use crate::ledger::{Ledger, LedgerError, count};
 /// An unclassified response to store.
 #[derive(Clone, Debug)]
 pub struct NewUnclassified {
-    /// The notification.
     pub notification: Uuid,
     /// The provider that responded.
     pub provider: Arc<str>,
@@ -32,7 +31,6 @@ pub struct NewUnclassified {
 pub struct StoredUnclassified {
     /// Its sequence number.
     pub number: i64,
-    /// The notification.
     pub notification: Uuid,
     /// The provider that responded.
     pub provider: String,

@@ -22,7 +22,6 @@ pub type BrokerConfigLoader<'a> = &'a dyn Fn() -> Result<Config, ConfigErrors>;
 /// A channel's queue and its dead-letter queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelQueues {
-    /// The channel's queue.
     pub own: QueueDepth,
     /// Its dead-letter queue.
     pub dead: QueueDepth,

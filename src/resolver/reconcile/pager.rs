@@ -31,7 +31,6 @@ const MAX_PAUSE: Duration = Duration::from_secs(3600);
 pub(crate) struct LogPager<'a> {
     /// The HTTP client.
     pub(crate) client: &'a Client,
-    /// The provider.
     pub(crate) provider: &'a Provider,
     /// The limiter of its log, which lookups share.
     pub(crate) limiter: &'a Arc<Limiter>,

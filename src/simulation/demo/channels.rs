@@ -68,7 +68,6 @@ pub(super) struct DemoChannel {
     pub(super) remembers: bool,
 }
 
-/// The demo's channels.
 pub(super) const CHANNELS: [DemoChannel; 3] = [
     DemoChannel {
         name: "at-most-once",
@@ -155,7 +154,6 @@ pub(super) struct DemoProviders {
     _stop: DropGuard,
 }
 
-/// What a provider counted.
 #[derive(Debug, Default)]
 pub(super) struct ProviderCounts {
     /// Physical sends by reference; also references that were never sent.

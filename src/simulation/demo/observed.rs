@@ -11,7 +11,6 @@ use crate::domain::identity::send_key;
 use crate::domain::phase::Phase;
 use crate::domain::reconciliation::ReconciliationCounts;
 
-/// A row of the ledger.
 #[derive(Clone, Debug)]
 pub(super) struct LedgerRow {
     pub(super) key: String,

@@ -57,7 +57,6 @@ fn database_name(name: &str) -> String {
 /// A database with the schema, queues without messages, and a configuration that names both.
 pub(super) struct Setup {
     pub(super) config: Config,
-    /// The database's name.
     pub(super) database: String,
     /// Connections to it.
     pub(super) pool: PgPool,

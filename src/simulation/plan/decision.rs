@@ -91,10 +91,7 @@ pub enum BreakEven {
         ratio: Option<f64>,
     },
     /// One policy never costs more than the other, whatever a lost message costs.
-    Always {
-        /// That policy.
-        policy: Policy,
-    },
+    Always { policy: Policy },
     /// The policies do the same on this channel.
     NoDifference,
 }
@@ -117,11 +114,9 @@ pub struct Cost {
 /// A policy's counts and costs per million messages.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Priced {
-    /// Which policy.
     pub policy: Policy,
     /// What happens.
     pub counts: Prediction,
-    /// What that costs.
     pub cost: Cost,
 }
 

@@ -67,7 +67,6 @@ pub struct Formulas {
     pub without_limit: ClosedForms,
     /// At most the given number of tries.
     pub with_limit: ClosedForms,
-    /// One try.
     pub one_try: ClosedForms,
     /// The price of a lost message, in doubled ones, at which the policies cost the same without
     /// any evidence and ignoring operator time: p_a / ((1−p_a) p_m). `None` without lost requests, since

@@ -55,7 +55,6 @@ pub struct PlanReport {
     pub sweeps: Vec<SweepSeries>,
     /// The formulas for these rates, including crashes.
     pub formulas: Formulas,
-    /// The published run.
     pub published_run: SimulationRun,
     /// The same with these rates.
     pub run: SimulationRun,

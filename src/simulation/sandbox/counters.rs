@@ -37,7 +37,6 @@ pub(super) struct Counters {
     faults: [AtomicCounter; KINDS],
 }
 
-/// An atomic counter.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct AtomicCounter(AtomicU64);
 

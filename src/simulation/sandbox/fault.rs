@@ -12,10 +12,6 @@ use crate::duration;
 /// says for each what is physically sent and what the caller sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-#[expect(
-    missing_docs,
-    reason = "each name is its own description; the page has the table"
-)]
 pub enum Fault {
     Ok,
     Drop,

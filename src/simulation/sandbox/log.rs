@@ -168,7 +168,6 @@ pub enum LogFault {
     /// Too many lookups; `Retry-After: 1`.
     #[serde(rename = "429")]
     Throttled,
-    /// The log is broken.
     #[serde(rename = "500")]
     Broken,
     /// 200 with an HTML page.

@@ -34,7 +34,6 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Where receipts are posted.
 #[derive(Debug, Clone)]
 pub struct Webhook {
-    /// The URL.
     pub url: Url,
     /// The bearer token.
     pub token: String,

@@ -214,7 +214,6 @@ impl Arrival {
         }
     }
 
-    /// Records the response.
     fn record_response(&mut self, response: &Response) {
         if !std::mem::replace(&mut self.responded, true) {
             let outcome = if is_cut(response) {

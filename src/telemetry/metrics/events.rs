@@ -9,7 +9,6 @@ use crate::domain::event::Destination;
 
 /// Event metrics by destination.
 #[derive(Debug, Default)]
-#[expect(missing_docs, reason = "documented by the help texts in `register`")]
 pub struct EventMetrics {
     pub sent: Family<ByDestination, Counter>,
     pub waiting: SnapshotGauge<ByDestination>,

@@ -40,7 +40,6 @@ pub struct HttpMetrics {
 /// The series of one listener.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectionMetrics {
-    /// Open connections.
     pub open: Gauge,
     /// Connections closed because their client sent no request in time.
     pub timed_out: Counter,

@@ -60,25 +60,19 @@ macro_rules! labels {
     ($($(#[$doc:meta])* $name:ident { $($field:ident),* })*) => {$(
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-        #[expect(missing_docs, reason = "the field name is the label name")]
         pub struct $name { $(pub $field: LabelValue),* }
     )*};
 }
 
 labels! {
-    /// One channel.
     ByChannel { channel }
     /// A channel and a result.
     ByResult { channel, result }
-    /// A reason.
     ByReason { reason }
-    /// A phase.
     ByPhase { phase }
     /// An event destination.
     ByDestination { destination }
-    /// One outbox.
     ByOutbox { outbox }
-    /// One provider.
     ByProvider { provider }
     /// The send or log API of one provider.
     ByApi { provider, api }

@@ -31,7 +31,6 @@ impl PauseCache {
         paused.and_then(CachedPause::left)
     }
 
-    /// The names of what is paused.
     pub fn names(&self, part: PauseTarget) -> Vec<String> {
         let all = self.all();
         let lasting = all

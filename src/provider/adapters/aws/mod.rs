@@ -201,7 +201,6 @@ pub struct AwsError {
     pub resource: String,
     /// The names of the invalid request fields.
     pub fields: Vec<String>,
-    /// The error message.
     pub message: String,
 }
 

@@ -32,7 +32,6 @@ pub struct SnsTopic {
     key: Mutex<Option<(String, Vec<u8>)>>,
 }
 
-/// An SNS message.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct SnsMessage {

@@ -9,7 +9,6 @@ use toml_span::value::ValueInner;
 use super::template::{Secrets, Template, percent_encode};
 use crate::section::{KeyLocation, ParseContext, Section, inner, values};
 
-/// A body template.
 pub(super) enum BodyTemplate {
     None,
     Json(Json),
@@ -112,7 +111,6 @@ impl BodyTemplate {
         }
     }
 
-    /// Renders the body.
     pub(super) fn render(&self, variables: &Value, secrets: Secrets) -> Result<Vec<u8>, String> {
         match self {
             Self::None => Ok(Vec::new()),

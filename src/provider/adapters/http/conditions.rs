@@ -130,7 +130,6 @@ impl Conditions {
         self.first_failure(seen).is_none()
     }
 
-    /// The first failed condition.
     pub(super) fn first_failure(&self, seen: &ParsedResponse<'_>) -> Option<FailedCondition<'_>> {
         let is_status = |range: &RangeInclusive<u16>| range.contains(&seen.response.status);
         if !self.status.is_empty() && !self.status.iter().any(is_status) {

@@ -10,7 +10,6 @@ use super::conditions::{ParsedResponse, json_path};
 pub(super) enum Extractor {
     /// The first node of a JSONPath.
     Json(JsonPath),
-    /// A header.
     Header(HeaderName),
 }
 

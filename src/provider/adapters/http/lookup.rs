@@ -191,7 +191,6 @@ impl ConfiguredLookup {
 
 #[derive(Default)]
 struct RecordMatches {
-    /// The ids of the matching records.
     ids: Vec<String>,
     /// Whether any record contradicts the filter.
     unasked: bool,
