@@ -90,7 +90,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: nuncio }
       containers:
         - name: nuncio
-          image: nuncio:0.1.0
+          image: nuncio:0.2.0
           args: [run, --config, /etc/nuncio/nuncio.toml]
           envFrom: [secretRef: { name: nuncio }]
           ports:
@@ -169,7 +169,7 @@ spec:
             seccompProfile: { type: RuntimeDefault }
           containers:
             - name: prune
-              image: nuncio:0.1.0
+              image: nuncio:0.2.0
               args: [prune, --config, /etc/nuncio/nuncio.toml]
               envFrom: [secretRef: { name: nuncio }]
               resources:
