@@ -11,7 +11,7 @@ use crate::ledger::claim::content::read_content;
 use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::{Ledger, LedgerError};
 
-/// Replaces history details: providers echo recipients and content, and operators write names into reasons. A stored
+/// Rerenamed_streams history details: providers echo recipients and content, and operators write names into reasons. A stored
 /// code that must never change: released programs write it, and the search by delivery status matches it.
 pub(crate) const ERASED_DETAIL: &str = "erased";
 
@@ -50,12 +50,12 @@ impl Ledger {
             .await
         });
         let (mut ids, mut keys, mut marks) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut streams, mut places) = (Vec::new(), Vec::new());
+        let (mut streams, mut renamed_streams) = (Vec::new(), Vec::new());
         for row in rows.await? {
             let stream = row
                 .stream
                 .map(|name| (redact_key(&name, &row.recipient), name));
-            places.extend(
+            renamed_streams.extend(
                 stream
                     .as_ref()
                     .and_then(|(new, old)| (new != old).then(|| old.clone())),
@@ -71,22 +71,31 @@ impl Ledger {
         }
         self.guard_erased_text().await?;
         let done = self.run(async |connection| {
-            if !places.is_empty() {
+            if !renamed_streams.is_empty() {
                 sqlx::query!("select track_erased_streams()::text").fetch_one(&mut *connection).await?;
             }
             let mut transaction = connection.begin().await?;
+            // Streams before rows: the order in which a worker that advances a line locks them.
+            sqlx::query!(
+                "select 1 as locked from stream where name = any($1) order by channel, name for update",
+                &renamed_streams,
+            )
+            .fetch_all(&mut *transaction)
+            .await?;
             let done = sqlx::query_scalar!(
                 r#"
                 with u as (
                     select * from unnest($1::uuid[], $2::text[], $3::bytea[], $7::text[]) as u(id, key, mark, stream)
                 ), erased as (
                     update entry e set recipient = '', content = u.mark, key = u.key, last_text = null,
-                        stream = u.stream, request_hash = 'erased'
+                        stream = u.stream, request_hash = 'erased',
+                        -- A cancelled row may still be in line. Under another name, its turn would never come.
+                        waits_since = case when u.stream = e.stream then e.waits_since end
                     from u join notification n on n.id = u.id
                     where e.id = u.id and e.recipient <> ''
                         and n.phase not in ('queued', 'sending', 'parked')
                     returning e.id, e.attempt, e.key, e.stream
-                ), told as (
+                ), redacted as (
                     update history h set detail = $4 from erased where h.notification_id = erased.id
                 ), received as (
                     update receipt r set said = '' from erased where r.notification_id = erased.id
@@ -96,10 +105,11 @@ impl Ledger {
                 ), refused as (
                     update refused_event r set body = erase_event_body(r.body, erased.key, erased.stream)
                     from erased where r.notification_id = erased.id
-                ), place as (
-                    -- A stream that is named after somebody loses its name, once nothing of it is open.
+                ), deleted as (
+                    -- A stream that is named after the recipient loses its name, once nothing of it is open.
                     delete from stream s where s.name = any($8) and not exists (
                         select from entry e where e.channel = s.channel and e.stream = s.name
+                            and e.id not in (select id from erased)
                             and (e.due_at is not null or e.waits_since is not null or e.parked_at is not null
                                 or (e.id <> all($1) and e.id in (
                                     select id from open_notification where due_at is null))))
@@ -108,7 +118,7 @@ impl Ledger {
                     -- Its position stays: see resume_erased_stream().
                     insert into stream (channel, name, seq, taken_by, taken_at)
                     select channel, erased_stream_name(channel, name), seq, taken_by, taken_at
-                    from place where seq is not null
+                    from deleted where seq is not null
                     on conflict (name, channel) do update set
                         seq = excluded.seq, taken_by = excluded.taken_by, taken_at = excluded.taken_at
                 ), noted as (
@@ -127,7 +137,7 @@ impl Ledger {
                 action.actor,
                 action.reason,
                 &streams as &[Option<String>],
-                &places,
+                &renamed_streams,
                 action.param(),
             )
             .fetch_one(&mut *transaction)

@@ -165,3 +165,27 @@ async fn a_stream_keeps_its_position_when_its_name_is_erased() {
         worker.stop().await;
     }
 }
+
+#[tokio::test]
+async fn forget_erases_a_stream_name_while_its_cancelled_message_is_still_in_line() {
+    let world = World::new().await;
+    let config = world
+        .config()
+        .channel(strict(Gives::Nothing).line("gap_timeout = \"1h\""));
+    let worker = world.start(&config).await;
+    let fields = json!({ "to": ANN, "stream": format!("of/{ANN}"), "seq": 2 });
+    let publisher = world.publisher(&config).await;
+    publisher.json("sms", &message("second", fields)).await;
+    world.row_when("waits", "sms", "second", |_| true).await;
+    worker.stop().await;
+
+    let forget = format!("forget {ANN} --open cancel --reason request --yes");
+    run(&world, &config, &forget).await;
+
+    let left = sqlx::query_scalar(
+        "select name from stream where name like 'of/%'
+         union all select key from entry where waits_since is not null",
+    );
+    let left: Vec<String> = left.fetch_all(&world.database.pool).await.expect("rows");
+    assert!(left.is_empty(), "{left:?}");
+}
