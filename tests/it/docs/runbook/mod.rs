@@ -140,7 +140,9 @@ async fn run_task(test_name: &str) {
                     );
                 }
                 let quoted = quoted.iter().map(|part| &**part);
-                let parts: Vec<&str> = quoted.chain(says::of(&task.heading, command)).collect();
+                let parts: Vec<&str> = quoted
+                    .chain(expected_output::of(&task.heading, command))
+                    .collect();
                 for part in &parts {
                     assert!(ran.printed.contains(part), "{part:?} is missing in {place}");
                 }

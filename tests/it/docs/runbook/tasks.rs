@@ -10,7 +10,7 @@ use nuncio::ledger::transition::Move;
 use serde_json::json;
 
 use super::system::System;
-use super::{delivery, nights};
+use super::{delivery, incidents};
 use crate::harness::{Channel, Gives, body};
 use crate::intake::dead_letters::dead;
 use crate::ops::harness::notification;
@@ -32,26 +32,26 @@ pub async fn prepare(task: &str, system: &mut System) {
             ledger.parked("order/42", Doubt::Timeout).await;
         }
         "many notifications are in doubt" => {
-            nights::hundreds_in_doubt(system).await;
+            incidents::hundreds_in_doubt(system).await;
         }
         "remove messages from a queue" => {
-            nights::wrong_messages(system).await;
+            incidents::wrong_messages(system).await;
         }
         "stop a campaign" => {
-            nights::campaign(ledger, 12).await;
+            incidents::campaign(ledger, 12).await;
             for key in ["soon/1", "soon/2"] {
                 let mut soon = notification("sms", key);
                 soon.send_at = Some(Utc::now() + TimeDelta::minutes(10));
                 ledger.accept(soon).await;
             }
         }
-        "a worker is crash-looping" => nights::a_worker_dies(ledger).await,
-        "a recipient got duplicates" => nights::three_texts(ledger).await,
+        "a worker is crash-looping" => incidents::a_worker_dies(ledger).await,
+        "a recipient got duplicates" => incidents::three_texts(ledger).await,
         "erase personal data" => {
-            nights::three_texts(ledger).await;
+            incidents::three_texts(ledger).await;
         }
         "no rule matches a response" => {
-            nights::no_rule(system).await;
+            incidents::no_rule(system).await;
         }
         "stop a message that is in doubt" => {
             let id = ledger.doubtful("order/42").await;
@@ -72,7 +72,7 @@ pub async fn prepare(task: &str, system: &mut System) {
         "a backlog will expire" => delivery::codes_wait_on_a_paused_channel(system).await,
         "continuous reconciliation is failing" => delivery::no_resolver_reconciles(system).await,
         "statistics are stale" => delivery::no_process_collects(system).await,
-        "a provider is unavailable" => nights::credentials_expired(system).await,
+        "a provider is unavailable" => incidents::credentials_expired(system).await,
         "messages were accepted and did not arrive" => {
             for key in ["order/1", "order/2"] {
                 let id = ledger.sent(key).await;
@@ -81,7 +81,7 @@ pub async fn prepare(task: &str, system: &mut System) {
                     .await;
             }
             // What its receipt leaves behind, too.
-            nights::change(
+            incidents::change(
                 ledger,
                 "insert into history (notification_id, attempt, actor, event, detail)
                  select id, attempt, 'receipts', 'receipt', 'undelivered' from entry",
@@ -89,7 +89,7 @@ pub async fn prepare(task: &str, system: &mut System) {
             .await;
         }
         "a channel or provider is not configured any more" => {
-            nights::wait(ledger, "old-sms", (1..=12).map(|n| format!("order/{n}"))).await;
+            incidents::wait(ledger, "old-sms", (1..=12).map(|n| format!("order/{n}"))).await;
             let id = ledger.accept(notification("old-sms", "order/13")).await;
             ledger.park(id, 1, Doubt::Timeout).await;
         }
@@ -175,7 +175,7 @@ pub async fn prepare(task: &str, system: &mut System) {
                        accepted_at = now() - interval '100 days'";
             ledger.set(id, old).await;
             quarantined(system).await;
-            nights::change(
+            incidents::change(
                 &system.ledger,
                 "update quarantine set last_at = now() - interval '100 days', first_at = now() - interval '100 days' \
                  where id = 17",
@@ -200,13 +200,13 @@ pub async fn prepare(task: &str, system: &mut System) {
 
 /// A backup, and a ledger that has gone on since.
 async fn restored(system: &mut System) {
-    nights::wait(
+    incidents::wait(
         &system.ledger,
         "sms",
         (1..=12).map(|n| format!("order/{n}")),
     )
     .await;
-    nights::change(&system.ledger, "update entry set due_at = now()").await;
+    incidents::change(&system.ledger, "update entry set due_at = now()").await;
     system
         .ledger
         .ledger
@@ -245,7 +245,7 @@ async fn restored(system: &mut System) {
 async fn quarantined(system: &mut System) {
     drop(system.world.publisher(&system.config).await); // declares the queues
     let numbers = "alter table quarantine alter id restart with 17";
-    nights::change(&system.ledger, numbers).await;
+    incidents::change(&system.ledger, numbers).await;
     for (key, reason) in [
         ("order/1", "unknown_version"),
         ("order/2", "unknown_version"),
