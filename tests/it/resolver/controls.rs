@@ -15,8 +15,8 @@ use crate::providers::postmark::postmark;
 /// Whether the log shows the message with this key, given the keys that were looked up before.
 type Visibility = fn(&str, &[String]) -> bool;
 
-const HONEST: Visibility = |_, _| true;
-const BLIND: Visibility = |_, _| false;
+const COMPLETE: Visibility = |_, _| true;
+const EMPTY: Visibility = |_, _| false;
 const FINDING: [&str; 1] = ["critical log_unreliable - 0"];
 
 struct Log {
@@ -36,7 +36,7 @@ struct Account {
 impl Account {
     async fn new(policy: Policy) -> Self {
         let log = Arc::new(Mutex::new(Log {
-            shows: HONEST,
+            shows: COMPLETE,
             lookups: Vec::new(),
         }));
         let shared = log.clone();
@@ -84,7 +84,7 @@ impl Account {
         self.world.config().channel(channel)
     }
 
-    /// Sends these one by one. The key `lost-request` never arrives, and `lost-response` is sent but stays in doubt.
+    /// Sends one message per key. `lost-request` never arrives, and `lost-response` is sent but stays in doubt.
     async fn send(&self, keys: &[&str]) {
         let config = self.config();
         let worker = self.world.start_as(&config, "worker").await;
@@ -164,12 +164,12 @@ async fn absence_from_another_stream_proves_nothing() {
         account.settings = "server_token = \"first\"\nmessage_stream = \"broadcast\"";
         // The scope outlasts a takeover by a process with the new settings.
         account.let_pass("1 min").await;
-        account.resolve(HONEST).await;
+        account.resolve(COMPLETE).await;
         account
             .assert_row("lost-response", Sending, "next check")
             .await;
         account.let_pass("10 min").await;
-        account.resolve(HONEST).await;
+        account.resolve(COMPLETE).await;
         account
             .assert_row("lost-response", phase, "another account, stream")
             .await;
@@ -184,10 +184,10 @@ async fn neither_a_rotated_secret_nor_a_reverted_setting_changes_the_scope() {
     account.send(&["lost-request"]).await;
     account.settings = "server_token = \"first\"\nmessage_stream = \"broadcast\"";
     account.let_pass("1 min").await;
-    account.resolve(HONEST).await;
+    account.resolve(COMPLETE).await;
     account.settings = "server_token = \"second\"";
     account.let_pass("10 min").await;
-    account.resolve(HONEST).await;
+    account.resolve(COMPLETE).await;
     account
         .assert_row(
             "lost-request",
@@ -205,7 +205,7 @@ async fn a_row_without_a_recorded_scope_relies_on_the_controls() {
     account.settings = "server_token = \"first\"\nmessage_stream = \"broadcast\"";
     account.send(&["after"]).await;
     account.let_pass("11 min").await;
-    account.resolve(HONEST).await;
+    account.resolve(COMPLETE).await;
     account
         .assert_row("lost-response", Sending, "also lacks messages")
         .await;
@@ -214,10 +214,10 @@ async fn a_row_without_a_recorded_scope_relies_on_the_controls() {
 #[tokio::test]
 async fn a_log_that_lacks_a_control_is_reported_and_proves_nothing_until_it_recovers() {
     let logs: [(&str, Visibility); 6] = [
-        ("blind", BLIND),
+        ("empty", EMPTY),
         ("late", |key, _| key == "before"),
         ("forgetful", |key, _| key == "after"),
-        ("goes blind at the row's lookup", |key, earlier| {
+        ("becomes empty at the row's lookup", |key, earlier| {
             key != "lost-response" && !earlier.contains(&"lost-response".into())
         }),
         ("recovers after the row's lookup", |_, earlier| {
@@ -239,20 +239,20 @@ async fn a_log_that_lacks_a_control_is_reported_and_proves_nothing_until_it_reco
         assert_eq!(account.findings().await, FINDING);
 
         account.let_pass("1 min").await;
-        account.resolve(HONEST).await;
+        account.resolve(COMPLETE).await;
         account.assert_row("lost-response", Sent, "1 message").await;
         assert_eq!(account.findings().await, [""; 0]);
     }
 }
 
 #[tokio::test]
-async fn behind_a_blind_log_the_policy_decides_and_the_finding_lasts_a_day() {
+async fn with_an_empty_log_the_policy_decides_and_the_finding_lasts_a_day() {
     for (policy, phase, counted) in [(AtMostOnce, Parked, 0), (AtLeastOnce, Queued, 1)] {
         let account = Account::new(policy).await;
         account.send(&["lost-response", "after"]).await;
         for time in ["11 min", "1 hour"] {
             account.let_pass(time).await;
-            account.resolve(BLIND).await;
+            account.resolve(EMPTY).await;
         }
         account
             .assert_row("lost-response", phase, "cannot be settled")
@@ -260,7 +260,7 @@ async fn behind_a_blind_log_the_policy_decides_and_the_finding_lasts_a_day() {
         let row = account.world.row("mail", "lost-response").await;
         assert_eq!(row.possible_duplicates, counted);
         account.let_pass("23 hours").await;
-        account.resolve(BLIND).await;
+        account.resolve(EMPTY).await;
         assert_eq!(account.findings().await, FINDING);
         let check = account
             .world
@@ -273,7 +273,7 @@ async fn behind_a_blind_log_the_policy_decides_and_the_finding_lasts_a_day() {
 }
 
 #[tokio::test]
-async fn a_young_control_counts_if_it_is_found_and_is_waited_for_otherwise() {
+async fn a_recent_control_counts_if_found_and_is_awaited_otherwise() {
     let account = Account::new(AtMostOnce).await;
     account.send(&["before", "lost-request"]).await;
     account.let_pass("11 min").await;
@@ -287,14 +287,14 @@ async fn a_young_control_counts_if_it_is_found_and_is_waited_for_otherwise() {
     account
         .execute("update entry set due_at = now() where key = 'lost-request'")
         .await;
-    account.resolve(HONEST).await;
+    account.resolve(COMPLETE).await;
     account
         .assert_row("lost-request", Queued, "while the log shows")
         .await;
 }
 
 #[tokio::test]
-async fn without_a_later_control_a_paused_channel_gives_a_late_log_time_to_catch_up() {
+async fn without_a_later_control_a_paused_channel_waits_for_a_lagging_log() {
     let account = Account::new(AtMostOnce).await;
     account.send(&["before", "lost-response"]).await;
     let pause = [
@@ -315,12 +315,12 @@ async fn without_a_later_control_a_paused_channel_gives_a_late_log_time_to_catch
         .assert_row("lost-response", Sending, "no later one to test it for lag")
         .await;
     account.let_pass("2 min").await;
-    account.resolve(HONEST).await;
+    account.resolve(COMPLETE).await;
     account.assert_row("lost-response", Sent, "1 message").await;
 }
 
 #[tokio::test]
-async fn messages_that_the_log_need_not_show_are_no_controls() {
+async fn messages_that_the_log_may_omit_are_not_used_as_controls() {
     let mut account = Account::new(AtMostOnce).await;
     account.send(&["too-old"]).await;
     account.let_pass("7 days").await;
@@ -335,7 +335,7 @@ async fn messages_that_the_log_need_not_show_are_no_controls() {
         update entry set phase = 'sent', settled_at = now(), settled_by = 'receipt' where key = 'by-receipt'";
     account.execute(sql).await;
     account.let_pass("11 min").await;
-    assert_eq!(account.resolve(BLIND).await, 1);
+    assert_eq!(account.resolve(EMPTY).await, 1);
     account
         .assert_row(
             "lost-request",
@@ -350,7 +350,7 @@ async fn controls_are_found_among_messages_that_were_scheduled_long_before() {
     let account = Account::new(AtMostOnce).await;
     account.send(&["before", "lost-response", "after"]).await;
     account.let_pass("11 min").await;
-    // More traffic of another provider lies in between than a search passes.
+    // Insert more rows of another provider in between than one search scans.
     let sql = r#"update entry set accepted_at = accepted_at - interval '1 day';
         insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, settled_at)
         select gen_random_uuid(), 'sms', n, '+447900100000', '{"text":"hello"}', now() - interval '1 hour', 'expired', 0, 0, 'sms', now()
@@ -363,7 +363,7 @@ async fn controls_are_found_among_messages_that_were_scheduled_long_before() {
 }
 
 #[tokio::test]
-async fn a_control_that_follows_the_request_is_found_although_it_was_scheduled_first() {
+async fn a_later_control_is_found_even_if_it_was_scheduled_first() {
     let account = Account::new(AtMostOnce).await;
     account
         .send(&["before-1", "before-2", "before-3", "lost-response", "after"])

@@ -10,37 +10,35 @@ use sqlx::{Connection, Postgres, Transaction};
 use crate::harness::wording::stable;
 use crate::harness::{Channel, Config, Flow, Gives, Proxy, Row, Worker, World, wait_until};
 
-/// About the shortest that the configuration takes: these tests wait for a real lease to end.
-const SHORT: (&str, &str) = ("3s", "8100ms");
+/// Nearly the shortest valid request timeout and lease, since these tests wait for a real lease to expire.
+const SHORT_TIMES: (&str, &str) = ("3s", "8100ms");
 
 #[tokio::test]
 async fn a_live_worker_can_record_its_outcome_at_the_end_of_its_lease() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::before_url(&world.database.url).await;
     let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing)
-        .times(SHORT.0, SHORT.1)
+        .times(SHORT_TIMES.0, SHORT_TIMES.1)
         .line("resend = { first = \"1h\", longest = \"1h\" }");
     let config = world.config().channel(channel);
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    let proxied = config.clone().database_through(ledger_proxy.address);
     let reference = World::reference("sms", "order-1");
     world.sandbox.script([(reference, vec![Fault::Hang])]).await;
     let worker = world.start_as(&proxied, "worker").await;
     world.publisher(&config).await.send("sms", "order-1").await;
     world.sandbox.sent(reference, 1).await;
-    // The worker is told that it was accepted, and cannot write it.
-    to_the_ledger.flow(Flow::Hold);
+    // The worker receives the acceptance, but cannot record it.
+    ledger_proxy.flow(Flow::Hold);
     world.sandbox.release().await;
     world.sandbox.answered(reference, 1).await;
 
     world.let_pass(Duration::from_secs(9)).await;
     let job = world.begin(&config, &["run", "--role", "resolver"]);
-    let looked_at = |row: &Row| row.doubt_since.is_some();
-    let row = world
-        .row_when("looked at", "sms", "order-1", looked_at)
-        .await;
+    let in_doubt = |row: &Row| row.doubt_since.is_some();
+    let row = world.row_when("in doubt", "sms", "order-1", in_doubt).await;
     assert_eq!((row.phase, row.attempt), (Sending, 1));
-    to_the_ledger.cut();
-    to_the_ledger.flow(Flow::Pass);
+    ledger_proxy.cut();
+    ledger_proxy.flow(Flow::Pass);
     world.rest(1).await;
     let row = world.row("sms", "order-1").await;
     assert_eq!(
@@ -54,26 +52,27 @@ async fn a_live_worker_can_record_its_outcome_at_the_end_of_its_lease() {
 }
 
 #[tokio::test]
-async fn an_acceptance_that_comes_when_its_row_is_parked_proves_that_it_was_sent() {
+async fn a_late_acceptance_settles_a_parked_row_as_sent() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).times(SHORT.0, SHORT.1);
+    let ledger_proxy = Proxy::before_url(&world.database.url).await;
+    let channel =
+        Channel::new("sms", AtMostOnce, Gives::Nothing).times(SHORT_TIMES.0, SHORT_TIMES.1);
     let config = world.config().channel(channel);
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    let proxied = config.clone().database_through(ledger_proxy.address);
     let reference = World::reference("sms", "order-1");
     world.sandbox.script([(reference, vec![Fault::Hang])]).await;
     let worker = world.start_as(&proxied, "worker").await;
     world.publisher(&config).await.send("sms", "order-1").await;
     world.sandbox.sent(reference, 1).await;
-    to_the_ledger.flow(Flow::Hold);
+    ledger_proxy.flow(Flow::Hold);
     world.sandbox.release().await;
     world.sandbox.answered(reference, 1).await;
 
     let resolver = world.begin(&config, &["run", "--role", "resolver"]);
     let parked = |row: &Row| row.phase == Parked;
     world.row_when("parked", "sms", "order-1", parked).await;
-    to_the_ledger.cut();
-    to_the_ledger.flow(Flow::Pass);
+    ledger_proxy.cut();
+    ledger_proxy.flow(Flow::Pass);
     let sent = |row: &Row| row.phase == Sent;
     let row = world.row_when("sent", "sms", "order-1", sent).await;
     assert_eq!(row.settled_by.as_deref(), Some("receipt"));
@@ -92,9 +91,8 @@ const SLOW_COMMIT: &str = "
         for each row when (old.phase = 'queued' and new.phase = 'sending')
         execute function waits()";
 
-/// Five rows whose claim takes too long, until the lock is given back, and the worker that has given up waiting
-/// for it.
-async fn claims_without_an_answer(
+/// Blocks the commit of a claim of due rows until `lock` is released. Returns the worker once it has timed out.
+async fn block_due_claims(
     world: &World,
     config: &Config,
     lock: &mut Transaction<'_, Postgres>,
@@ -102,12 +100,12 @@ async fn claims_without_an_answer(
     sqlx::raw_sql(SLOW_COMMIT)
         .execute(&world.database.pool)
         .await
-        .expect("the database takes it");
+        .expect("the statement succeeds");
     sqlx::query("select pg_advisory_xact_lock(1)")
         .execute(&mut **lock)
         .await
         .expect("locked");
-    // Refused at first, so that the ledger has them.
+    // Refuse the first attempts, so that the rows are queued in the ledger.
     world
         .sandbox
         .script([("*", vec![Fault::Refuse503; 5])])
@@ -116,27 +114,24 @@ async fn claims_without_an_answer(
     let publisher = world.publisher(config).await;
     let five = (1..=5).map(|n| ("sms".to_owned(), format!("order-{n}")));
     publisher.send_all(five).await;
-    world.database.waiter("a commit takes long").await;
-    wait_until(
-        "the worker has given the answer up, and asked",
-        async || {
-            let errors = worker.metrics().await.sum("nuncio_ledger_errors_total", "");
-            (errors >= 1.0).then_some(())
-        },
-    )
+    world.database.waiter("a commit is blocked").await;
+    wait_until("the worker's claim has timed out", async || {
+        let errors = worker.metrics().await.sum("nuncio_ledger_errors_total", "");
+        (errors >= 1.0).then_some(())
+    })
     .await;
     worker
 }
 
 #[tokio::test]
-async fn due_rows_whose_claim_is_committed_when_nobody_waits_for_it_any_more_are_sent_once() {
+async fn due_rows_whose_claim_commits_after_its_timeout_are_sent_once() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     let config = world.config().channel(channel);
     let mut holder = world.database.session().await;
     let mut lock = holder.begin().await.expect("a session");
-    let worker = claims_without_an_answer(&world, &config, &mut lock).await;
-    lock.rollback().await.expect("the disk answers again");
+    let worker = block_due_claims(&world, &config, &mut lock).await;
+    lock.rollback().await.expect("the lock is released");
     for row in world.rest(5).await {
         assert_eq!((row.phase, row.doubt_since), (Sent, None), "{row:?}");
     }
@@ -151,12 +146,12 @@ async fn a_stopping_worker_requeues_its_unconfirmed_claims() {
     let config = world.config().channel(channel).grace("40s");
     let mut holder = world.database.session().await;
     let mut lock = holder.begin().await.expect("a session");
-    let mut worker = claims_without_an_answer(&world, &config, &mut lock).await;
+    let mut worker = block_due_claims(&world, &config, &mut lock).await;
     worker.terminate();
     worker
         .says("stopping: waiting for messages in flight")
         .await;
-    lock.rollback().await.expect("the disk answers again");
+    lock.rollback().await.expect("the lock is released");
     assert_eq!(worker.ended().await.code, Some(0));
     for row in world.rows().await {
         assert_eq!((row.phase, row.doubt_since), (Queued, None), "{row:?}");
@@ -164,7 +159,7 @@ async fn a_stopping_worker_requeues_its_unconfirmed_claims() {
 }
 
 #[tokio::test]
-async fn a_receipt_that_a_process_wrote_and_did_not_act_upon_settles_its_row_all_the_same() {
+async fn a_stored_but_unapplied_receipt_settles_its_row() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     let config = world.config().channel(channel);
@@ -206,8 +201,8 @@ async fn resends_in_doubt_stop_at_max_possible_duplicates() {
     let parked = |row: &Row| row.phase == Parked;
     let row = world.row_when("parked", "sms", "order-1", parked).await;
     assert_eq!((row.sends, row.possible_duplicates), (3, 2));
-    let told = world.history("sms", "order-1").await;
-    let why = &told.last().expect("a history").detail;
+    let history = world.history("sms", "order-1").await;
+    let why = &history.last().expect("a history").detail;
     insta::assert_snapshot!(stable(why), @"in doubt, the connection was lost after the request had begun: cannot be settled, and it was sent again 2 times (max_possible_duplicates = 2): parked for an operator");
     assert_eq!(worker.stop().await.code, Some(0));
     world.audit(&config).await;

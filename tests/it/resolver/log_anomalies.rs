@@ -1,4 +1,4 @@
-//! What a provider's log or memory shows that we did not expect.
+//! Unexpected records in a provider's log or idempotency cache.
 
 use nuncio::domain::identity::send_key;
 use nuncio::domain::phase::Phase;
@@ -7,9 +7,9 @@ use nuncio::simulation::sandbox::Fault;
 
 use crate::harness::{Channel, Gives, Proxy, World};
 
-/// A gateway that repeats by its own policy: one request, two messages. Not ours to add a third.
+/// The gateway retries internally, so one request produces two messages. nuncio must not add a third.
 #[tokio::test]
-async fn two_records_under_one_key_are_sent_with_both_ids_and_nothing_is_sent_again() {
+async fn two_log_records_for_one_request_are_flagged_and_cause_no_resend() {
     use Gives::{FuzzyLookUp, LookUp};
     let world = World::new().await;
     let mut config = world.config();
@@ -50,25 +50,25 @@ async fn two_records_under_one_key_are_sent_with_both_ids_and_nothing_is_sent_ag
         );
         if gives == LookUp {
             assert_eq!(row.settled_by.as_deref(), Some("look_up"));
-            let told = world.history(name, name).await;
-            let flagged = told
+            let history = world.history(name, name).await;
+            let flagged = history
                 .iter()
-                .find(|l| l.detail.contains("2 messages, more than nuncio sent"));
-            let flagged = &flagged.unwrap_or_else(|| panic!("{told:?}")).detail;
+                .find(|entry| entry.detail.contains("2 messages, more than nuncio sent"));
+            let flagged = &flagged.unwrap_or_else(|| panic!("{history:?}")).detail;
             let id = row.provider_id.expect("the provider's id");
             assert!(flagged.contains(&id) && flagged.contains(", "), "{flagged}");
         }
     }
 }
 
-/// The first request failed, and the provider gives that failure again for as long as it knows the
-/// key. Only a new key gets through, and only once it is certain that the old one had no effect.
+/// The provider caches the first request's failure under its key. Only a new key can succeed, and at-most-once uses one
+/// only if the old key certainly had no effect.
 #[tokio::test]
-async fn a_failure_that_is_replayed_for_ever_ends_in_one_new_key_or_with_a_person() {
+async fn a_cached_failure_leads_to_one_new_key_or_a_parked_row() {
     use Gives::{Replay, ReplayAndLookUp};
     let world = World::new().await;
     let mut config = world.config();
-    // gives, policy, how it rests, keys used, possible duplicates
+    // Channel, provider capability, policy, final phase, keys used, and possible duplicates.
     let table = [
         ("a", ReplayAndLookUp, AtMostOnce, Phase::Sent, 2, 0),
         ("b", ReplayAndLookUp, AtLeastOnce, Phase::Sent, 2, 0),
@@ -95,25 +95,26 @@ async fn a_failure_that_is_replayed_for_ever_ends_in_one_new_key_or_with_a_perso
     }
     world.rest(table.len()).await;
     worker.stop().await;
-    for (name, _, _, phase, generation, doubles) in table {
+    for (name, _, _, phase, generation, duplicates) in table {
         let row = world.row(name, "order-1").await;
         assert_eq!(row.phase, phase, "{row:?}");
         assert_eq!(
             (row.generation, row.possible_duplicates),
-            (generation, doubles),
+            (generation, duplicates),
             "{row:?}"
         );
         let counts = world.sandbox.counts().await;
         let keys = (1..=2).map(|n| send_key(name, "order-1", n).to_string());
         let sent: u64 = keys.filter_map(|key| counts.get(&key)).sum();
         assert_eq!(sent, u64::from(phase == Phase::Sent), "{row:?}");
-        let told = world.history(name, "order-1").await;
+        let history = world.history(name, "order-1").await;
         assert!(
-            told.iter()
+            history
+                .iter()
                 .any(|line| line.detail.contains("stored failure")),
-            "a replayed failure is named: {told:?}"
+            "the history mentions the cached failure: {history:?}"
         );
-        // The first request and one replay: no loop, however long the log takes to settle.
+        // The original and one replay, however long the log takes to settle.
         let tried = world
             .sandbox
             .so_far(World::reference(name, "order-1"))

@@ -1,5 +1,5 @@
-//! A replay is on record before it is made, so that a resolver that dies in the midst of it leaves
-//! the time from which the provider's log has to be believed.
+//! A replay is recorded before it is made. If the resolver dies during it, the log's settle time then counts from the
+//! replay.
 
 use chrono::{DateTime, Utc};
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -8,7 +8,7 @@ use nuncio::simulation::sandbox::Fault;
 use crate::harness::{Channel, Gives, World};
 
 #[tokio::test]
-async fn a_replay_is_on_record_while_it_is_under_way() {
+async fn a_replay_is_recorded_while_it_is_in_flight() {
     let world = World::new().await;
     let config = world
         .config()
@@ -21,10 +21,10 @@ async fn a_replay_is_on_record_while_it_is_under_way() {
     let mut worker = world.start(&config).await;
     world.publisher(&config).await.send("sms", "order-1").await;
 
-    // The first request got lost; the replay is accepted, and never answered.
+    // The first request is lost. The replay is accepted, but gets no response.
     let arrived = world.sandbox.sent(reference, 1).await;
-    let replayed_at = arrived.requests[1]["at"].as_str().expect("as documented");
-    let replayed_at: DateTime<Utc> = replayed_at.parse().expect("as documented");
+    let replayed_at = arrived.requests[1]["at"].as_str().expect("a time");
+    let replayed_at: DateTime<Utc> = replayed_at.parse().expect("a time");
     worker.kill().await;
 
     let last_request_at: DateTime<Utc> =
@@ -32,9 +32,9 @@ async fn a_replay_is_on_record_while_it_is_under_way() {
             .bind(reference)
             .fetch_one(&world.database.pool)
             .await
-            .expect("its row is there");
+            .expect("the row exists");
     assert!(
         last_request_at >= replayed_at,
-        "replayed at {replayed_at}, and the ledger knows of no request after {last_request_at}"
+        "replayed at {replayed_at}, but the last recorded request is at {last_request_at}"
     );
 }

@@ -1,4 +1,4 @@
-//! What is in doubt when a template changes: repeated with the bytes that it had.
+//! After a template change, a message in doubt is replayed with its original bytes.
 
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
@@ -9,7 +9,7 @@ use crate::harness::{Channel, Config, World};
 
 const KEY: &str = "order-1";
 
-/// A channel for each policy and way to dedupe, whose requests have a default sender in them.
+/// One channel for each policy and kind of deduplication. Requests include the default sender.
 fn channels(world: &World) -> Config {
     let mut config = world.config();
     for (name, policy, gives) in [
@@ -26,8 +26,8 @@ fn channels(world: &World) -> Config {
     config
 }
 
-/// Messages whose answers were lost, and whose worker has stopped.
-async fn answers_are_lost(world: &World, config: &Config) {
+/// Sends one message per channel, loses its response, and stops the worker.
+async fn lose_responses(world: &World, config: &Config) {
     let faults = config.channels.iter().map(|channel| {
         let reference = World::reference(&channel.name, KEY);
         (reference, vec![Fault::CutAfterAccept])
@@ -46,10 +46,10 @@ async fn answers_are_lost(world: &World, config: &Config) {
 }
 
 #[tokio::test]
-async fn after_a_change_of_template_and_sender_a_provider_that_dedupes_sends_nothing_twice() {
+async fn a_replay_after_a_template_and_sender_change_causes_no_duplicate() {
     let world = World::new().await;
     let mut config = channels(&world);
-    answers_are_lost(&world, &config).await;
+    lose_responses(&world, &config).await;
 
     for channel in &mut config.channels {
         channel.more = channel.more.replace("ACME", "ACME Ltd");
@@ -72,11 +72,11 @@ async fn after_a_change_of_template_and_sender_a_provider_that_dedupes_sends_not
     }
     worker.stop().await;
 
-    let forms: Vec<String> = sqlx::query_scalar("select form from request_form")
+    let templates: Vec<String> = sqlx::query_scalar("select form from request_form")
         .fetch_all(&world.database.pool)
         .await
         .expect("the ledger can be read");
-    assert_eq!(forms.len(), 2 * config.channels.len());
-    let has_a_secret = |form: &String| form.contains("hush");
-    assert!(!forms.iter().any(has_a_secret), "{forms:#?}");
+    assert_eq!(templates.len(), 2 * config.channels.len());
+    let has_a_secret = |template: &String| template.contains("hush");
+    assert!(!templates.iter().any(has_a_secret), "{templates:#?}");
 }

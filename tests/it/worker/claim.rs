@@ -1,4 +1,4 @@
-//! The claim: committed before any request and before any ack, and honoured to its end only.
+//! A claim is committed before any request or ack, and is valid only during its lease.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -21,10 +21,9 @@ use uuid::Uuid;
 use crate::harness::wording::stable;
 use crate::harness::{Channel, Cut, Flow, Gives, Proxy, World, body, wait_until};
 
-/// A provider that, for each request, looks for its claim in a session of its own before it
-/// answers.
+/// A provider that reads each request's claim in its own database session before it responds.
 #[derive(Clone)]
-struct Witness {
+struct ClaimObserver {
     ledger: PgPool,
     seen: Arc<Mutex<Vec<Option<Claimed>>>>,
 }
@@ -32,23 +31,23 @@ struct Witness {
 /// A row's phase, and how many seconds of its lease were left.
 type Claimed = (String, f64);
 
-impl Witness {
+impl ClaimObserver {
     async fn serve(world: &World) -> (SocketAddr, Self) {
-        let witness = Self {
+        let observer = Self {
             ledger: world.database.pool.clone(),
             seen: Arc::default(),
         };
         let router = Router::new()
-            .route("/send", post(Self::look))
-            .with_state(witness.clone());
+            .route("/send", post(Self::handle))
+            .with_state(observer.clone());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move { axum::serve(listener, router).await });
-        (address, witness)
+        (address, observer)
     }
 
-    async fn look(
-        State(witness): State<Self>,
+    async fn handle(
+        State(observer): State<Self>,
         Json(message): Json<Value>,
     ) -> (StatusCode, Json<Value>) {
         let id: Uuid = message["reference"].as_str().unwrap().parse().unwrap();
@@ -58,10 +57,10 @@ impl Witness {
              from notification where id = $1",
         )
         .bind(id)
-        .fetch_optional(&witness.ledger)
+        .fetch_optional(&observer.ledger)
         .await
         .unwrap();
-        witness.seen.lock().unwrap().push(row);
+        observer.seen.lock().unwrap().push(row);
         (
             StatusCode::ACCEPTED,
             Json(json!({ "status": "accepted", "id": id })),
@@ -70,9 +69,9 @@ impl Witness {
 }
 
 #[tokio::test]
-async fn for_every_request_a_third_session_sees_the_committed_claim() {
+async fn every_request_is_preceded_by_a_committed_claim() {
     let world = World::new().await;
-    let (provider, witness) = Witness::serve(&world).await;
+    let (provider, observer) = ClaimObserver::serve(&world).await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).through(provider);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
@@ -81,7 +80,7 @@ async fn for_every_request_a_third_session_sees_the_committed_claim() {
         .await;
     let worker = world.start(&config).await;
     let seen = wait_until("the provider sees every request", async || {
-        let seen = witness.seen.lock().unwrap();
+        let seen = observer.seen.lock().unwrap();
         (seen.len() == 100).then(|| seen.clone())
     })
     .await;
@@ -99,16 +98,16 @@ async fn for_every_request_a_third_session_sees_the_committed_claim() {
 }
 
 #[tokio::test]
-async fn killed_before_the_claim_is_committed_the_messages_are_still_in_the_queue() {
+async fn a_crash_before_the_claim_commits_leaves_the_messages_in_the_queue() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::before_url(&world.database.url).await;
     let config = world
         .config()
         .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    let proxied = config.clone().database_through(ledger_proxy.address);
     let mut worker = world.start(&proxied).await;
-    to_the_ledger.flow(Flow::Hold);
+    ledger_proxy.flow(Flow::Hold);
     for n in 1..=5 {
         publisher.send("sms", &format!("order-{n}")).await;
     }
@@ -117,13 +116,13 @@ async fn killed_before_the_claim_is_committed_the_messages_are_still_in_the_queu
         (world.broker.ready(&queue).await.0 == 0).then_some(())
     })
     .await;
-    let heard = to_the_ledger.heard();
-    wait_until("the worker asks the ledger", async || {
-        (to_the_ledger.heard() > heard || heard > 0).then_some(())
+    let received = ledger_proxy.heard();
+    wait_until("the worker has queried the ledger", async || {
+        (ledger_proxy.heard() > received || received > 0).then_some(())
     })
     .await;
     worker.kill().await;
-    to_the_ledger.cut();
+    ledger_proxy.cut();
 
     wait_until("the messages come back", async || {
         (world.broker.ready(&queue).await.0 == 5).then_some(())
@@ -138,22 +137,22 @@ async fn killed_before_the_claim_is_committed_the_messages_are_still_in_the_queu
 }
 
 #[tokio::test]
-async fn killed_between_the_claims_commit_and_the_ack_the_message_comes_again_and_is_dropped() {
+async fn a_redelivery_after_a_crash_between_claim_and_ack_is_dropped() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::before_url(&world.database.url).await;
     let config = world
         .config()
         .channel(Channel::new("sms", AtMostOnce, Gives::LookUp));
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    let proxied = config.clone().database_through(ledger_proxy.address);
     let mut worker = world.start(&proxied).await;
-    to_the_ledger.hold_after("order-1");
+    ledger_proxy.hold_after("order-1");
     publisher.send("sms", "order-1").await;
-    to_the_ledger.has_caught().await;
+    ledger_proxy.has_caught().await;
     let row = world.row("sms", "order-1").await;
     assert_eq!(row.phase, Sending);
     worker.kill().await;
-    to_the_ledger.cut();
+    ledger_proxy.cut();
 
     let mut worker = world.start(&config).await;
     wait_until("the redelivery is dropped", async || {
@@ -166,7 +165,7 @@ async fn killed_between_the_claims_commit_and_the_ack_the_message_comes_again_an
     assert_eq!(
         (row.phase, row.attempt),
         (Sending, 1),
-        "not sent on a guess"
+        "not resent without evidence"
     );
     assert_eq!(world.sandbox.so_far(row.id).await.requests.len(), 0);
     world.let_pass(Duration::from_secs(60)).await;
@@ -180,22 +179,22 @@ async fn killed_between_the_claims_commit_and_the_ack_the_message_comes_again_an
 #[tokio::test]
 async fn a_claim_that_is_confirmed_too_late_makes_no_request() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::before_url(&world.database.url).await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).times("5s", "10100ms");
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    let proxied = config.clone().database_through(ledger_proxy.address);
     let worker = world.start_as(&proxied, "worker").await;
-    to_the_ledger.hold_after("order-1");
+    ledger_proxy.hold_after("order-1");
     publisher.send("sms", "order-1").await;
-    // By the ledger's clock: less of the lease is left than a request may take.
+    // Wait until less of the lease is left than the request timeout.
     world
-        .row_when("the lease runs short", "sms", "order-1", |row| {
+        .row_when("near the end of its lease", "sms", "order-1", |row| {
             row.lease_ends()
                 .is_some_and(|due| due - chrono::Utc::now() < chrono::TimeDelta::seconds(5))
         })
         .await;
-    to_the_ledger.let_go();
+    ledger_proxy.let_go();
 
     world.rest(1).await;
     worker.stop().await;
@@ -214,18 +213,18 @@ async fn a_claim_that_is_confirmed_too_late_makes_no_request() {
 }
 
 #[tokio::test]
-async fn a_claim_whose_commit_was_not_confirmed_is_found_to_be_ours_and_sent_once() {
+async fn an_unconfirmed_claim_is_recognized_on_retry_and_sent_once() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::before_url(&world.database.url).await;
     let config = world
         .config()
         .channel(Channel::new("sms", AtLeastOnce, Gives::Nothing));
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    let proxied = config.clone().database_through(ledger_proxy.address);
     let worker = world.start_as(&proxied, "worker").await;
-    to_the_ledger.cut_after("order-1");
+    ledger_proxy.cut_after("order-1");
     publisher.send("sms", "order-1").await;
-    to_the_ledger.has_caught().await;
+    ledger_proxy.has_caught().await;
 
     let rows = world.rest(1).await;
     worker.stop().await;
@@ -235,10 +234,10 @@ async fn a_claim_whose_commit_was_not_confirmed_is_found_to_be_ours_and_sent_onc
 }
 
 #[tokio::test]
-async fn due_rows_whose_claim_was_not_confirmed_are_put_back_and_sent_once() {
+async fn due_rows_with_an_unconfirmed_claim_are_requeued_and_sent_once() {
     for policy in [AtMostOnce, AtLeastOnce] {
         let world = World::new().await;
-        let to_the_ledger = Proxy::before_postgres(&world.database.url).await;
+        let ledger_proxy = Proxy::before_postgres(&world.database.url).await;
         let channel = Channel::new("sms", policy, Gives::Nothing);
         let config = world.config().channel(channel);
         let publisher = world.publisher(&config).await;
@@ -247,7 +246,7 @@ async fn due_rows_whose_claim_was_not_confirmed_are_put_back_and_sent_once() {
             message["send_at"] = json!(chrono::Utc::now() + chrono::TimeDelta::hours(1));
             publisher.json("sms", &message).await;
         }
-        // Takes them into the ledger, and is gone before they come due.
+        // This worker stores them and stops before they are due.
         let worker = world.start_as(&config, "worker").await;
         wait_until("all are queued", async || {
             (world.rows().await.len() == 5).then_some(())
@@ -259,18 +258,18 @@ async fn due_rows_whose_claim_was_not_confirmed_are_put_back_and_sent_once() {
             .await
             .unwrap();
 
-        // The first claim of due rows is carried out, and its answer is lost.
-        to_the_ledger.cut_around(Cut::After, "with due as");
-        let proxied = config.clone().database_through(to_the_ledger.address);
-        // No resolver: a row that were left to it would stay as it is.
+        // The first claim of due rows commits, but its confirmation is lost.
+        ledger_proxy.cut_around(Cut::After, "with due as");
+        let proxied = config.clone().database_through(ledger_proxy.address);
+        // No resolver runs, so the worker must recover the rows itself.
         let worker = world.start_as(&proxied, "worker").await;
-        to_the_ledger.has_caught().await;
+        ledger_proxy.has_caught().await;
         let claimed = world.rows().await;
         assert!(claimed.iter().all(|row| row.attempt >= 1), "{claimed:#?}");
 
         let rows = world.rest(5).await;
         worker.stop().await;
-        assert_eq!(to_the_ledger.caught(), 1);
+        assert_eq!(ledger_proxy.caught(), 1);
         for row in &rows {
             assert_eq!(
                 (row.phase, row.attempt, row.sends),
@@ -285,19 +284,19 @@ async fn due_rows_whose_claim_was_not_confirmed_are_put_back_and_sent_once() {
 }
 
 #[tokio::test]
-async fn an_outcome_whose_commit_was_not_confirmed_is_written_again_and_changes_nothing() {
+async fn rewriting_an_outcome_after_an_unconfirmed_commit_changes_nothing() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::before_url(&world.database.url).await;
     let config = world
         .config()
         .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    let proxied = config.clone().database_through(ledger_proxy.address);
     let worker = world.start_as(&proxied, "worker").await;
-    // Every id of the sandbox begins like this; it goes to the ledger with the outcome.
-    to_the_ledger.cut_after("sbx-");
+    // The prefix of the sandbox's message IDs, which are written with the outcome.
+    ledger_proxy.cut_after("sbx-");
     publisher.send("sms", "order-1").await;
-    to_the_ledger.has_caught().await;
+    ledger_proxy.has_caught().await;
 
     let rows = world.rest(1).await;
     worker.stop().await;
@@ -311,7 +310,7 @@ async fn each_message_of_a_batch_is_compared_with_the_stored_row() {
     let world = World::new().await;
     let url = world.database.url.to_string().into();
     let ledger = Ledger::open(&url, 1, false).unwrap();
-    let wanted = |text: &str| NewClaim {
+    let new_claim = |text: &str| NewClaim {
         notification: Arc::new(Notification {
             id: World::reference("sms", "order-1"),
             channel: "sms".into(),
@@ -339,10 +338,10 @@ async fn each_message_of_a_batch_is_compared_with_the_stored_row() {
         queued: false,
     };
     let claim = async |texts: &[&str]| {
-        let batch: Vec<_> = texts.iter().map(|text| wanted(text)).collect();
+        let batch: Vec<_> = texts.iter().map(|text| new_claim(text)).collect();
         ledger.claim(&terms, &batch, Uuid::new_v4()).await.unwrap()
     };
-    let conflict = |answer: &Claim| matches!(answer, Claim::Conflict { .. });
+    let conflict = |result: &Claim| matches!(result, Claim::Conflict { .. });
 
     let first = claim(&["good", "other", "good"]).await;
     assert_eq!(first[0], Claim::Claimed { expires: None });

@@ -1,5 +1,5 @@
-//! Workers killed at each seam of a message's way, for both policies and everything that a
-//! provider may promise. What the provider physically sent is counted by the provider.
+//! Workers killed at each step of a send, for both policies and every provider capability. Messages are counted at the
+//! provider.
 
 use std::time::Duration;
 
@@ -11,91 +11,91 @@ use sqlx::Connection;
 use crate::harness::Gives::{FuzzyLookUp, LookUp, Nothing, Replay, ReplayAndLookUp, Tombstone};
 use crate::harness::{Channel, Config, Flow, Gives, Proxy, Row, Worker, World, wait_until};
 
-/// How a notification rests after its worker was killed and somebody settled the doubt.
+/// The expected state of a notification after its worker was killed and the doubt was resolved.
 #[derive(Debug)]
-struct Rests {
+struct Case {
     gives: Gives,
     policy: Policy,
-    /// Physical sends, over all attempts.
+    /// Messages that the provider sent, over all attempts.
     sent: u64,
     phase: Phase,
     proof: Option<&'static str>,
     possible_duplicates: i32,
-    /// A line of its history says why.
-    because: &'static str,
+    /// Part of an entry in its history.
+    history: &'static str,
 }
 
 #[rustfmt::skip]
-const NEVER_ARRIVED: [Rests; 12] = [
-    // provider gives        policy       sent  phase   proof            doubles  because
-    rests(Nothing,         AtMostOnce,  0, Parked, None,           0, "cannot be settled, so at-most-once parks it"),
-    rests(Nothing,         AtLeastOnce, 1, Sent,   Some("answer"), 1, "cannot be settled, so at-least-once sends it again: a possible duplicate"),
-    rests(Replay,          AtMostOnce,  1, Sent,   Some("replay"), 0, "under the same key"),
-    rests(Replay,          AtLeastOnce, 1, Sent,   Some("replay"), 0, "under the same key"),
-    rests(LookUp,          AtMostOnce,  1, Sent,   Some("answer"), 0, "proved not sent, sent again"),
-    rests(LookUp,          AtLeastOnce, 1, Sent,   Some("answer"), 0, "proved not sent, sent again"),
-    rests(ReplayAndLookUp, AtMostOnce,  1, Sent,   Some("replay"), 0, "under the same key"),
-    rests(ReplayAndLookUp, AtLeastOnce, 1, Sent,   Some("replay"), 0, "under the same key"),
-    rests(FuzzyLookUp,     AtMostOnce,  0, Parked, None,           0, "cannot be settled, so at-most-once parks it"),
-    rests(FuzzyLookUp,     AtLeastOnce, 1, Sent,   Some("answer"), 1, "cannot be settled, so at-least-once sends it again: a possible duplicate"),
-    rests(Tombstone,       AtMostOnce,  1, Sent,   Some("replay"), 0, "under the same key"),
-    rests(Tombstone,       AtLeastOnce, 1, Sent,   Some("replay"), 0, "under the same key"),
+const NEVER_ARRIVED: [Case; 12] = [
+    // Capability, policy, messages sent, phase, proof, possible duplicates, history.
+    case(Nothing,         AtMostOnce,  0, Parked, None,           0, "cannot be settled, so at-most-once parks it"),
+    case(Nothing,         AtLeastOnce, 1, Sent,   Some("answer"), 1, "cannot be settled, so at-least-once sends it again: a possible duplicate"),
+    case(Replay,          AtMostOnce,  1, Sent,   Some("replay"), 0, "under the same key"),
+    case(Replay,          AtLeastOnce, 1, Sent,   Some("replay"), 0, "under the same key"),
+    case(LookUp,          AtMostOnce,  1, Sent,   Some("answer"), 0, "proved not sent, sent again"),
+    case(LookUp,          AtLeastOnce, 1, Sent,   Some("answer"), 0, "proved not sent, sent again"),
+    case(ReplayAndLookUp, AtMostOnce,  1, Sent,   Some("replay"), 0, "under the same key"),
+    case(ReplayAndLookUp, AtLeastOnce, 1, Sent,   Some("replay"), 0, "under the same key"),
+    case(FuzzyLookUp,     AtMostOnce,  0, Parked, None,           0, "cannot be settled, so at-most-once parks it"),
+    case(FuzzyLookUp,     AtLeastOnce, 1, Sent,   Some("answer"), 1, "cannot be settled, so at-least-once sends it again: a possible duplicate"),
+    case(Tombstone,       AtMostOnce,  1, Sent,   Some("replay"), 0, "under the same key"),
+    case(Tombstone,       AtLeastOnce, 1, Sent,   Some("replay"), 0, "under the same key"),
 ];
 
 #[rustfmt::skip]
-const ACCEPTED: [Rests; 12] = [
-    // provider gives        policy       sent  phase   proof              doubles  because
-    rests(Nothing,         AtMostOnce,  1, Parked, None,             0, "cannot be settled, so at-most-once parks it"),
-    rests(Nothing,         AtLeastOnce, 2, Sent,   Some("answer"),   1, "cannot be settled, so at-least-once sends it again: a possible duplicate"),
-    rests(Replay,          AtMostOnce,  1, Sent,   Some("replay"),   0, "under the same key"),
-    rests(Replay,          AtLeastOnce, 1, Sent,   Some("replay"),   0, "under the same key"),
-    rests(LookUp,          AtMostOnce,  1, Sent,   Some("look_up"),  0, "1 message"),
-    rests(LookUp,          AtLeastOnce, 1, Sent,   Some("look_up"),  0, "1 message"),
-    rests(ReplayAndLookUp, AtMostOnce,  1, Sent,   Some("replay"),   0, "under the same key"),
-    rests(ReplayAndLookUp, AtLeastOnce, 1, Sent,   Some("replay"),   0, "under the same key"),
-    rests(FuzzyLookUp,     AtMostOnce,  1, Sent,   Some("inferred"), 0, "1 message"),
-    rests(FuzzyLookUp,     AtLeastOnce, 1, Sent,   Some("inferred"), 0, "1 message"),
-    rests(Tombstone,       AtMostOnce,  1, Sent,   Some("replay"),   0, "the provider has it already"),
-    rests(Tombstone,       AtLeastOnce, 1, Sent,   Some("replay"),   0, "the provider has it already"),
+const ACCEPTED: [Case; 12] = [
+    // Capability, policy, messages sent, phase, proof, possible duplicates, history.
+    case(Nothing,         AtMostOnce,  1, Parked, None,             0, "cannot be settled, so at-most-once parks it"),
+    case(Nothing,         AtLeastOnce, 2, Sent,   Some("answer"),   1, "cannot be settled, so at-least-once sends it again: a possible duplicate"),
+    case(Replay,          AtMostOnce,  1, Sent,   Some("replay"),   0, "under the same key"),
+    case(Replay,          AtLeastOnce, 1, Sent,   Some("replay"),   0, "under the same key"),
+    case(LookUp,          AtMostOnce,  1, Sent,   Some("look_up"),  0, "1 message"),
+    case(LookUp,          AtLeastOnce, 1, Sent,   Some("look_up"),  0, "1 message"),
+    case(ReplayAndLookUp, AtMostOnce,  1, Sent,   Some("replay"),   0, "under the same key"),
+    case(ReplayAndLookUp, AtLeastOnce, 1, Sent,   Some("replay"),   0, "under the same key"),
+    case(FuzzyLookUp,     AtMostOnce,  1, Sent,   Some("inferred"), 0, "1 message"),
+    case(FuzzyLookUp,     AtLeastOnce, 1, Sent,   Some("inferred"), 0, "1 message"),
+    case(Tombstone,       AtMostOnce,  1, Sent,   Some("replay"),   0, "the provider has it already"),
+    case(Tombstone,       AtLeastOnce, 1, Sent,   Some("replay"),   0, "the provider has it already"),
 ];
 
-const fn rests(
+const fn case(
     gives: Gives,
     policy: Policy,
     sent: u64,
     phase: Phase,
     proof: Option<&'static str>,
     possible_duplicates: i32,
-    because: &'static str,
-) -> Rests {
-    Rests {
+    history: &'static str,
+) -> Case {
+    Case {
         gives,
         policy,
         sent,
         phase,
         proof,
         possible_duplicates,
-        because,
+        history,
     }
 }
 
 #[tokio::test]
-async fn killed_after_the_claim_and_before_the_request() {
+async fn a_crash_between_claim_and_request_is_settled_by_evidence_or_policy() {
     let world = World::new().await;
-    let on_the_way = Proxy::before(world.sandbox.address).await;
-    on_the_way.flow(Flow::Hold);
+    let provider_proxy = Proxy::before(world.sandbox.address).await;
+    provider_proxy.flow(Flow::Hold);
     let mut config = channels(&world, &NEVER_ARRIVED);
     for channel in &mut config.channels {
-        channel.provider = Some(on_the_way.address);
+        channel.provider = Some(provider_proxy.address);
     }
     let mut worker = world.start_as(&config, "worker").await;
     publish_one_each(&world, &config).await;
-    // In this session, so committed.
-    claimed(&world, &config).await;
+    // Visible to another session, so the claims are committed.
+    wait_for_claims(&world, &config).await;
     worker.kill().await;
-    // What the worker had written goes with its connection.
-    on_the_way.cut();
-    on_the_way.flow(Flow::Pass);
+    // Discard the requests that the proxy holds.
+    provider_proxy.cut();
+    provider_proxy.flow(Flow::Pass);
     assert_eq!(world.sandbox.summary().await["requests"], 0);
 
     world.let_pass(LEASE).await;
@@ -106,15 +106,15 @@ async fn killed_after_the_claim_and_before_the_request() {
 }
 
 #[tokio::test]
-async fn killed_after_the_acceptance_and_before_the_answer() {
+async fn a_crash_between_acceptance_and_response_is_settled_by_evidence_or_policy() {
     let world = World::new().await;
     let config = channels(&world, &ACCEPTED);
-    let mut worker = accepted_and_unanswered(&world, &config).await;
-    claimed(&world, &config).await;
+    let mut worker = start_hanging_sends(&world, &config).await;
+    wait_for_claims(&world, &config).await;
     worker.kill().await;
 
     world.let_pass(LEASE).await;
-    // The resolver as the job that a scheduler runs, pass after pass.
+    // Run the resolver as repeated single passes, as a scheduler would.
     let worker = world.start_as(&config, "worker").await;
     let mut parked = String::new();
     wait_until("reconcile settles all doubt", async || {
@@ -130,7 +130,7 @@ async fn killed_after_the_acceptance_and_before_the_answer() {
     .await;
     worker.stop().await;
     check(&world, &config, &ACCEPTED).await;
-    // Exit code 1 and a line for what a person has to look at, and for nothing else.
+    // Exactly the parked rows are reported, with exit code 1.
     for channel in &config.channels {
         let row = world.row(&channel.name, KEY).await;
         let line = format!("{} {KEY:?}: ", channel.name);
@@ -139,21 +139,21 @@ async fn killed_after_the_acceptance_and_before_the_answer() {
 }
 
 #[tokio::test]
-async fn killed_after_the_answer_and_before_it_could_settle() {
+async fn a_crash_between_response_and_commit_is_settled_by_evidence_or_policy() {
     let world = World::new().await;
     let config = channels(&world, &ACCEPTED);
-    let mut worker = accepted_and_unanswered(&world, &config).await;
+    let mut worker = start_hanging_sends(&world, &config).await;
     let mut holder = world.database.session().await;
     let mut lock = holder.begin().await.unwrap();
     world.database.hold_outcomes(&mut lock).await;
     world.sandbox.release().await;
-    answered(&world, &config).await;
+    wait_for_responses(&world, &config).await;
     world.database.waiter("the outcome is being written").await;
     worker.kill().await;
-    // A server finishes the statement of a client that has gone, unless it is told not to.
+    // Postgres would otherwise finish the dead client's statement.
     world.database.end_sessions_of_programs().await;
     lock.rollback().await.unwrap();
-    claimed(&world, &config).await;
+    wait_for_claims(&world, &config).await;
 
     world.let_pass(LEASE).await;
     let worker = world.start(&config).await;
@@ -163,12 +163,12 @@ async fn killed_after_the_answer_and_before_it_could_settle() {
 }
 
 #[tokio::test]
-async fn an_outcome_under_way_to_the_ledger_counts_when_its_worker_dies() {
+async fn an_outcome_already_sent_to_the_database_survives_a_crash() {
     let world = World::new().await;
     let config = world
         .config()
         .channel(Channel::new("sms", AtLeastOnce, Nothing));
-    let mut worker = accepted_and_unanswered(&world, &config).await;
+    let mut worker = start_hanging_sends(&world, &config).await;
     let mut holder = world.database.session().await;
     let mut lock = holder.begin().await.unwrap();
     world.database.hold_outcomes(&mut lock).await;
@@ -193,29 +193,29 @@ const KEY: &str = "order-1";
 /// The lease of [`channels`].
 const LEASE: Duration = Duration::from_secs(60);
 
-/// A channel for each line of a table.
-fn channels(world: &World, table: &[Rests]) -> Config {
-    table.iter().fold(world.config(), |config, line| {
-        config.channel(Channel::new(&name(line), line.policy, line.gives))
+/// One channel for each case.
+fn channels(world: &World, table: &[Case]) -> Config {
+    table.iter().fold(world.config(), |config, case| {
+        config.channel(Channel::new(&name(case), case.policy, case.gives))
     })
 }
 
-fn name(line: &Rests) -> String {
-    format!("{:?}-{}", line.gives, line.policy).to_lowercase()
+fn name(case: &Case) -> String {
+    format!("{:?}-{}", case.gives, case.policy).to_lowercase()
 }
 
 async fn publish_one_each(world: &World, config: &Config) {
     let publisher = world.publisher(config).await;
     for channel in &config.channels {
-        // Recipients of their own: a look-up by recipient must find its own message only.
+        // Distinct recipients, so that a lookup by recipient finds only one message.
         let mut message = crate::harness::body(&channel.name, KEY);
         message["to"] = crate::harness::recipient(&channel.name).into();
         publisher.json(&channel.name, &message).await;
     }
 }
 
-/// A worker whose requests the provider has all accepted, and not yet answered.
-async fn accepted_and_unanswered(world: &World, config: &Config) -> Worker {
+/// Starts a worker whose requests the provider accepts without responding.
+async fn start_hanging_sends(world: &World, config: &Config) -> Worker {
     let hangs = config
         .channels
         .iter()
@@ -232,16 +232,15 @@ async fn accepted_and_unanswered(world: &World, config: &Config) -> Worker {
     worker
 }
 
-async fn answered(world: &World, config: &Config) {
+async fn wait_for_responses(world: &World, config: &Config) {
     for channel in &config.channels {
         let reference = World::reference(&channel.name, KEY);
         world.sandbox.answered(reference, 1).await;
     }
 }
 
-/// Waits until every claim is to be seen in this session, as a first attempt that nothing is known
-/// about.
-async fn claimed(world: &World, config: &Config) {
+/// Waits until every row is a committed first attempt without an outcome.
+async fn wait_for_claims(world: &World, config: &Config) {
     for channel in &config.channels {
         world
             .row_when("claimed", &channel.name, KEY, |row| {
@@ -251,9 +250,9 @@ async fn claimed(world: &World, config: &Config) {
     }
 }
 
-async fn check(world: &World, config: &Config, table: &[Rests]) {
-    for line in table {
-        let channel = name(line);
+async fn check(world: &World, config: &Config, table: &[Case]) {
+    for case in table {
+        let channel = name(case);
         let row = world.row(&channel, KEY).await;
         let sent = world.sandbox.so_far(row.id).await.accepted;
         assert_eq!(
@@ -263,19 +262,19 @@ async fn check(world: &World, config: &Config, table: &[Rests]) {
                 row.settled_by.as_deref(),
                 row.possible_duplicates
             ),
-            (line.sent, line.phase, line.proof, line.possible_duplicates),
-            "{line:?}\n{row:?}\n{:#?}",
+            (case.sent, case.phase, case.proof, case.possible_duplicates),
+            "{case:?}\n{row:?}\n{:#?}",
             world.history(&channel, KEY).await
         );
-        assert_eq!(row.generation, 1, "no reason for another key: {row:?}");
+        assert_eq!(row.generation, 1, "the send key must not change: {row:?}");
         assert_eq!(row.provider_id.is_some(), row.phase == Sent, "{row:?}");
         let history = world.history(&channel, KEY).await;
         assert!(
             history
                 .iter()
-                .any(|told| told.detail.contains(line.because)),
+                .any(|entry| entry.detail.contains(case.history)),
             "{:?} is not in the history: {history:#?}",
-            line.because
+            case.history
         );
         if row.phase == Parked {
             assert_eq!(row.doubt_cause.as_deref(), Some("worker_lost"));

@@ -1,4 +1,4 @@
-//! The harness itself: a message goes all the way.
+//! A smoke test of the send path and of the harness.
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -6,7 +6,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use crate::harness::{Channel, Gives, World};
 
 #[tokio::test]
-async fn a_message_goes_all_the_way() {
+async fn a_message_is_sent_its_duplicate_dropped_and_invalid_json_quarantined() {
     let world = World::new().await;
     let config = world
         .config()

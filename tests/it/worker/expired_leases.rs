@@ -1,4 +1,4 @@
-//! Workers that stand still past their lease, and then go on as if nothing had happened.
+//! Workers that freeze until their lease has expired, and then resume.
 
 use std::time::{Duration, Instant};
 
@@ -9,20 +9,20 @@ use nuncio::simulation::sandbox::Fault;
 use crate::harness::wording::stable;
 use crate::harness::{Channel, Gives, Proxy, Row, Worker, World, wait_until};
 
-/// Longer than a lease here. It ends for the ledger only, which is what fences a late write; the worker, whose
-/// own clock stands where it was, would have written within its lease.
+/// Longer than these tests' lease. Only the ledger's clock advances, so the worker still considers its lease valid and
+/// only the ledger can fence its late write.
 const PAST_THE_LEASE: Duration = Duration::from_secs(61);
 
-/// Total time of a request that is to run out of it, and is still in flight when its worker is made to stand still.
-const LIMIT: Duration = Duration::from_secs(8);
+/// The timeout of the request that is in flight when its worker is frozen.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 #[tokio::test]
-async fn a_worker_that_wakes_up_after_its_lease_cannot_touch_the_attempt_of_another() {
+async fn a_worker_with_an_expired_lease_cannot_overwrite_a_newer_attempt() {
     let world = World::new().await;
-    let hasty = Channel::new("sms", AtLeastOnce, Gives::Nothing).times("8s", "60s");
-    let patient = Channel::new("sms", AtLeastOnce, Gives::Nothing).times("50s", "60s");
-    let first_config = world.config().channel(hasty);
-    let second_config = world.config().channel(patient).grace("55s");
+    let short_timeout = Channel::new("sms", AtLeastOnce, Gives::Nothing).times("8s", "60s");
+    let long_timeout = Channel::new("sms", AtLeastOnce, Gives::Nothing).times("50s", "60s");
+    let first_config = world.config().channel(short_timeout);
+    let second_config = world.config().channel(long_timeout).grace("55s");
     let reference = World::reference("sms", "order-1");
     world
         .sandbox
@@ -35,16 +35,16 @@ async fn a_worker_that_wakes_up_after_its_lease_cannot_touch_the_attempt_of_anot
     first.stand_still();
     world.let_pass(PAST_THE_LEASE).await;
 
-    // Another takes over when the lease is past, and sends again.
+    // Another worker takes over the expired lease and resends.
     let second = world.start(&second_config).await;
     world.sandbox.sent(reference, 2).await;
     let taken = world.row("sms", "order-1").await;
     assert_eq!((taken.phase, taken.attempt), (Sending, 3));
     assert_eq!(taken.possible_duplicates, 1);
 
-    // The first wakes up, finds its request timed out, and writes that down.
+    // The first worker resumes and tries to record its timeout.
     first.go_on();
-    late_write(&mut first).await;
+    wait_for_late_write(&mut first).await;
     assert_eq!(world.row("sms", "order-1").await, taken);
 
     world.sandbox.release().await;
@@ -67,19 +67,19 @@ async fn a_late_response_does_not_move_a_row_that_was_parked_meanwhile() {
     let mut first = world.start_as(&config, "worker").await;
     world.publisher(&config).await.send("sms", "order-1").await;
     world.sandbox.sent(reference, 1).await;
-    let asked = Instant::now();
+    let requested = Instant::now();
     first.stand_still();
     world.sandbox.release().await;
     world.let_pass(PAST_THE_LEASE).await;
 
     let second = world.start(&config).await;
-    let parked = parked(&world).await;
-    wait_until("the request has run out of time", async || {
-        (asked.elapsed() > LIMIT).then_some(())
+    let parked = wait_for_parked(&world).await;
+    wait_until("the request has timed out", async || {
+        (requested.elapsed() > REQUEST_TIMEOUT).then_some(())
     })
     .await;
     first.go_on();
-    late_write(&mut first).await;
+    wait_for_late_write(&mut first).await;
     assert_eq!(world.row("sms", "order-1").await, parked);
     for worker in [first, second] {
         assert_eq!(worker.stop().await.code, Some(0));
@@ -88,30 +88,30 @@ async fn a_late_response_does_not_move_a_row_that_was_parked_meanwhile() {
 }
 
 #[tokio::test]
-async fn a_worker_that_stood_still_between_claim_and_request_makes_none_after_its_lease() {
+async fn a_worker_frozen_after_its_claim_makes_no_request_on_an_expired_lease() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::before_url(&world.database.url).await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).times("1s", "6100ms");
     let config = world.config().channel(channel);
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    let proxied = config.clone().database_through(ledger_proxy.address);
     let worker = world.start_as(&proxied, "worker").await;
-    to_the_ledger.hold_after("order-1");
+    ledger_proxy.hold_after("order-1");
     world.publisher(&config).await.send("sms", "order-1").await;
     // The claim is committed, and the worker does not know it yet.
-    to_the_ledger.has_caught().await;
+    ledger_proxy.has_caught().await;
     worker.stand_still();
-    to_the_ledger.let_go();
-    let is_over = |row: &Row| row.lease_ends().is_some_and(|end| end < chrono::Utc::now());
+    ledger_proxy.let_go();
+    let has_expired = |row: &Row| row.lease_ends().is_some_and(|end| end < chrono::Utc::now());
     world
-        .row_when("past its lease", "sms", "order-1", is_over)
+        .row_when("past its lease", "sms", "order-1", has_expired)
         .await;
 
-    // Nobody has taken it over: only its own clock keeps the worker from making the request.
+    // No other process has taken over, so only the worker's own clock prevents the request.
     worker.go_on();
     let row = &world.rest(1).await[0];
     assert_eq!((row.phase, row.attempt, row.sends), (Sent, 2, 1));
-    let told = &world.history("sms", "order-1").await[0];
-    insta::assert_snapshot!(stable(&told.detail), @"not sent, no request was made: the lease would have expired during the request");
+    let entry = &world.history("sms", "order-1").await[0];
+    insta::assert_snapshot!(stable(&entry.detail), @"not sent, no request was made: the lease would have expired during the request");
     assert_eq!(worker.stop().await.code, Some(0));
     world.audit(&config).await;
 }
@@ -147,14 +147,14 @@ async fn one_message_published_twenty_times_to_four_workers_is_sent_once() {
     world.audit(&config).await;
 }
 
-async fn parked(world: &World) -> Row {
+async fn wait_for_parked(world: &World) -> Row {
     world
         .row_when("parked", "sms", "order-1", |row| row.phase == Parked)
         .await
 }
 
 /// Waits until a worker has tried to write an outcome and changed no row.
-async fn late_write(worker: &mut Worker) {
+async fn wait_for_late_write(worker: &mut Worker) {
     wait_until("the late write is counted as lost", async || {
         let lost = worker.metrics().await.sum("nuncio_moves_lost_total", "");
         (lost == 1.0).then_some(())

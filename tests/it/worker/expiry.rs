@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use crate::harness::wording::stable;
 use crate::harness::{Channel, Flow, Gives, Proxy, World, body, wait_until};
 
-/// Long enough for a message to reach a worker that waits for it, on a busy machine; and shorter than the 10 s
-/// after which that gives up a statement whose answer is held.
+/// Long enough for a message to reach an idle worker on a busy machine, and shorter than the worker's 10 s timeout for
+/// a statement.
 const SOON: TimeDelta = TimeDelta::seconds(8);
 
 fn expiring(channel: &str, key: &str, at: DateTime<Utc>) -> Value {
@@ -28,14 +28,14 @@ async fn execute(world: &World, statement: &str) {
         .expect("the ledger can be written");
 }
 
-/// Waits until the database says that it is later than that.
-async fn passes(world: &World, time: DateTime<Utc>) {
-    wait_until("time passes", async || {
+/// Waits until the database's clock has passed `time`.
+async fn wait_past(world: &World, time: DateTime<Utc>) {
+    wait_until("the time has passed", async || {
         let past: bool = sqlx::query_scalar("select now() > $1")
             .bind(time)
             .fetch_one(&world.database.pool)
             .await
-            .expect("the database answers");
+            .expect("the query succeeds");
         past.then_some(())
     })
     .await;
@@ -49,23 +49,23 @@ async fn requests(world: &World, channel: &str, key: &str) -> usize {
 #[tokio::test]
 async fn a_message_that_expires_after_its_claim_makes_no_request() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::before_url(&world.database.url).await;
     let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    let proxied = config.clone().database_through(ledger_proxy.address);
     let worker = world.start_as(&proxied, "worker").await;
-    to_the_ledger.hold_after("order-1");
-    let end = Utc::now() + SOON;
+    ledger_proxy.hold_after("order-1");
+    let expiry = Utc::now() + SOON;
     publisher
-        .json("sms", &expiring("sms", "order-1", end))
+        .json("sms", &expiring("sms", "order-1", expiry))
         .await;
-    // The claim is committed, and its answer is late.
-    to_the_ledger.has_caught().await;
+    // The claim is committed, but its confirmation is delayed.
+    ledger_proxy.has_caught().await;
     let claimed = world.row("sms", "order-1").await;
     assert_eq!((claimed.attempt, claimed.sends), (1, 1), "{claimed:?}");
-    passes(&world, end).await;
-    to_the_ledger.let_go();
+    wait_past(&world, expiry).await;
+    ledger_proxy.let_go();
 
     let rows = world.rest(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Expired, 0));
@@ -79,7 +79,7 @@ async fn a_message_that_expires_after_its_claim_makes_no_request() {
 #[tokio::test]
 async fn a_retry_and_a_resend_that_expire_after_their_claim_make_no_request() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_postgres(&world.database.url).await;
+    let ledger_proxy = Proxy::before_postgres(&world.database.url).await;
     let channel = Channel::new("sms-later", AtLeastOnce, Gives::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
@@ -92,32 +92,32 @@ async fn a_retry_and_a_resend_that_expire_after_their_claim_make_no_request() {
         world.row_when("queued", "sms-later", key, queued).await;
     }
     worker.stop().await;
-    // One was put back while in doubt, as at-least-once and a person do.
-    let end = Utc::now() + SOON;
+    // One was requeued while in doubt, as by at-least-once or an operator.
+    let expiry = Utc::now() + SOON;
     execute(
         &world,
         &format!(
-            "update entry set due_at = now(), expires_at = '{end}';
+            "update entry set due_at = now(), expires_at = '{expiry}';
              update entry set doubt_since = now(), doubt_cause = 'timeout',
                 doubt_generation = 1 where key = 'resend'"
         ),
     )
     .await;
-    to_the_ledger.hold_after_statement("with due as");
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    ledger_proxy.hold_after_statement("with due as");
+    let proxied = config.clone().database_through(ledger_proxy.address);
     let worker = world.start_as(&proxied, "worker").await;
-    to_the_ledger.has_caught().await;
+    ledger_proxy.has_caught().await;
     let claimed = world.rows().await;
     assert!(claimed.iter().all(|row| row.attempt == 1), "{claimed:#?}");
-    passes(&world, end).await;
-    to_the_ledger.let_go();
+    wait_past(&world, expiry).await;
+    ledger_proxy.let_go();
 
     let row = world
         .row_when("expired", "sms-later", "retry", |row| row.phase == Expired)
         .await;
     assert_eq!(row.sends, 0);
-    // What is in doubt is the resolver's, which never sends what is too old.
-    wait_until("its lease may end", async || {
+    // A row in doubt is left to the resolver, which never resends an expired message.
+    wait_until("the worker has released its claim", async || {
         let row = world.row("sms-later", "resend").await;
         (row.due_at != claimed[0].due_at).then_some(())
     })
@@ -135,14 +135,14 @@ async fn a_retry_and_a_resend_that_expire_after_their_claim_make_no_request() {
 }
 
 #[tokio::test]
-async fn a_message_that_expires_during_a_provider_stall_or_a_ledger_outage_makes_no_request() {
+async fn a_message_that_expires_during_a_stall_or_outage_makes_no_request() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::before_url(&world.database.url).await;
     let stalled = Channel::new("stalled", AtMostOnce, Gives::Nothing).concurrency(1);
-    let away = Channel::new("away", AtMostOnce, Gives::Nothing);
-    let config = world.config().channel(stalled).channel(away);
+    let offline = Channel::new("away", AtMostOnce, Gives::Nothing);
+    let config = world.config().channel(stalled).channel(offline);
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    let proxied = config.clone().database_through(ledger_proxy.address);
     let worker = world.start(&proxied).await;
     let first = World::reference("stalled", "first");
     world.sandbox.script([(first, vec![Fault::Hang])]).await;
@@ -150,20 +150,20 @@ async fn a_message_that_expires_during_a_provider_stall_or_a_ledger_outage_makes
     world.sandbox.sent(first, 1).await;
 
     // The only slot is taken.
-    let end = Utc::now() + SOON;
+    let expiry = Utc::now() + SOON;
     publisher
-        .json("stalled", &expiring("stalled", "second", end))
+        .json("stalled", &expiring("stalled", "second", expiry))
         .await;
-    to_the_ledger.flow(Flow::Refuse);
-    to_the_ledger.cut();
+    ledger_proxy.flow(Flow::Refuse);
+    ledger_proxy.cut();
     publisher
-        .json("away", &expiring("away", "third", end))
+        .json("away", &expiring("away", "third", expiry))
         .await;
     publisher.send("away", "fourth").await;
-    passes(&world, end).await;
+    wait_past(&world, expiry).await;
     assert_eq!(world.rows().await.len(), 1);
     world.sandbox.release().await;
-    to_the_ledger.flow(Flow::Pass);
+    ledger_proxy.flow(Flow::Pass);
 
     let rows = world.rest(4).await;
     let phases: Vec<_> = rows.iter().map(|row| (&*row.key, row.phase)).collect();
@@ -193,7 +193,7 @@ async fn a_manually_published_message_ages_in_the_queue() {
         .nuncio(&config, &[&publish[..], &message].concat())
         .await;
     assert_eq!(published.code, Some(0), "{}", published.stderr);
-    passes(&world, Utc::now() + TimeDelta::seconds(1)).await;
+    wait_past(&world, Utc::now() + TimeDelta::seconds(1)).await;
     let worker = world.start(&config).await;
     let rows = world.rest(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Expired, 0));
@@ -233,8 +233,10 @@ async fn every_request_carries_the_same_expiry_even_if_the_channel_set_it() {
     publisher.json("sms", &old).await;
 
     let worker = world.start(&config).await;
-    let waits = |row: &crate::harness::Row| row.phase == Queued && row.attempt == 0;
-    world.row_when("waits", "sms", "later", waits).await;
+    let is_scheduled = |row: &crate::harness::Row| row.phase == Queued && row.attempt == 0;
+    world
+        .row_when("waiting", "sms", "later", is_scheduled)
+        .await;
     execute(
         &world,
         "update entry set due_at = now() where key = 'later'",
@@ -244,21 +246,24 @@ async fn every_request_carries_the_same_expiry_even_if_the_channel_set_it() {
     worker.stop().await;
     for key in keys {
         let bodies = world.sandbox.bodies(World::reference("sms", key)).await;
-        let ends = bodies.iter().map(|body| {
-            let end = body["valid_until"].as_str().expect("it has an end");
-            let end: DateTime<Utc> = end.parse().expect("a time");
-            assert_eq!(body["valid_until_unix"], json!(end.timestamp()));
-            end
+        let expiries = bodies.iter().map(|body| {
+            let expiry = body["valid_until"].as_str().expect("an expiry time");
+            let expiry: DateTime<Utc> = expiry.parse().expect("a time");
+            assert_eq!(body["valid_until_unix"], json!(expiry.timestamp()));
+            expiry
         });
-        let ends: Vec<_> = ends.collect();
-        assert!(ends.len() >= 3, "{key}: {ends:?}");
-        assert!(ends.iter().all(|end| *end == ends[0]), "{key}: {ends:?}");
+        let expiries: Vec<_> = expiries.collect();
+        assert!(expiries.len() >= 3, "{key}: {expiries:?}");
+        assert!(
+            expiries.iter().all(|expiry| *expiry == expiries[0]),
+            "{key}: {expiries:?}"
+        );
         let hour = TimeDelta::hours(1);
         match key {
-            "own" => assert_eq!(ends[0], own),
-            "happened" => assert_eq!(ends[0], began + TimeDelta::minutes(10)),
-            "later" => assert_eq!(ends[0], send_at + hour),
-            _ => assert!(ends[0] >= began + hour && ends[0] <= Utc::now() + hour),
+            "own" => assert_eq!(expiries[0], own),
+            "happened" => assert_eq!(expiries[0], began + TimeDelta::minutes(10)),
+            "later" => assert_eq!(expiries[0], send_at + hour),
+            _ => assert!(expiries[0] >= began + hour && expiries[0] <= Utc::now() + hour),
         }
     }
     let old = world.row("sms", "old").await;
@@ -273,13 +278,13 @@ async fn a_local_time_is_kept_to_the_second_across_a_restart() {
         .config()
         .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
     let publisher = world.publisher(&config).await;
-    // Before the time is chosen: it has to stop again before that.
+    // Start it before choosing the time, since it must stop again before that time.
     let first = world.start(&config).await;
     // 5:45 ahead of UTC all year round.
     let send_at = (Utc::now() + TimeDelta::seconds(15)).trunc_subsecs(0);
-    let on_the_wall = send_at + TimeDelta::minutes(5 * 60 + 45);
+    let local_time = send_at + TimeDelta::minutes(5 * 60 + 45);
     let mut message = body("sms", "order-1");
-    message["send_at"] = json!(on_the_wall.format("%Y-%m-%dT%H:%M:%S").to_string());
+    message["send_at"] = json!(local_time.format("%Y-%m-%dT%H:%M:%S").to_string());
     message["time_zone"] = json!("Asia/Kathmandu");
     publisher.json("sms", &message).await;
     let queued = |row: &crate::harness::Row| row.phase == Queued;

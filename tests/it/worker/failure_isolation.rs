@@ -1,4 +1,4 @@
-//! One message's trouble stays its own.
+//! One message's failure does not affect other messages.
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
@@ -7,7 +7,7 @@ use nuncio::simulation::sandbox::Fault;
 use crate::harness::{Channel, Gives, World, wait_until};
 
 #[tokio::test]
-async fn of_five_rows_the_refused_one_is_repeated_alone() {
+async fn only_the_refused_message_of_a_batch_is_retried() {
     let world = World::new().await;
     let config = world
         .config()
@@ -22,16 +22,16 @@ async fn of_five_rows_the_refused_one_is_repeated_alone() {
     let five = || (1..=5).map(|n| ("sms".to_owned(), format!("order-{n}")));
     publisher.send_all(five()).await;
     let rows = world.rest(5).await;
-    // The producer repeats all five.
+    // The producer publishes all five again.
     publisher.send_all(five()).await;
-    wait_until("the repeats are dropped", async || {
+    wait_until("the duplicates are dropped", async || {
         let metrics = worker.metrics().await;
         let dropped = metrics.sum("nuncio_duplicates_dropped_total", "channel=\"sms\"");
         (dropped == 5.0).then_some(())
     })
     .await;
 
-    assert_eq!(world.rows().await, rows, "a repeat changes nothing");
+    assert_eq!(world.rows().await, rows, "duplicates change nothing");
     let sends: Vec<_> = rows.iter().map(|row| (row.phase, row.sends)).collect();
     let once = (Phase::Sent, 1);
     assert_eq!(sends, [once, once, (Phase::Sent, 2), once, once]);
@@ -45,11 +45,11 @@ async fn of_five_rows_the_refused_one_is_repeated_alone() {
 }
 
 #[tokio::test]
-async fn a_request_that_timed_out_after_its_acceptance_is_settled_by_what_can_be_known() {
+async fn a_timeout_after_acceptance_is_settled_by_evidence_or_policy() {
     use Gives::{LookUp, Nothing, Replay};
     let world = World::new().await;
     let mut config = world.config();
-    // what is given, policy, how it rests, physical sends
+    // Channel, provider capability, policy, final phase, and messages sent.
     let table = [
         ("a", Nothing, AtMostOnce, Phase::Parked, 1),
         ("b", Nothing, AtLeastOnce, Phase::Sent, 2),
@@ -75,17 +75,18 @@ async fn a_request_that_timed_out_after_its_acceptance_is_settled_by_what_can_be
         assert_eq!(row.phase, phase, "{row:?}");
         let counts = world.sandbox.counts().await;
         let keys = (1..=2).map(|n| nuncio::domain::identity::send_key(name, "order-1", n));
-        let of_row: u64 = keys.filter_map(|key| counts.get(&key.to_string())).sum();
-        assert_eq!(of_row, sent, "{row:?}");
-        let told = world.history(name, "order-1").await;
+        let copies: u64 = keys.filter_map(|key| counts.get(&key.to_string())).sum();
+        assert_eq!(copies, sent, "{row:?}");
+        let history = world.history(name, "order-1").await;
         assert!(
-            told.iter()
+            history
+                .iter()
                 .any(|line| line.detail.contains("no complete response within 5 s")),
-            "{told:?}"
+            "{history:?}"
         );
         assert!(
-            !told.iter().any(|line| line.detail.contains("failed")),
-            "{told:?}"
+            !history.iter().any(|line| line.detail.contains("failed")),
+            "{history:?}"
         );
     }
     assert_eq!(world.row("b", "order-1").await.possible_duplicates, 1);

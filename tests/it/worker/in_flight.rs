@@ -1,4 +1,4 @@
-//! While requests are in flight, nothing of the broker or the ledger waits for them.
+//! Requests in flight hold no ack, connection or row lock.
 
 use nuncio::domain::phase::Phase::{Queued, Sending, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -7,11 +7,11 @@ use nuncio::simulation::sandbox::Fault;
 use crate::harness::{Channel, Gives, World, wait_until};
 
 #[tokio::test]
-async fn no_ack_waits_for_the_provider() {
+async fn a_delivery_is_acked_before_the_provider_responds() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     let mut config = world.config().channel(channel);
-    // The broker gives the second message only when it has the ack of the first.
+    // The broker delivers the second message only after the first is acked.
     config.prefetch = 1;
     let first = World::reference("sms", "order-1");
     world.sandbox.script([(first, vec![Fault::Hang])]).await;
@@ -28,7 +28,7 @@ async fn no_ack_waits_for_the_provider() {
     assert_eq!(row.phase, Sending);
     assert_eq!(
         row.doubt_since, None,
-        "its request had ended when the second came"
+        "the first request ended before the second was sent"
     );
     world.sandbox.release().await;
     world.rest(2).await;
@@ -37,7 +37,7 @@ async fn no_ack_waits_for_the_provider() {
 }
 
 #[tokio::test]
-async fn what_waits_long_for_a_slot_is_acked_and_sent_from_the_ledger() {
+async fn a_message_waiting_for_a_slot_is_acked_and_sent_from_the_ledger() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).concurrency(1);
     let config = world.config().channel(channel);
@@ -51,7 +51,7 @@ async fn what_waits_long_for_a_slot_is_acked_and_sent_from_the_ledger() {
     publisher.send("sms", "order-3").await;
     for key in ["order-2", "order-3"] {
         world
-            .row_when("kept by the ledger", "sms", key, |row| row.phase == Queued)
+            .row_when("queued", "sms", key, |row| row.phase == Queued)
             .await;
     }
     assert_eq!(world.row("sms", "order-1").await.phase, Sending);
@@ -63,7 +63,7 @@ async fn what_waits_long_for_a_slot_is_acked_and_sent_from_the_ledger() {
 }
 
 #[tokio::test]
-async fn with_one_connection_requests_in_flight_hold_nothing_of_the_ledger() {
+async fn requests_in_flight_hold_no_connection_or_row_lock() {
     let world = World::new().await;
     let config = world
         .config()
@@ -99,7 +99,7 @@ async fn with_one_connection_requests_in_flight_hold_nothing_of_the_ledger() {
     .await
     .unwrap();
     assert_eq!((sessions, transactions), (1, 0));
-    // No row lock stands: all five can be had at once.
+    // None of the five rows is locked.
     let free: Vec<uuid::Uuid> = sqlx::query_scalar(
         "select e.id from entry e join notification n on n.id = e.id where n.phase = 'sending'
          for update of e skip locked",

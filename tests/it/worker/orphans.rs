@@ -1,4 +1,4 @@
-//! A channel or a provider leaves the configuration while notifications of it are open.
+//! Open notifications whose channel or provider was removed from the configuration.
 
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{Parked, Queued, Sending, Sent};
@@ -29,14 +29,14 @@ async fn rows_of_a_removed_channel_are_logged_counted_listed_and_left_unchanged(
     let hanging = World::reference("old", "hangs");
     world.sandbox.asked(hanging, 1).await;
     world
-        .row_when("is there", "old", "later", |row| row.phase == Queued)
+        .row_when("queued", "old", "later", |row| row.phase == Queued)
         .await;
     worker.kill().await;
 
     let without = world.config().channel(sms());
     let mut worker = world.start(&without).await;
-    let told = worker.says("Channel old is not configured here").await;
-    insta::assert_snapshot!(stable(&told), @"WARN nuncio::app::start: Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 1 sending. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio list --stuck --channel old");
+    let warning = worker.says("Channel old is not configured here").await;
+    insta::assert_snapshot!(stable(&warning), @"WARN nuncio::app::start: Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 1 sending. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio list --stuck --channel old");
     world.let_pass(std::time::Duration::from_secs(60)).await;
     wait_until("a metric counts them", async || {
         let metrics = worker.metrics().await;
@@ -58,18 +58,18 @@ async fn rows_of_a_removed_channel_are_logged_counted_listed_and_left_unchanged(
     let row = world.row("old", "hangs").await;
     assert_eq!((row.phase, row.attempt), (Sending, 1));
 
-    // Who has the channel goes on with it.
+    // A worker that has the channel takes them over.
     let worker = world.start(&with).await;
     assert_eq!(world.said("Channel old is not configured here"), 1);
     world
-        .row_when("is settled", "old", "hangs", |row| row.phase.is_final())
+        .row_when("settled", "old", "hangs", |row| row.phase.is_final())
         .await;
     worker.stop().await;
 }
 
 #[tokio::test]
 async fn only_an_operator_moves_a_row_in_doubt_from_a_removed_provider() {
-    // One is in the configuration, and not the channel's any more.
+    // `other` is still configured, but is no longer a provider of this channel.
     for provider in ["gone", "other"] {
         let world = World::new().await;
         let channel = |name| Channel::new(name, AtLeastOnce, Gives::Nothing);
@@ -90,13 +90,13 @@ async fn only_an_operator_moves_a_row_in_doubt_from_a_removed_provider() {
         world.let_pass(std::time::Duration::from_secs(60)).await;
         let worker = world.start(&config).await;
         let parked = |row: &Row| row.phase == Parked;
-        let row = world.row_when("is parked", "sms", "k", parked).await;
+        let row = world.row_when("parked", "sms", "k", parked).await;
         assert_eq!((row.sends, row.possible_duplicates), (1, 0));
 
-        // As at-least-once leaves it while its provider is closed.
+        // The state in which at-least-once leaves a resend while its provider is unavailable.
         change("phase = 'queued', parked_at = null, due_at = now()").await;
         let parked_again = |now: &Row| now.phase == Parked && now.attempt > row.attempt;
-        let row = world.row_when("is parked again", "sms", "k", parked_again);
+        let row = world.row_when("parked again", "sms", "k", parked_again);
         assert_eq!(row.await.sends, 1);
         let history = world.history("sms", "k").await;
         let why = format!("not sent again: {provider} is no longer a provider of this channel");
@@ -109,7 +109,7 @@ async fn only_an_operator_moves_a_row_in_doubt_from_a_removed_provider() {
             .await;
         assert_eq!(decided.code, Some(0), "{decided:?}");
         let sent = |row: &Row| row.phase == Sent;
-        let row = world.row_when("is sent", "sms", "k", sent).await;
+        let row = world.row_when("sent", "sms", "k", sent).await;
         assert_eq!((row.sends, row.possible_duplicates), (2, 1));
         worker.stop().await;
     }

@@ -1,4 +1,4 @@
-//! A fault of our own in the middle of sending: a task that panics with a message in its hands.
+//! Panics in the send path and in the resolver.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -25,104 +25,103 @@ use crate::harness::{Channel, Gives, PATIENCE, World, wait_until};
 const NUMBER: &str = "15550001234";
 const TEXT: &str = "code 918273";
 const KEY: &str = "KEYMARK";
-/// A text over which it panics before there is a request.
-const UNSPEAKABLE: &str = "code 918273, unspeakable";
-/// Where the process that panics finds its configuration.
+/// A text that causes a panic before the request is built.
+const POISON_TEXT: &str = "code 918273, unspeakable";
+/// The environment variable that holds the child process's configuration path.
 const CONFIG: &str = "NUNCIO_IT_PANICKING_CONFIG";
 
-/// Panics over every answer, in words that hold the whole message.
-struct Clumsy {
-    right: Arc<dyn Adapter>,
+/// Panics on every response, with the recipient and text in the panic message.
+struct PanicsOnResponse {
+    inner: Arc<dyn Adapter>,
     message: Mutex<String>,
 }
 
-impl Adapter for Clumsy {
+impl Adapter for PanicsOnResponse {
     fn capability(&self) -> Capability {
-        self.right.capability()
+        self.inner.capability()
     }
 
     fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {
         let text = message.content.text.as_deref().unwrap_or_default();
-        assert_ne!(text, UNSPEAKABLE, "{}", message.to);
-        *self.message.lock().expect("not held in a panic") = format!("{}: {text}", message.to);
-        self.right.request(message)
+        assert_ne!(text, POISON_TEXT, "{}", message.to);
+        *self.message.lock().expect("not poisoned") = format!("{}: {text}", message.to);
+        self.inner.request(message)
     }
 
     fn outcome(&self, _: &Response) -> Outcome {
-        let message = self.message.lock().expect("not held in a panic").clone();
-        // The standard library's own words: "byte index ... of `+15550001234: code 918273`".
+        let message = self.message.lock().expect("not poisoned").clone();
+        // The standard library's panic message quotes the string: "byte index ... of `+15550001234: code 918273`".
         panic!("{}", &message[message.len() + 1..]);
     }
 
-    fn look_up(&self, question: &LookupQuery<'_>, answers: &[Response]) -> LookupStep {
-        self.right.look_up(question, answers)
+    fn look_up(&self, query: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
+        self.inner.look_up(query, responses)
     }
 }
 
-/// Says what the provider promises when the process starts, and then cannot even do that: a fault that is about no
-/// message.
+/// Reports its capability once, at startup, and panics on every later call, independently of any message.
 #[derive(Default)]
-struct Dumb(AtomicBool);
+struct PanicsAfterStartup(AtomicBool);
 
-impl Adapter for Dumb {
+impl Adapter for PanicsAfterStartup {
     fn capability(&self) -> Capability {
-        assert!(!self.0.swap(true, Ordering::Relaxed), "no idea");
+        assert!(!self.0.swap(true, Ordering::Relaxed), "injected panic");
         Capability::NONE
     }
 
     fn request(&self, _: &Message<'_>) -> Result<Request, RenderError> {
-        panic!("no idea")
+        panic!("injected panic")
     }
 
     fn outcome(&self, _: &Response) -> Outcome {
-        panic!("no idea")
+        panic!("injected panic")
     }
 
     fn look_up(&self, _: &LookupQuery<'_>, _: &[Response]) -> LookupStep {
-        panic!("no idea")
+        panic!("injected panic")
     }
 }
 
-/// A whole worker with that adapter, in the process that the test below starts.
+/// Runs a worker with [`PanicsOnResponse`].
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by the test below, in a process of its own"]
-async fn a_worker_that_panics_over_every_answer() {
-    let config = with_adapter(|right| {
-        Arc::new(Clumsy {
-            right,
+#[ignore = "run in a child process by another test"]
+async fn a_worker_that_panics_on_every_response() {
+    let config = with_adapter(|inner| {
+        Arc::new(PanicsOnResponse {
+            inner,
             message: Mutex::default(),
         })
     });
     telemetry::start(config.log.format);
-    let left = app::run(config, &[Role::Worker], stop_on_signal()).await;
-    assert_eq!(left.expect("it ran"), app::ShutdownReport::default());
+    let report = app::run(config, &[Role::Worker], stop_on_signal()).await;
+    assert_eq!(report.expect("it ran"), app::ShutdownReport::default());
 }
 
-/// A resolver whose passes panic.
+/// Runs a resolver with [`PanicsAfterStartup`].
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by the test below, in a process of its own"]
+#[ignore = "run in a child process by another test"]
 async fn a_resolver_that_panics() {
-    let config = with_adapter(|_| Arc::<Dumb>::default());
+    let config = with_adapter(|_| Arc::<PanicsAfterStartup>::default());
     telemetry::start(config.log.format);
-    let left = app::run(config, &[Role::Resolver], stop_on_signal()).await;
-    assert!(left.expect("it ran").panicked);
+    let report = app::run(config, &[Role::Resolver], stop_on_signal()).await;
+    assert!(report.expect("it ran").panicked);
 }
 
-/// The configuration that the test below has written, with another adapter.
-fn with_adapter(instead: impl Fn(Arc<dyn Adapter>) -> Arc<dyn Adapter>) -> Config {
-    let file = PathBuf::from(std::env::var_os(CONFIG).expect("set by the test below"));
+/// Loads the parent test's configuration and wraps every adapter.
+fn with_adapter(wrap: impl Fn(Arc<dyn Adapter>) -> Arc<dyn Adapter>) -> Config {
+    let file = PathBuf::from(std::env::var_os(CONFIG).expect("set by the parent test"));
     let mut config = config::load(&file, &|_| None).unwrap_or_else(|errors| panic!("{errors}"));
     let channels = config.channels.iter_mut().flat_map(|channel| {
-        let channel = Arc::get_mut(channel).expect("nobody else has it yet");
+        let channel = Arc::get_mut(channel).expect("not shared yet");
         &mut channel.providers
     });
     for provider in channels.chain(&mut config.providers) {
-        provider.adapter = instead(provider.adapter.clone());
+        provider.adapter = wrap(provider.adapter.clone());
     }
     config
 }
 
-/// Starts one of those, with its output in a file.
+/// Runs an ignored test in a child process, with its output in `log`.
 fn start(name: &str, config: &Path, log: &Path) -> Child {
     let output = std::fs::File::create(log).expect("a file");
     let name = format!("worker::panics::{name}");
@@ -140,7 +139,7 @@ fn start(name: &str, config: &Path, log: &Path) -> Child {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_whose_resolver_panics_stops_and_says_so() {
+async fn a_resolver_panic_is_logged_and_stops_the_process() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::LookUp);
     let config = world.config().channel(channel);
@@ -156,12 +155,12 @@ async fn a_process_whose_resolver_panics_stops_and_says_so() {
     let log = file.with_extension("resolver");
     let mut resolver = start("a_resolver_that_panics", &file, &log);
     let ended = tokio::time::timeout(PATIENCE, resolver.wait()).await;
-    let said = std::fs::read_to_string(&log).expect("a log");
-    let ended = ended.unwrap_or_else(|_| panic!("it goes on as if nothing was:\n{said}"));
-    assert!(ended.expect("a child").success(), "{said}");
-    assert!(said.contains("has panicked: stopping"), "{said}");
+    let output = std::fs::read_to_string(&log).expect("a log");
+    let ended = ended.unwrap_or_else(|_| panic!("the resolver is still running:\n{output}"));
+    assert!(ended.expect("a child").success(), "{output}");
+    assert!(output.contains("has panicked: stopping"), "{output}");
 
-    // A whole one finds everything as it was.
+    // A healthy process then settles the row.
     world.sandbox.release().await;
     world.let_pass(Duration::from_secs(900)).await;
     let worker = world.start(&config).await;
@@ -172,18 +171,18 @@ async fn a_process_whose_resolver_panics_stops_and_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_panic_over_an_answer_leaves_doubt_and_a_working_worker_and_says_where_but_not_what() {
+async fn a_send_panic_leaves_doubt_spares_the_worker_and_logs_no_content() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::LookUp).concurrency(2);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let file = world.file(&config);
     let log = file.with_extension("panics");
-    let mut worker = start("a_worker_that_panics_over_every_answer", &file, &log);
-    let unspeakable =
-        json!({ "key": format!("{KEY} 0"), "to": format!("+{NUMBER}"), "text": UNSPEAKABLE });
-    publisher.json("sms", &unspeakable).await;
-    // More than it has tasks that send.
+    let mut worker = start("a_worker_that_panics_on_every_response", &file, &log);
+    let poison =
+        json!({ "key": format!("{KEY} 0"), "to": format!("+{NUMBER}"), "text": POISON_TEXT });
+    publisher.json("sms", &poison).await;
+    // More messages than the channel's concurrency.
     for n in 1..=5 {
         let key = format!("{KEY} {n}");
         let message = json!({ "key": key, "to": format!("+{NUMBER}"), "text": TEXT });
@@ -191,43 +190,43 @@ async fn a_panic_over_an_answer_leaves_doubt_and_a_working_worker_and_says_where
     }
     wait_until("all five are in doubt", async || {
         let rows = world.rows().await;
-        let doubted = |row: &&crate::harness::Row| row.doubt_cause.is_some();
-        (rows.iter().filter(doubted).count() == 5).then_some(())
+        let in_doubt = |row: &&crate::harness::Row| row.doubt_cause.is_some();
+        (rows.iter().filter(in_doubt).count() == 5).then_some(())
     })
     .await;
     let id = worker
         .id()
         .and_then(|id| Pid::from_raw(id.try_into().ok()?));
-    kill_process(id.expect("it runs"), Signal::TERM).expect("it is ours to signal");
+    kill_process(id.expect("it runs"), Signal::TERM).expect("the signal is sent");
     let ended = tokio::time::timeout(PATIENCE, worker.wait()).await;
-    let said = std::fs::read_to_string(&log).expect("a log");
+    let output = std::fs::read_to_string(&log).expect("a log");
     assert!(
         ended.expect("it ends").expect("a child").success(),
-        "{said}"
+        "{output}"
     );
 
-    let panics = said.lines().filter(|line| line.contains("panicked at"));
-    assert_eq!(panics.count(), 6, "{said}");
+    let panics = output.lines().filter(|line| line.contains("panicked at"));
+    assert_eq!(panics.count(), 6, "{output}");
     let quarantined = world.quarantine().await;
     let reasons: Vec<&str> = quarantined.iter().map(|one| &*one.reason).collect();
-    assert_eq!(reasons, ["fault_of_nuncio"], "the others went on");
-    assert!(said.contains("panic.rs:"), "no place: {said}");
+    assert_eq!(reasons, ["fault_of_nuncio"], "only the poison message");
+    assert!(output.contains("panic.rs:"), "no panic location: {output}");
     let lines = sqlx::query_scalar("select coalesce(last_text, '') from notification");
-    let mut told: Vec<String> = lines.fetch_all(&world.database.pool).await.expect("read");
+    let mut texts: Vec<String> = lines.fetch_all(&world.database.pool).await.expect("read");
     assert!(
-        told.iter().all(|text| text.contains("panicked")),
-        "{told:?}"
+        texts.iter().all(|text| text.contains("panicked")),
+        "{texts:?}"
     );
-    told.push(said);
-    for mark in [NUMBER, TEXT, KEY] {
-        let found = told
+    texts.push(output);
+    for sensitive in [NUMBER, TEXT, KEY] {
+        let found = texts
             .iter()
             .flat_map(|text| text.lines())
-            .find(|line| line.contains(mark));
-        assert_eq!(found, None, "{mark}");
+            .find(|line| line.contains(sensitive));
+        assert_eq!(found, None, "{sensitive}");
     }
 
-    // The provider had all of them: its log says so.
+    // The provider's log proves that all five were sent.
     world.let_pass(Duration::from_secs(60)).await;
     let ended = world.reconcile(&config, &[]).await;
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);

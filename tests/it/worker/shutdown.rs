@@ -14,9 +14,9 @@ const MESSAGES: usize = 60;
 const CONCURRENCY: usize = 8;
 
 #[tokio::test]
-async fn a_stop_in_mid_send_loses_nothing_and_sends_nothing_twice() {
+async fn shutdown_during_sends_loses_nothing_and_sends_nothing_twice() {
     let world = World::new().await;
-    // Neither key nor log: any doubt that the stop leaves would show, as parked or as sent twice.
+    // Without deduplication or a log, any doubt left by the shutdown would show as a parked row or a duplicate.
     let config = world
         .config()
         .channel(Channel::new("once", AtMostOnce, Gives::Nothing).concurrency(CONCURRENCY))
@@ -47,7 +47,7 @@ async fn a_stop_in_mid_send_loses_nothing_and_sends_nothing_twice() {
         ended.stderr
     );
 
-    // What was in flight is recorded, nothing is in doubt, and the rest is in the queue again.
+    // Requests in flight are recorded, nothing is in doubt, and the rest is back in the queue.
     let rows = world.rows().await;
     let in_doubt: Vec<_> = rows
         .iter()
@@ -69,7 +69,7 @@ async fn a_stop_in_mid_send_loses_nothing_and_sends_nothing_twice() {
         2 * MESSAGES,
         "rows and messages in the queues"
     );
-    assert!(left > 0, "the stop came too late to show anything");
+    assert!(left > 0, "the backlog was drained before the shutdown");
 
     let worker = world.start(&config).await;
     let rows = world.rest(2 * MESSAGES).await;
@@ -84,7 +84,7 @@ async fn a_stop_in_mid_send_loses_nothing_and_sends_nothing_twice() {
 }
 
 #[tokio::test]
-async fn every_ordinary_signal_to_stop_lets_a_worker_finish() {
+async fn every_termination_signal_shuts_a_worker_down_gracefully() {
     let world = World::new().await;
     let channel = Channel::new("once", AtMostOnce, Gives::Nothing).concurrency(CONCURRENCY);
     let config = world.config().channel(channel);
@@ -98,16 +98,16 @@ async fn every_ordinary_signal_to_stop_lets_a_worker_finish() {
         publisher
             .send_all(more.map(|n| ("once".into(), format!("order-{n}"))))
             .await;
-        // Whatever signals the tests themselves were started to ignore.
-        let usual = ["env", "--default-signal"];
-        let mut worker = world.start_by(&usual, &config).await;
+        // The test process may have inherited ignored signals.
+        let default_signals = ["env", "--default-signal"];
+        let mut worker = world.start_by(&default_signals, &config).await;
         wait_until("every slot has a request in flight", async || {
             (world.sandbox.summary().await["holding"] == CONCURRENCY).then_some(())
         })
         .await;
         worker.terminate_by(signal);
         worker.says("waiting for messages in flight").await;
-        // Sent along by shells and service managers: it asks for nothing more.
+        // Shells and service managers send an extra SIGHUP, which must not force the shutdown.
         worker.signal(Signal::HUP);
         world.sandbox.release().await;
         let ended = worker.ended().await;
@@ -141,16 +141,16 @@ async fn a_worker_started_with_nohup_ignores_sighup() {
 #[tokio::test]
 async fn an_unresponsive_ledger_cannot_delay_shutdown_beyond_the_grace() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::before_url(&world.database.url).await;
     let channel = Channel::new("once", AtMostOnce, Gives::Nothing).times("10s", "60s");
     let config = world.config().channel(channel).grace("11s");
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    let proxied = config.clone().database_through(ledger_proxy.address);
     world.sandbox.script([("*", vec![Fault::Hang])]).await;
     let mut worker = world.start_as(&proxied, "worker").await;
     world.publisher(&config).await.send("once", "order-1").await;
     let reference = World::reference("once", "order-1");
     world.sandbox.sent(reference, 1).await;
-    to_the_ledger.flow(Flow::Hold);
+    ledger_proxy.flow(Flow::Hold);
     worker.terminate();
     let ended = worker.ended().await;
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
@@ -160,8 +160,8 @@ async fn an_unresponsive_ledger_cannot_delay_shutdown_beyond_the_grace() {
         ended.stderr
     );
 
-    // Left in doubt, and not sent on a guess.
-    to_the_ledger.cut();
+    // The row stays in doubt and is not resent.
+    ledger_proxy.cut();
     world.let_pass(Duration::from_secs(60)).await;
     let worker = world.start(&config).await;
     world.rest(1).await;
@@ -171,13 +171,13 @@ async fn an_unresponsive_ledger_cannot_delay_shutdown_beyond_the_grace() {
 }
 
 #[tokio::test]
-async fn a_process_that_still_waits_for_the_ledger_stops_as_any_other() {
+async fn a_process_waiting_for_the_database_shuts_down_cleanly() {
     let world = World::new().await;
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
-    to_the_ledger.flow(Flow::Refuse);
+    let ledger_proxy = Proxy::before_url(&world.database.url).await;
+    ledger_proxy.flow(Flow::Refuse);
     let channel = Channel::new("once", AtMostOnce, Gives::Nothing);
     let config = world.config().channel(channel);
-    let mut worker = world.spawn(&config.database_through(to_the_ledger.address), &[]);
+    let mut worker = world.spawn(&config.database_through(ledger_proxy.address), &[]);
     worker.says("waiting for the database").await;
     worker.terminate();
     let ended = worker.ended().await;
@@ -190,7 +190,7 @@ async fn a_process_that_still_waits_for_the_ledger_stops_as_any_other() {
 }
 
 #[tokio::test]
-async fn a_grace_shorter_than_a_request_may_take_is_refused_at_the_start() {
+async fn a_shutdown_grace_within_the_request_timeout_is_rejected_at_startup() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).times("20s", "60s");
     let config = world.config().channel(channel).grace("20s");

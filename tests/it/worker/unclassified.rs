@@ -1,4 +1,4 @@
-//! Answers that no rule of the configuration fits.
+//! Responses that match no configured rule.
 
 use nuncio::domain::phase::Phase::{Failed, Parked, Queued, Sending, Sent};
 use nuncio::domain::policy::Policy::AtLeastOnce;
@@ -6,7 +6,7 @@ use nuncio::domain::policy::Policy::AtLeastOnce;
 use crate::harness::{Channel, Config, Gives, Row, World, recipient};
 use crate::providers::fake::{Book, Fake, Fault, Reply, Seen};
 
-/// A gateway that accepts everything, and names each part of a text.
+/// A gateway that returns one ID for each part of a text, and refuses landlines.
 fn two_parts(book: &mut Book, seen: &Seen) -> Reply {
     let to = seen.json()["to"].as_str().unwrap_or_default().to_owned();
     if to == recipient("landline") {
@@ -16,28 +16,28 @@ fn two_parts(book: &mut Book, seen: &Seen) -> Reply {
     Reply::text(200, &format!("OK: {},{}", book.taken.len(), 9248))
 }
 
-/// That gateway as the configuration describes it, with rules of its own.
+/// A channel at that gateway, with these response rules.
 fn config(world: &World, gateway: &Fake, rules: &str) -> Config {
-    described(world, gateway, "", rules)
+    config_with(world, gateway, "", rules)
 }
 
-fn described(world: &World, gateway: &Fake, promises: &str, rules: &str) -> Config {
+fn config_with(world: &World, gateway: &Fake, capabilities: &str, rules: &str) -> Config {
     let mut channel = Channel::new("sms", AtLeastOnce, Gives::Nothing);
     let url = &gateway.url;
     channel.service = Some(format!(
-        "kind = \"http\"\nrequest_timeout = \"3s\"\n{promises}\n\
+        "kind = \"http\"\nrequest_timeout = \"3s\"\n{capabilities}\n\
          [providers.sms.send]\nurl = \"{url}send\"\nheaders = {{ Key = \"{{{{ send_key }}}}\" }}\n\
          json = {{ to = \"{{{{ to }}}}\", text = \"{{{{ text }}}}\" }}\n{rules}"
     ));
     world.config().channel(channel)
 }
 
-const FOR_ONE_PART: &str = "[[providers.sms.send.answers]]
+const SINGLE_PART_RULE: &str = "[[providers.sms.send.answers]]
 text = '^OK: (?P<id>\\d+)$'
 means = \"accepted\"
 ";
 
-const MENDED: &str = "[[providers.sms.send.answers]]
+const COMPLETE_RULES: &str = "[[providers.sms.send.answers]]
 text = '^OK: (?P<id>\\d+)(,\\d+)*$'
 means = \"accepted\"
 [[providers.sms.send.answers]]
@@ -46,10 +46,10 @@ means = \"refused\"
 ";
 
 #[tokio::test]
-async fn what_no_rule_fits_goes_out_once_and_is_settled_by_the_rule_that_was_missing() {
+async fn an_unclassified_response_parks_the_message_until_a_new_rule_settles_it() {
     let world = World::new().await;
     let gateway = Fake::serve(two_parts).await;
-    let wrong = config(&world, &gateway, FOR_ONE_PART);
+    let wrong = config(&world, &gateway, SINGLE_PART_RULE);
     let mut worker = world.start(&wrong).await;
     let publisher = world.publisher(&wrong).await;
     for key in ["order-1", "order-2", "landline"] {
@@ -60,45 +60,45 @@ async fn what_no_rule_fits_goes_out_once_and_is_settled_by_the_rule_that_was_mis
         assert_eq!(row.doubt_cause.as_deref(), Some("unintelligible"));
     }
     assert_eq!(gateway.book().taken.len(), 2);
-    // Said once, and counted each time.
+    // Logged once, but counted each time.
     assert_eq!(world.said("no rule matches the response \"OK: 1,9248\""), 1);
     assert_eq!(world.said("no rule matches"), 1);
-    let counted = worker.metrics().await;
+    let metrics = worker.metrics().await;
     assert_eq!(
-        counted.sum("nuncio_unread_answers_total", "provider=\"sms\""),
+        metrics.sum("nuncio_unread_answers_total", "provider=\"sms\""),
         3.0
     );
     worker.stop().await;
-    let told = world
+    let output = world
         .nuncio(&wrong, &["explain", "order-1", "--channel", "sms"])
         .await;
     assert!(
-        told.stdout.contains("HTTP 200\n  OK: 1,9248\n"),
+        output.stdout.contains("HTTP 200\n  OK: 1,9248\n"),
         "{}",
-        told.stdout
+        output.stdout
     );
 
-    let mended = config(&world, &gateway, MENDED);
-    let worker = world.start(&mended).await;
-    let rests = |row: &Row| row.phase.is_final();
+    let fixed = config(&world, &gateway, COMPLETE_RULES);
+    let worker = world.start(&fixed).await;
+    let is_final = |row: &Row| row.phase.is_final();
     for (key, id) in [("order-1", "1"), ("order-2", "2")] {
-        let row = world.row_when("settled", "sms", key, rests).await;
+        let row = world.row_when("settled", "sms", key, is_final).await;
         assert_eq!((row.phase, row.sends), (Sent, 1));
         assert_eq!(row.provider_id.as_deref(), Some(id));
     }
-    let refused = world.row_when("settled", "sms", "landline", rests).await;
+    let refused = world.row_when("settled", "sms", "landline", is_final).await;
     assert_eq!((refused.phase, refused.sends), (Failed, 1));
-    let explained = crate::ledger::open(&world, 1)
+    let details = crate::ledger::open(&world, 1)
         .rows_by_id(vec![refused.id])
         .await
         .unwrap();
-    assert_eq!(explained[0].reason.as_deref(), Some("refused"));
-    assert_eq!(explained[0].error_code.as_deref(), Some("http_200"));
+    assert_eq!(details[0].reason.as_deref(), Some("refused"));
+    assert_eq!(details[0].error_code.as_deref(), Some("http_200"));
     assert_eq!(gateway.book().taken.len(), 2);
     worker.stop().await;
 }
 
-/// A gateway that knows its keys, is busy at first, and then takes it.
+/// A gateway that is busy for the first request with each idempotency key, and accepts the second.
 fn busy_at_first(book: &mut Book, seen: &Seen) -> Reply {
     let request = seen.json();
     if book.busy.insert(seen.header("key").to_owned()) {
@@ -110,11 +110,11 @@ fn busy_at_first(book: &mut Book, seen: &Seen) -> Reply {
 }
 
 #[tokio::test]
-async fn a_refusal_from_before_a_repeat_settles_nothing_and_the_repeats_acceptance_does() {
+async fn a_replays_acceptance_settles_the_row_but_an_earlier_refusal_does_not() {
     let world = World::new().await;
     let gateway = Fake::serve(busy_at_first).await;
     let dedupes = "dedupe = { kind = \"replay\", window = \"24h\" }";
-    let wrong = described(&world, &gateway, dedupes, FOR_ONE_PART);
+    let wrong = config_with(&world, &gateway, dedupes, SINGLE_PART_RULE);
     let worker = world.start(&wrong).await;
     world.publisher(&wrong).await.send("sms", "order-1").await;
     let parked = |row: &Row| row.phase == Parked;
@@ -124,18 +124,18 @@ async fn a_refusal_from_before_a_repeat_settles_nothing_and_the_repeats_acceptan
     assert_eq!(world.said("content of order-1"), 0);
 
     let refusals = "[[providers.sms.send.answers]]\ntext = '^ERR 12'\nmeans = \"refused\"\n";
-    let half = described(
+    let partly_fixed = config_with(
         &world,
         &gateway,
         dedupes,
-        &format!("{FOR_ONE_PART}{refusals}"),
+        &format!("{SINGLE_PART_RULE}{refusals}"),
     );
-    let pass = world.reconcile(&half, &[]).await;
+    let pass = world.reconcile(&partly_fixed, &[]).await;
     assert_eq!(pass.code, Some(0), "{}", pass.stderr);
     assert_eq!(world.row("sms", "order-1").await.phase, Parked);
 
-    let mended = described(&world, &gateway, dedupes, MENDED);
-    let pass = world.reconcile(&mended, &[]).await;
+    let fixed = config_with(&world, &gateway, dedupes, COMPLETE_RULES);
+    let pass = world.reconcile(&fixed, &[]).await;
     assert_eq!(pass.code, Some(0), "{}", pass.stderr);
     let row = world.row("sms", "order-1").await;
     assert_eq!((row.phase, row.provider_id.as_deref()), (Sent, Some("1")));
@@ -143,10 +143,10 @@ async fn a_refusal_from_before_a_repeat_settles_nothing_and_the_repeats_acceptan
 }
 
 #[tokio::test]
-async fn a_kept_refusal_waits_while_a_resolver_may_be_repeating_the_request() {
+async fn a_stored_refusal_is_not_applied_while_a_replay_may_be_in_flight() {
     let world = World::new().await;
     let gateway = Fake::serve(two_parts).await;
-    let wrong = config(&world, &gateway, FOR_ONE_PART);
+    let wrong = config(&world, &gateway, SINGLE_PART_RULE);
     let worker = world.start(&wrong).await;
     world.publisher(&wrong).await.send("sms", "landline").await;
     let parked = |row: &Row| row.phase == Parked;
@@ -156,15 +156,15 @@ async fn a_kept_refusal_waits_while_a_resolver_may_be_repeating_the_request() {
         let done = sqlx::query(change).execute(&world.database.pool).await;
         done.expect("the ledger can be written");
     };
-    let mended = config(&world, &gateway, MENDED);
+    let fixed = config(&world, &gateway, COMPLETE_RULES);
     change("update entry set phase = 'sending', parked_at = null, due_at = now() + interval '1 h'")
         .await;
-    let pass = world.reconcile(&mended, &[]).await;
+    let pass = world.reconcile(&fixed, &[]).await;
     assert_eq!(pass.code, Some(0), "{}", pass.stderr);
     assert_eq!(world.row("sms", "landline").await.phase, Sending);
 
     change("update entry set phase = 'parked', parked_at = now(), due_at = null").await;
-    let pass = world.reconcile(&mended, &[]).await;
+    let pass = world.reconcile(&fixed, &[]).await;
     assert_eq!(pass.code, Some(0), "{}", pass.stderr);
     assert_eq!(world.row("sms", "landline").await.phase, Failed);
 }
@@ -174,7 +174,7 @@ async fn a_stored_account_fault_of_a_replay_ends_doubt_only_if_the_original_got_
     let world = World::new().await;
     let gateway = Fake::serve(two_parts).await;
     let dedupes = "dedupe = { kind = \"replay\", window = \"24h\" }";
-    let wrong = described(&world, &gateway, dedupes, FOR_ONE_PART);
+    let wrong = config_with(&world, &gateway, dedupes, SINGLE_PART_RULE);
     let worker = world.start(&wrong).await;
     let publisher = world.publisher(&wrong).await;
     let no_credit = || Fault::Refuse(Reply::text(200, "ERR 12: no credit"));
@@ -188,8 +188,13 @@ async fn a_stored_account_fault_of_a_replay_ends_doubt_only_if_the_original_got_
     worker.stop().await;
 
     let rule = "[[providers.sms.send.answers]]\ntext = '^ERR 12'\nmeans = \"account\"\n";
-    let mended = described(&world, &gateway, dedupes, &format!("{FOR_ONE_PART}{rule}"));
-    let pass = world.reconcile(&mended, &[]).await;
+    let fixed = config_with(
+        &world,
+        &gateway,
+        dedupes,
+        &format!("{SINGLE_PART_RULE}{rule}"),
+    );
+    let pass = world.reconcile(&fixed, &[]).await;
     assert_eq!(pass.code, Some(0), "{}", pass.stderr);
     assert_eq!(world.row("sms", "accepted").await.phase, Parked);
     assert_eq!(world.row("sms", "refused").await.phase, Queued);

@@ -1,4 +1,4 @@
-//! Notifications for which a changed configuration can build no request.
+//! Notifications whose request cannot be rendered after a configuration change.
 
 use nuncio::domain::phase::Phase::{Queued, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -8,7 +8,7 @@ use crate::harness::{Channel, Gives, World, body};
 const KEY: &str = "order-1";
 
 #[tokio::test]
-async fn what_has_no_form_any_more_says_so_once_and_is_on_the_list_until_it_has() {
+async fn an_unrenderable_message_is_reported_once_and_listed_until_the_template_is_fixed() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Replay)
         .line("retry = { first = \"100ms\", longest = \"100ms\" }");
@@ -29,19 +29,19 @@ async fn what_has_no_form_any_more_says_so_once_and_is_on_the_list_until_it_has(
     let changed = channel.field("priority", "p{{ metadata.priority }}");
     let changed = world.config().channel(changed);
     let worker = world.start(&changed).await;
-    let many = "three tries more";
-    let tried = world.row_when(many, "sms", KEY, |row| row.attempt > 3);
+    let description = "retried three times";
+    let tried = world.row_when(description, "sms", KEY, |row| row.attempt > 3);
     let tried = tried.await.attempt;
     worker.stop().await;
     let lines = world.history("sms", KEY).await;
     assert_eq!(lines.len(), 1, "{lines:#?}");
-    let story = world.nuncio(&changed, &["explain", KEY]).await.stdout;
-    let said = story
+    let explained = world.nuncio(&changed, &["explain", KEY]).await.stdout;
+    let entry = explained
         .lines()
         .find(|line| line.contains("no request can be built"));
-    let said = said.unwrap_or_else(|| panic!("{story}"));
-    assert!(said.contains("attempt 1 "), "{story}");
-    assert!(said.contains(" times, last at "), "{tried}: {story}");
+    let entry = entry.unwrap_or_else(|| panic!("{explained}"));
+    assert!(entry.contains("attempt 1 "), "{explained}");
+    assert!(entry.contains(" times, last at "), "{tried}: {explained}");
     for command in [&["list"][..], &["list", "--stuck"]] {
         let list = world.nuncio(&changed, command).await.stdout;
         assert!(

@@ -1,4 +1,4 @@
-//! When failed look-ups hand a row to the policy, and when they do not.
+//! When failed lookups leave a row to the policy, and when they do not.
 
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ fn config(world: &World, resolve_within: &str) -> Config {
 }
 
 #[tokio::test]
-async fn single_runs_end_at_a_failing_log_and_share_its_clock() {
+async fn single_runs_stop_at_a_failing_log_and_accumulate_its_downtime() {
     let world = World::new().await;
     let config = config(&world, "1h");
     fail_log(&world.sandbox, json!({ "fail": "500" })).await;
@@ -50,7 +50,7 @@ async fn a_log_that_only_throttles_leaves_the_rows_to_the_policy() {
 }
 
 #[tokio::test]
-async fn an_earlier_outage_counts_neither_against_a_new_backlog_nor_against_a_recovered_log() {
+async fn an_earlier_outage_does_not_count_against_a_new_backlog_or_recovered_log() {
     for (last_failure, failures) in [("1 day", 1), ("1 second", 0)] {
         let world = World::new().await;
         seed_sent(&world, "sms", 20).await;
@@ -69,7 +69,7 @@ async fn an_earlier_outage_counts_neither_against_a_new_backlog_nor_against_a_re
 }
 
 #[tokio::test]
-async fn a_row_whose_look_up_always_fails_ends_while_the_log_serves_others() {
+async fn a_row_whose_lookup_always_fails_is_parked_without_affecting_others() {
     let world = World::new().await;
     let unreadable = seed(&world, "sms", 3000).await[0].to_string();
     execute(

@@ -47,7 +47,7 @@ async fn two_thousand_rows_in_doubt_are_settled_by_two_requests() {
 }
 
 #[tokio::test]
-async fn absence_from_a_listing_causes_no_resend_and_no_resolver_lists_again() {
+async fn absence_from_a_listing_causes_neither_a_resend_nor_another_listing() {
     let world = World::new().await;
     // Every lookup fails, so the empty listing is all the evidence there is.
     let mut channel = channel();
@@ -69,7 +69,7 @@ async fn absence_from_a_listing_causes_no_resend_and_no_resolver_lists_again() {
 }
 
 #[tokio::test]
-async fn a_paid_or_expensive_listing_is_not_made_and_an_underestimated_one_is_abandoned() {
+async fn paid_or_expensive_listings_are_skipped_and_underestimated_ones_abandoned() {
     for (more, page_size, foreign, pages) in [
         ("paid = true", 1000, 0, 0),
         ("", 2, 0, 0),

@@ -110,7 +110,7 @@ async fn one_run_proves_an_old_backlog_sent_through_a_throttling_log() {
 }
 
 #[tokio::test]
-async fn resends_keep_to_the_budget_and_all_go_out_after_two_reads_each() {
+async fn resends_stay_within_max_resends_and_follow_two_lookups_each() {
     let world = World::new().await;
     let mut config =
         world
@@ -205,7 +205,7 @@ async fn a_hanging_log_delays_neither_another_provider_nor_its_own_replays() {
         .channel(logged(quick));
     seed(&world, "slow", 300).await;
     let mut worker = world.start(&config).await;
-    wait_until("a look-up hangs", async || {
+    wait_until("a lookup hangs", async || {
         (lookups(&slow).await > 0).then_some(())
     })
     .await;

@@ -1,4 +1,4 @@
-//! The order in which a backlog is worked off.
+//! The order in which a backlog is resolved.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `--file`.
+//! `nuncio reconcile --full --file`: comparison with a provider's export.
 
 use nuncio::domain::phase::Phase::{Parked, Sent};
 use nuncio::domain::receipt::Delivery;
@@ -30,7 +30,7 @@ async fn an_export_is_compared_like_a_listing() {
     };
     let lines = [
         "Sid,To,Body,Status,SentDate,NumSegments,Price,PriceUnit\n".to_owned(),
-        // Two events of one message, and a repeat.
+        // Two events of one message, and a duplicate line.
         line(&id, "fine", "delivered"),
         line(&id, "fine", "sent"),
         line(&id, "fine", "sent"),

@@ -108,7 +108,7 @@ async fn every_kind_of_finding_is_reported_and_nothing_is_sent() {
 }
 
 #[tokio::test]
-async fn a_counted_resend_is_an_extra_copy_but_no_discrepancy_also_behind_pgbouncer() {
+async fn a_counted_resend_is_no_discrepancy_even_behind_pgbouncer() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing);
     let direct = world.config().channel(channel).pool(1);

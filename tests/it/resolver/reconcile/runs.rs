@@ -31,7 +31,7 @@ async fn a_listing_survives_throttling_and_server_errors() {
 }
 
 #[tokio::test]
-async fn a_killed_run_resumes_at_its_page_and_forget_reaches_its_records() {
+async fn a_killed_run_resumes_at_its_page_and_forget_erases_its_records() {
     let world = World::new().await;
     let mut channel = sms();
     channel.page_size = 5;
@@ -83,7 +83,7 @@ async fn a_log_of_many_pages_is_counted_exactly() {
 }
 
 #[tokio::test]
-async fn continuous_runs_bring_delivery_states_without_receipts() {
+async fn continuous_runs_record_delivery_states_without_receipts() {
     let world = World::new().await;
     let mut channel = sms();
     channel.more_of_provider = "reconcile_every = \"200ms\"".into();
@@ -107,7 +107,7 @@ async fn continuous_runs_bring_delivery_states_without_receipts() {
 }
 
 #[tokio::test]
-async fn one_process_at_a_time_runs_and_a_preempted_one_is_fenced() {
+async fn runs_are_exclusive_and_a_preempted_run_is_fenced() {
     use std::time::Duration;
 
     use nuncio::domain::reconciliation::Reconciliation;

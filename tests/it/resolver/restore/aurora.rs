@@ -3,13 +3,13 @@
 use super::{config, execute};
 use crate::harness::World;
 
-const IMITATE: &str = "
+const IMITATE_AURORA: &str = "
     create function public.pg_current_wal_lsn() returns pg_lsn language plpgsql as
         $$ begin raise 'wal_level must be set to logical' using errcode = '55000'; end $$;
     do $$ begin execute format('alter database %I set search_path = public, pg_catalog', current_database()); end $$";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_or_moved_ledger_works_without_wal_positions_and_check_names_the_limit() {
+async fn a_ledger_works_without_wal_positions_and_check_warns_about_it() {
     for is_new in [true, false] {
         let world = World::new().await;
         let config = config(&world);
@@ -32,7 +32,7 @@ async fn a_new_or_moved_ledger_works_without_wal_positions_and_check_names_the_l
         if is_new {
             execute(&world, "drop schema public cascade; create schema public").await;
         }
-        execute(&world, IMITATE).await;
+        execute(&world, IMITATE_AURORA).await;
         assert!(warns().await);
         let worker = world.start(&config).await;
         world.publisher(&config).await.send("amo", "one").await;

@@ -10,7 +10,7 @@ use crate::harness::wording::lines_with;
 use crate::harness::{Row, World};
 use crate::ops::audit::audit_entries;
 
-/// Whoever has the backup of a moment ago; and a worker that goes on with it, as after a snapshot of the disk.
+/// As after restoring a disk snapshot, which leaves no trace in the ledger.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_can_preview_and_declare_a_gap_that_the_ledger_cannot_detect() {
     let world = World::new().await;
@@ -20,28 +20,28 @@ async fn an_operator_can_preview_and_declare_a_gap_that_the_ledger_cannot_detect
     let mut later = dated("amo", "later");
     later["send_at"] = json!(chrono::Utc::now() + chrono::TimeDelta::hours(1));
     publisher.json("amo", &later).await;
-    let waits = |row: &Row| row.phase == Queued;
-    world.row_when("waits", "amo", "later", waits).await;
+    let is_queued = |row: &Row| row.phase == Queued;
+    world.row_when("waiting", "amo", "later", is_queued).await;
     worker.stop().await;
 
-    let told = world.nuncio(&config, &["restored"]).await;
-    assert_eq!(told.code, Some(0), "{told:?}");
-    insta::assert_snapshot!(told.stdout, @"Nothing is missing, as far as the ledger shows. After restoring a disk snapshot, give --since.");
+    let output = world.nuncio(&config, &["restored"]).await;
+    assert_eq!(output.code, Some(0), "{output:?}");
+    insta::assert_snapshot!(output.stdout, @"Nothing is missing, as far as the ledger shows. After restoring a disk snapshot, give --since.");
 
     execute(&world, "update entry set due_at = now()").await;
     let before = world.snapshot().await;
     let dry = ["restored", "--since", "5m", "--dry-run"];
-    let told = world.nuncio(&config, &dry).await;
-    assert_eq!(told.code, Some(0), "{told:?}");
+    let output = world.nuncio(&config, &dry).await;
+    assert_eq!(output.code, Some(0), "{output:?}");
     for part in ["(5 min)", "nuncio suppress add"] {
-        assert!(told.stdout.contains(part), "{part:?}: {}", told.stdout);
+        assert!(output.stdout.contains(part), "{part:?}: {}", output.stdout);
     }
-    insta::assert_snapshot!(lines_with(&told.stdout, "1 notification"), @"Would mark 1 notification as in doubt.");
-    let mut lines = told.stdout.lines();
+    insta::assert_snapshot!(lines_with(&output.stdout, "1 notification"), @"Would mark 1 notification as in doubt.");
+    let mut lines = output.stdout.lines();
     assert!(
         lines.any(|line| line.split_whitespace().eq(["amo", "1"])),
         "{}",
-        told.stdout
+        output.stdout
     );
     let unconfirmed = world.nuncio(&config, &["restored", "--since", "5m"]).await;
     assert_eq!(unconfirmed.code, Some(64), "{unconfirmed:?}");
@@ -56,8 +56,8 @@ async fn an_operator_can_preview_and_declare_a_gap_that_the_ledger_cannot_detect
     assert_eq!(done.code, Some(0), "{done:?}");
     let done: Value = serde_json::from_str(&done.stdout).expect("JSON");
     assert_eq!(done["in_doubt"], json!({ "amo": 1 }));
-    let told = world.nuncio(&config, &["restored"]).await;
-    insta::assert_snapshot!(lines_with(&told.stdout, "1 notification"), @"It was detected at TIME, SPAN ago. Marked as in doubt: 1 notification.");
+    let output = world.nuncio(&config, &["restored"]).await;
+    insta::assert_snapshot!(lines_with(&output.stdout, "1 notification"), @"It was detected at TIME, SPAN ago. Marked as in doubt: 1 notification.");
     let entries = audit_entries(&world.database.url).await;
     assert_eq!(entries, [json!(["gap_declare", "ann", 1])]);
 
@@ -78,11 +78,11 @@ async fn rows_due_after_the_last_worker_stopped_are_not_in_doubt() {
         let mut later = dated(channel, "later");
         later["send_at"] = json!(chrono::Utc::now() + chrono::TimeDelta::hours(1));
         publisher.json(channel, &later).await;
-        let waits = |row: &Row| row.phase == Queued;
-        world.row_when("waits", channel, "later", waits).await;
+        let is_queued = |row: &Row| row.phase == Queued;
+        world.row_when("waiting", channel, "later", is_queued).await;
     }
     worker.stop().await;
-    // An upgrade of the server by a dump, say.
+    // For example, a server upgrade by dump and restore.
     let backup = world.database.dump().await;
     world.database.restore(&backup).await;
     execute(&world, "update entry set due_at = now()").await;
@@ -92,11 +92,11 @@ async fn rows_due_after_the_last_worker_stopped_are_not_in_doubt() {
     )
     .await;
     let until = Duration::from_secs(300).as_secs().to_string() + "s";
-    let said = ["restored", "--until", &until, "--yes"];
-    let said = world.nuncio(&config, &said).await;
-    assert_eq!(said.code, Some(0), "{said:?}");
-    insta::assert_snapshot!(lines_with(&said.stdout, "restored from"), @"The ledger has a gap from TIME to TIME (SPAN): it was restored from a backup.");
-    insta::assert_snapshot!(lines_with(&said.stdout, "0 notifications"), @"Marked 0 notifications as in doubt. `nuncio run` will resolve them.");
+    let declare = ["restored", "--until", &until, "--yes"];
+    let output = world.nuncio(&config, &declare).await;
+    assert_eq!(output.code, Some(0), "{output:?}");
+    insta::assert_snapshot!(lines_with(&output.stdout, "restored from"), @"The ledger has a gap from TIME to TIME (SPAN): it was restored from a backup.");
+    insta::assert_snapshot!(lines_with(&output.stdout, "0 notifications"), @"Marked 0 notifications as in doubt. `nuncio run` will resolve them.");
 
     let worker = world.start(&config).await;
     for row in world.rest(CHANNELS.len()).await {

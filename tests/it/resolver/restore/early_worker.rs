@@ -1,12 +1,12 @@
-//! A worker that started before somebody restored the backup, and so made a ledger of its own.
+//! A worker that started before the backup was restored, and so created an empty ledger.
 
 use nuncio::domain::phase::Phase::{Sent, Suppressed};
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use super::{dated, execute, noticed, sends};
+use super::{dated, execute, sends, wait_for_gap};
 use crate::harness::{Backup, Channel, Config, Gives, Row, World, recipient, wait_until};
 
-const NOTHING_ELSE: [&str; 3] = ["--data-only", "--single-transaction", "--exit-on-error"];
+const DATA_ONLY: [&str; 3] = ["--data-only", "--single-transaction", "--exit-on-error"];
 
 fn config(world: &World) -> Config {
     world
@@ -14,7 +14,7 @@ fn config(world: &World) -> Config {
         .channel(Channel::new("sms", AtMostOnce, Gives::Nothing))
 }
 
-/// A ledger with a past: the recipient of `stop` has opted out, and `known` was sent.
+/// A backup in which the recipient of `stop` has opted out, and `known` was sent.
 async fn backup() -> Backup {
     let world = World::new().await;
     let config = config(&world);
@@ -33,14 +33,14 @@ async fn backup() -> Backup {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_finds_its_place_beside_what_it_has_made() {
+async fn a_backup_can_be_restored_into_a_newly_migrated_ledger() {
     let backup = backup().await;
     let world = World::new().await;
     let config = config(&world);
     let mut worker = world.start(&config).await;
-    let restored = world.database.restore_with(&backup, &NOTHING_ELSE).await;
+    let restored = world.database.restore_with(&backup, &DATA_ONLY).await;
     assert!(restored.status.success(), "{restored:?}");
-    noticed(&world).await;
+    wait_for_gap(&world).await;
     worker.ready().await;
     let publisher = world.publisher(&config).await;
     for key in ["stop", "known", "new"] {
@@ -53,12 +53,12 @@ async fn a_backup_finds_its_place_beside_what_it_has_made() {
         assert_eq!(sends, u64::from(row.key == "new"), "{row:?}");
     }
     worker.stop().await;
-    // The next start finds its migrations in order, although each is there twice.
+    // The next start succeeds although every migration is recorded twice.
     world.start(&config).await.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_that_does_not_fit_its_key_stops_everything_until_the_key_is_restored() {
+async fn a_mismatched_suppression_key_stops_sending_until_the_key_is_restored() {
     let backup = backup().await;
     let world = World::new().await;
     let config = config(&world);
@@ -68,7 +68,7 @@ async fn a_list_that_does_not_fit_its_key_stops_everything_until_the_key_is_rest
     publisher.json("sms", &dated("sms", "early")).await;
     world.rest(1).await;
     let restored = world.database.restore_with(&backup, &["--data-only"]).await;
-    assert!(!restored.status.success(), "the key has its place already");
+    assert!(!restored.status.success(), "the ledger already has a key");
     worker.says("does not match its key").await;
     wait_until("it is not ready", async || {
         (worker.readiness().await.status == 503).then_some(())
@@ -76,8 +76,8 @@ async fn a_list_that_does_not_fit_its_key_stops_everything_until_the_key_is_rest
     .await;
     publisher.json("sms", &dated("sms", "stop")).await;
     publisher.json("sms", &dated("sms", "new")).await;
-    let mut started_now = world.spawn(&config, &[]);
-    started_now.says("does not match its key").await;
+    let mut newcomer = world.spawn(&config, &[]);
+    newcomer.says("does not match its key").await;
 
     execute(&world, "truncate suppression_key").await;
     let only_the_key = [
@@ -89,13 +89,15 @@ async fn a_list_that_does_not_fit_its_key_stops_everything_until_the_key_is_rest
     let restored = world.database.restore_with(&backup, &only_the_key).await;
     assert!(restored.status.success(), "{restored:?}");
     worker.ready().await;
-    started_now.ready().await;
-    let rests = |row: &Row| row.phase == Suppressed;
-    world.row_when("suppressed", "sms", "stop", rests).await;
+    newcomer.ready().await;
+    let suppressed = |row: &Row| row.phase == Suppressed;
+    world
+        .row_when("suppressed", "sms", "stop", suppressed)
+        .await;
     let sent = |row: &Row| row.phase == Sent;
     world.row_when("sent", "sms", "new", sent).await;
     assert_eq!(sends(&world, "sms", "stop").await, 0);
-    for worker in [worker, started_now] {
+    for worker in [worker, newcomer] {
         worker.stop().await;
     }
 }

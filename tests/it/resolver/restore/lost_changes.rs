@@ -8,20 +8,20 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::{Fault, Settings};
 use serde_json::json;
 
-use super::{dated, its_time_comes, schedule};
+use super::{dated, make_due, schedule};
 use crate::harness::{Backup, Channel, Config, Gives, Http, Sandbox, World, recipient, wait_until};
 
-/// Over all send keys.
+/// Messages sent, under any send key.
 async fn copies(sandbox: &Sandbox) -> u64 {
     sandbox.counts().await.values().sum()
 }
 
-/// Restores, lets every time come, and expects the one notification of the backup to be parked.
+/// Restores the backup, makes its only notification due, and expects it to be parked.
 async fn expect_parked(world: &World, config: &Config, backup: &Backup) {
     world.database.restore(backup).await;
     let worker = world.start(config).await;
-    its_time_comes(world).await;
-    let row = wait_until("it is decided", async || {
+    make_due(world).await;
+    let row = wait_until("the row is parked or final", async || {
         world.let_pass(Duration::from_secs(5)).await;
         world
             .rows()
@@ -35,7 +35,7 @@ async fn expect_parked(world: &World, config: &Config, backup: &Backup) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_in_flight_is_not_repeated_because_it_may_have_failed_over() {
+async fn a_restored_claim_is_not_replayed_because_it_may_have_failed_over() {
     let world = World::new().await;
     let second = Sandbox::serve(Settings::default()).await;
     let channel =
@@ -65,7 +65,7 @@ async fn a_notification_sent_with_another_sender_is_not_sent_again() {
     let worker = world.start(&before).await;
     schedule(&world, &before, "sms", ["one"]).await;
     worker.stop().await;
-    its_time_comes(&world).await;
+    make_due(&world).await;
     let backup = world.database.dump().await;
     let worker = world.start(&after).await;
     assert_eq!(world.rest(1).await[0].generation, 2);
@@ -75,7 +75,7 @@ async fn a_notification_sent_with_another_sender_is_not_sent_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_notification_rescheduled_and_sent_in_the_gap_is_not_sent_at_its_old_time() {
+async fn a_message_rescheduled_and_sent_in_the_gap_is_not_sent_again() {
     let world = World::new().await;
     let config = world
         .config()
@@ -86,7 +86,7 @@ async fn a_notification_rescheduled_and_sent_in_the_gap_is_not_sent_at_its_old_t
     let mut original = dated("sms", "one");
     original["send_at"] = json!(Utc::now() + TimeDelta::hours(1));
     publisher.json("sms", &original).await;
-    world.row_when("waits", "sms", "one", |_| true).await;
+    world.row_when("waiting", "sms", "one", |_| true).await;
     let with_row = world.database.dump().await;
     let mut moved = dated("sms", "one");
     moved["send_at"] = json!(Utc::now());
@@ -99,7 +99,7 @@ async fn a_notification_rescheduled_and_sent_in_the_gap_is_not_sent_at_its_old_t
     world.database.restore(&without_row).await;
     let _worker = world.start(&config).await;
     publisher.json("sms", &original).await;
-    world.row_when("waits", "sms", "one", |_| true).await;
+    world.row_when("waiting", "sms", "one", |_| true).await;
     publisher.json("sms", &moved).await;
     assert_eq!(world.rest(1).await[0].phase, Parked);
     assert_eq!(copies(&world.sandbox).await, 1);
@@ -121,7 +121,7 @@ async fn latest_does_not_send_a_state_that_a_lost_one_may_have_superseded() {
     });
     old["send_at"] = json!(Utc::now() + TimeDelta::hours(1));
     publisher.json("sms", &old).await;
-    world.row_when("waits", "sms", "old", |_| true).await;
+    world.row_when("waiting", "sms", "old", |_| true).await;
     let backup = world.database.dump().await;
     publisher.json("sms", &new).await;
     world.sandbox.sent(World::reference("sms", "new"), 1).await;
@@ -131,7 +131,7 @@ async fn latest_does_not_send_a_state_that_a_lost_one_may_have_superseded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancellation_after_a_restore_stops_the_notification_without_calling_it_unsent() {
+async fn a_cancellation_after_a_restore_ends_as_unconfirmed() {
     let world = World::new().await;
     let mut config = world
         .config()

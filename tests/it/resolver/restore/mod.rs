@@ -1,4 +1,4 @@
-//! A ledger that went back in time.
+//! Detection of a restored ledger, and recovery from the gap.
 
 mod aurora;
 mod command;
@@ -16,7 +16,7 @@ use sqlx::AssertSqlSafe;
 
 use crate::harness::{Channel, Config, Gives, Row, Worker, World, body, wait_until};
 
-/// On each kind of channel: nothing to be learnt, a log, and repeats.
+/// One channel for each source of evidence: none, a log, and replays.
 const CHANNELS: [&str; 4] = ["amo", "amo-log", "alo-log", "alo-replay"];
 
 fn config(world: &World) -> Config {
@@ -28,7 +28,7 @@ fn config(world: &World) -> Config {
         .channel(Channel::new("alo-replay", AtLeastOnce, Gives::Replay))
 }
 
-/// A message that says when it happened, as it is published the first time and again.
+/// A message with `occurred_at`, which stays the same when it is published again.
 fn dated(channel: &str, key: &str) -> Value {
     let mut message = body(channel, key);
     message["occurred_at"] = json!(Utc::now());
@@ -56,13 +56,13 @@ async fn schedule(
     }
     for key in &keys {
         world
-            .row_when("waits", channel, key.as_ref(), |row| row.phase == Queued)
+            .row_when("waiting", channel, key.as_ref(), |row| row.phase == Queued)
             .await;
     }
 }
 
-/// What was scheduled is due: to the ledger the same as waiting.
-async fn its_time_comes(world: &World) {
+/// Makes all scheduled rows due, as if their time had come.
+async fn make_due(world: &World) {
     execute(
         world,
         "update entry set due_at = now(), send_at = now() where phase = 'queued'",
@@ -70,9 +70,9 @@ async fn its_time_comes(world: &World) {
     .await;
 }
 
-/// Waits until a gap is on record, and all that may have been sent in it is in doubt.
-async fn noticed(world: &World) {
-    wait_until("the restore is noticed", async || {
+/// Waits until a gap is recorded and all possibly sent rows are marked as in doubt.
+async fn wait_for_gap(world: &World) {
+    wait_until("the restore is detected", async || {
         let gaps: i64 = sqlx::query_scalar("select count(*) from gap where done")
             .fetch_one(&world.database.pool)
             .await
@@ -89,7 +89,7 @@ async fn sends(world: &World, channel: &str, key: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_came_due_since_the_backup_is_looked_for_and_not_sent_again() {
+async fn rows_that_came_due_since_the_backup_are_resolved_and_not_resent() {
     let world = World::new().await;
     let config = config(&world);
     let worker = world.start(&config).await;
@@ -98,16 +98,16 @@ async fn what_came_due_since_the_backup_is_looked_for_and_not_sent_again() {
         let mut later = dated(channel, "later");
         later["send_at"] = json!(Utc::now() + chrono::TimeDelta::hours(1));
         publisher.json(channel, &later).await;
-        let waits = |row: &Row| row.phase == Queued;
-        world.row_when("waits", channel, "later", waits).await;
+        let is_queued = |row: &Row| row.phase == Queued;
+        world.row_when("waiting", channel, "later", is_queued).await;
     }
     let backup = world.database.dump().await;
-    its_time_comes(&world).await;
+    make_due(&world).await;
     world.rest(CHANNELS.len()).await;
     worker.stop().await;
 
     world.database.restore(&backup).await;
-    its_time_comes(&world).await;
+    make_due(&world).await;
     let worker = world.start(&config).await;
     for row in world.rest(CHANNELS.len()).await {
         let parked = row.channel == "amo";
@@ -122,7 +122,7 @@ async fn what_came_due_since_the_backup_is_looked_for_and_not_sent_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_published_again_after_a_restore_is_sent_once_and_what_is_new_at_once() {
+async fn after_a_restore_republished_messages_are_resolved_and_new_ones_sent_directly() {
     let world = World::new().await;
     let config = config(&world);
     let worker = world.start(&config).await;
@@ -146,15 +146,15 @@ async fn what_is_published_again_after_a_restore_is_sent_once_and_what_is_new_at
         let parked = (channel, key) == ("amo", "lost");
         assert_eq!(row.phase, if parked { Parked } else { Sent }, "{row:?}");
         assert_eq!(sends(&world, channel, key).await, 1, "{row:?}");
-        let at_once = row.settled_by.as_deref() == Some("answer") && row.attempt == 1;
-        assert_eq!(at_once, key == "new", "{row:?}");
+        let is_sent_directly = row.settled_by.as_deref() == Some("answer") && row.attempt == 1;
+        assert_eq!(is_sent_directly, key == "new", "{row:?}");
     }
     worker.stop().await;
     world.audit(&config).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn workers_that_run_while_the_ledger_is_restored_notice_it_and_send_nothing_twice() {
+async fn running_workers_detect_a_restore_and_send_nothing_twice() {
     let world = World::new().await;
     let config = config(&world);
     let [one, mut other] = [world.start(&config).await, world.start(&config).await];
@@ -163,12 +163,12 @@ async fn workers_that_run_while_the_ledger_is_restored_notice_it_and_send_nothin
         let mut later = dated(channel, "later");
         later["send_at"] = json!(Utc::now() + chrono::TimeDelta::hours(1));
         publisher.json(channel, &later).await;
-        let waits = |row: &Row| row.phase == Queued;
-        world.row_when("waits", channel, "later", waits).await;
+        let is_queued = |row: &Row| row.phase == Queued;
+        world.row_when("waiting", channel, "later", is_queued).await;
     }
-    // So that what comes back is due at once, before anybody has noticed.
+    // The restored rows must be due immediately, before any worker has detected the restore.
     [&one, &other].into_iter().for_each(Worker::stand_still);
-    its_time_comes(&world).await;
+    make_due(&world).await;
     let backup = world.database.dump().await;
     [&one, &other].into_iter().for_each(Worker::go_on);
     let messages = CHANNELS.map(|channel| (channel, dated(channel, "lost")));
@@ -179,7 +179,7 @@ async fn workers_that_run_while_the_ledger_is_restored_notice_it_and_send_nothin
 
     world.database.restore(&backup).await;
     let latest_end = Utc::now() + nuncio::domain::gap::HEARTBEAT_SLACK;
-    noticed(&world).await;
+    wait_for_gap(&world).await;
     // The worker that notices second extends the gap, so an earlier message would not count as new.
     wait_until("the gap cannot grow any more", async || {
         (Utc::now() > latest_end).then_some(())
@@ -203,7 +203,7 @@ async fn workers_that_run_while_the_ledger_is_restored_notice_it_and_send_nothin
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_whose_tables_are_gone_is_not_ready_and_sends_nothing_until_they_are_back() {
+async fn a_worker_is_unready_and_sends_nothing_while_its_tables_are_missing() {
     let world = World::new().await;
     let config = config(&world);
     let mut worker = world.start(&config).await;
@@ -218,8 +218,8 @@ async fn a_worker_whose_tables_are_gone_is_not_ready_and_sends_nothing_until_the
     worker.says("claim failed, retrying").await;
     assert_eq!(sends(&world, "amo", "meanwhile").await, 0);
 
-    let into_nothing = ["--exit-on-error"];
-    let restored = world.database.restore_with(&backup, &into_nothing).await;
+    let flags = ["--exit-on-error"];
+    let restored = world.database.restore_with(&backup, &flags).await;
     assert!(restored.status.success(), "{restored:?}");
     worker.ready().await;
     world

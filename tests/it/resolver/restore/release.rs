@@ -8,7 +8,7 @@ use nuncio::domain::settle::{Attempt, settle};
 use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
-use super::{config, dated, execute, its_time_comes, schedule, sends};
+use super::{config, dated, execute, make_due, schedule, sends};
 use crate::harness::wording::transcript;
 use crate::harness::{Channel, Config, Gives, Worker, World, recipient, wait_until};
 use crate::ops::audit::audit_entries;
@@ -32,7 +32,7 @@ async fn expect_gauge(worker: &mut Worker, gaps: f64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_lost_releases_only_what_was_neither_claimed_nor_in_doubt() {
+async fn nothing_lost_releases_only_rows_that_were_neither_claimed_nor_in_doubt() {
     let world = World::new().await;
     let config = config(&world);
     let faults = [
@@ -68,7 +68,7 @@ async fn nothing_lost_releases_only_what_was_neither_claimed_nor_in_doubt() {
         before.doubt_cause
     );
 
-    its_time_comes(&world).await;
+    make_due(&world).await;
     let mut worker = world.start(&config).await;
     assert!(world.rest(5).await.iter().all(|row| row.phase == Parked));
     expect_gauge(&mut worker, 1.0).await;
@@ -108,7 +108,7 @@ async fn a_row_is_released_only_when_every_gap_that_affected_it_is() {
     )
     .await;
     restored(&world, &config, &GAP).await;
-    // As the replay of an older worker does.
+    // Simulate a replay by an older worker.
     execute(
         &world,
         "update entry set last_request_at = now() where key = 'requested'",
@@ -150,7 +150,7 @@ async fn a_released_strict_stream_is_sent_in_full() {
     world
         .row_when("parked", "sms", "1", |row| row.phase == Parked)
         .await;
-    world.row_when("waits", "sms", "3", |_| true).await;
+    world.row_when("waiting", "sms", "3", |_| true).await;
     assert_eq!(
         restored(&world, &config, &["--nothing-lost"]).await,
         json!({ "sms": 3 })
@@ -232,7 +232,7 @@ async fn a_waiting_reschedule_moves_a_row_that_came_due_in_a_gap() {
     message["send_at"] = json!(chrono::Utc::now() + chrono::TimeDelta::hours(2));
     message["reschedule"] = json!(true);
     world.publisher(&config).await.json("amo", &message).await;
-    its_time_comes(&world).await;
+    make_due(&world).await;
     restored(&world, &config, &GAP).await;
     let _worker = world.start(&config).await;
     world

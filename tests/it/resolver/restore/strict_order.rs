@@ -1,4 +1,4 @@
-//! Streams that are sent one after the other, in a ledger that went back in time.
+//! Strictly ordered streams in a restored ledger.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use crate::harness::{Channel, Gives, Row, World, recipient, wait_until};
 const KEYS: [&str; 5] = ["first", "second", "third", "fourth", "fifth"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_that_waited_in_line_are_sent_once_and_in_their_order() {
+async fn a_restored_strict_stream_is_sent_once_and_in_order() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtLeastOnce, Gives::LookUp)
         .line("ordering = \"strict\"")
         .line("gap_timeout = \"2400h\"");
     let config = world.config().channel(channel);
-    // The backup is made while the first is being sent, and the workers die over the third.
+    // The backup is taken during the first request, and the worker is killed during the third.
     let slow = ["first", "third"].map(|key| (recipient(key), vec![Fault::Hang]));
     world.sandbox.script(slow).await;
     let mut worker = world.start(&config).await;
@@ -30,8 +30,8 @@ async fn all_that_waited_in_line_are_sent_once_and_in_their_order() {
         message["seq"] = json!(seq);
         publisher.json("sms", &message).await;
     }
-    let waits = |row: &Row| row.phase == Queued;
-    world.row_when("waits", "sms", "fifth", waits).await;
+    let is_queued = |row: &Row| row.phase == Queued;
+    world.row_when("waiting", "sms", "fifth", is_queued).await;
     world
         .sandbox
         .sent(World::reference("sms", "first"), 1)
@@ -48,7 +48,7 @@ async fn all_that_waited_in_line_are_sent_once_and_in_their_order() {
     world.database.restore(&backup).await;
     let worker = world.start(&config).await;
     wait_until("all are sent", async || {
-        // What is not in the log proves nothing before its settle time.
+        // Absence from the log proves nothing before the settle time.
         world.let_pass(Duration::from_secs(30)).await;
         let rows = world.rows().await;
         let sent = rows.iter().filter(|row| row.phase == Sent);
@@ -58,7 +58,7 @@ async fn all_that_waited_in_line_are_sent_once_and_in_their_order() {
     let mut arrived = Vec::new();
     for key in KEYS {
         assert_eq!(sends(&world, "sms", key).await, 1, "{key}");
-        // An empty log proves nothing about a gap, so the two that were never sent are counted.
+        // Absence from the log proves nothing about a gap, so the two unsent messages count as possible duplicates.
         let counted = world.row("sms", key).await.possible_duplicates;
         assert_eq!(counted, i32::from(KEYS[3..].contains(&key)), "{key}");
         let requests = world

@@ -3,7 +3,7 @@
 use nuncio::domain::phase::Phase::{self, Parked, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use super::{its_time_comes, noticed, schedule, sends};
+use super::{make_due, schedule, sends, wait_for_gap};
 use crate::harness::{Channel, Config, Gives, Server, Worker, World, wait_until};
 
 const BACKLOG: usize = 50;
@@ -36,7 +36,7 @@ impl Pair {
         let worker = world.start(&config).await;
         schedule(&world, &config, "amo", (0..BACKLOG).map(|n| n.to_string())).await;
         let standby = primary.standby().await;
-        heartbeats(&world).await;
+        wait_for_heartbeats(&world).await;
         standby.catch_up(&primary).await;
         Self {
             worker,
@@ -52,7 +52,7 @@ impl Pair {
         self.primary.stop("fast").await;
         self.standby.promote().await;
         (self.route_to)(&self.standby);
-        heartbeats(&self.world).await;
+        wait_for_heartbeats(&self.world).await;
     }
 
     /// The standby has the worker's last heartbeat, but not the end of the primary.
@@ -63,11 +63,11 @@ impl Pair {
         self.primary.stop(mode).await;
         (self.route_to)(&self.standby);
         self.worker.go_on();
-        heartbeats(&self.world).await;
+        wait_for_heartbeats(&self.world).await;
     }
 
     async fn expect_backlog(&self, phase: Phase, copies: u64) {
-        its_time_comes(&self.world).await;
+        make_due(&self.world).await;
         for row in self.world.rest(BACKLOG).await {
             assert_eq!(
                 (row.phase, sends(&self.world, "amo", &row.key).await),
@@ -79,9 +79,9 @@ impl Pair {
 }
 
 /// Waits for two more heartbeats, so that a worker has received the result of the first.
-async fn heartbeats(world: &World) {
+async fn wait_for_heartbeats(world: &World) {
     let mut seen = std::collections::HashSet::<String>::new();
-    wait_until("workers leave heartbeats", async || {
+    wait_until("workers write heartbeats", async || {
         let at =
             sqlx::query_scalar("select at::text from heartbeat").fetch_one(&world.database.pool);
         seen.insert(at.await.ok()?);
@@ -97,14 +97,14 @@ async fn clean_switchovers_park_nothing_and_need_no_setting() {
     let _second = pair.world.start(&pair.config).await;
     let next = pair.standby.standby().await;
     pair.primary = std::mem::replace(&mut pair.standby, next);
-    heartbeats(&pair.world).await;
+    wait_for_heartbeats(&pair.world).await;
     pair.standby.catch_up(&pair.primary).await;
     pair.switch_over().await;
     pair.expect_backlog(Sent, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standby_that_missed_the_shutdown_has_a_gap_although_it_has_the_last_heartbeat() {
+async fn a_standby_with_the_last_heartbeat_but_no_clean_shutdown_has_a_gap() {
     let pair = Pair::start(false).await;
     pair.fail_over("fast").await;
     pair.expect_backlog(Parked, 0).await;
@@ -122,10 +122,10 @@ async fn synchronous_replication_does_not_apply_when_the_last_heartbeat_is_lost(
     let pair = Pair::start(true).await;
     pair.standby.promote().await;
     pair.expect_backlog(Sent, 1).await;
-    heartbeats(&pair.world).await;
+    wait_for_heartbeats(&pair.world).await;
     pair.primary.stop("fast").await;
     (pair.route_to)(&pair.standby);
-    noticed(&pair.world).await;
+    wait_for_gap(&pair.world).await;
     pair.expect_backlog(Parked, 1).await;
 }
 
@@ -141,7 +141,7 @@ async fn synchronous_replication_does_not_apply_without_a_surviving_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_from_an_older_timeline_is_noticed_even_if_a_new_worker_reaches_it_first() {
+async fn an_older_timeline_is_detected_even_if_a_new_worker_connects_first() {
     for has_newcomer in [false, true] {
         let pair = Pair::start(false).await;
         let snapshot = pair.primary.snapshot().await;
@@ -152,10 +152,10 @@ async fn a_snapshot_from_an_older_timeline_is_noticed_even_if_a_new_worker_reach
         (pair.route_to)(&snapshot);
         if has_newcomer {
             let _newcomer = pair.world.start(&pair.config).await;
-            heartbeats(&pair.world).await;
+            wait_for_heartbeats(&pair.world).await;
         }
         pair.worker.go_on();
-        noticed(&pair.world).await;
+        wait_for_gap(&pair.world).await;
         pair.expect_backlog(Parked, 1).await;
     }
 }

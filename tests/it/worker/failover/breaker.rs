@@ -1,4 +1,4 @@
-//! What is wrong with a provider is found out by one worker, and known to all.
+//! The circuit breaker: one worker detects a provider's failure, and all workers react.
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
@@ -6,7 +6,7 @@ use nuncio::simulation::sandbox::{Fault, FaultPlan};
 
 use crate::harness::{Channel, Gives, Row, Worker, World, body, wait_until};
 
-/// Every request meets this fault, until the next plan.
+/// A plan that applies this fault to every request.
 pub(super) fn always(fault: Fault) -> FaultPlan {
     FaultPlan {
         rates: [(fault, 1.0)].into(),
@@ -18,13 +18,16 @@ pub(super) fn keys(channel: &str, count: usize) -> impl Iterator<Item = (String,
     (0..count).map(move |n| (channel.to_owned(), format!("{channel} {n}")))
 }
 
-/// Waits until a worker knows that a provider is closed.
-pub(super) async fn knows(worker: &mut Worker, cause: &str) {
+/// Waits until the worker reports a provider as unavailable for this cause.
+pub(super) async fn wait_for_breaker(worker: &mut Worker, cause: &str) {
     let cause = format!("cause=\"{cause}\"");
-    wait_until("the worker knows of the closed provider", async || {
-        let metrics = worker.metrics().await;
-        (metrics.sum("nuncio_provider_closed", &cause) == 1.0).then_some(())
-    })
+    wait_until(
+        "the worker reports the provider as unavailable",
+        async || {
+            let metrics = worker.metrics().await;
+            (metrics.sum("nuncio_provider_closed", &cause) == 1.0).then_some(())
+        },
+    )
     .await;
 }
 
@@ -33,8 +36,8 @@ async fn requests(world: &World) -> u64 {
     summary["requests"].as_u64().expect("a count")
 }
 
-/// As if some worker had closed the provider a moment ago, for an hour.
-pub(super) async fn close(world: &World, provider: &str) {
+/// Simulates another worker tripping the breaker for an hour.
+pub(super) async fn make_unavailable(world: &World, provider: &str) {
     sqlx::query(
         "insert into closed_provider (provider, cause, detail, opens_at, times)
          values ($1, 'account_refused', 'HTTP 401', now() + interval '1 hour', 1)",
@@ -42,27 +45,27 @@ pub(super) async fn close(world: &World, provider: &str) {
     .bind(provider)
     .execute(&world.database.pool)
     .await
-    .expect("the ledger takes it");
+    .expect("the statement succeeds");
 }
 
-/// As if another worker had found out that all is well.
-pub(super) async fn open(world: &World) {
+/// Simulates a successful probe by another worker.
+pub(super) async fn make_available(world: &World) {
     sqlx::query("delete from closed_provider")
         .execute(&world.database.pool)
         .await
-        .expect("the ledger takes it");
+        .expect("the statement succeeds");
 }
 
-/// As if the pauses had ended by now.
+/// Ends every pause, so that a probe is due.
 async fn end_pauses(world: &World) {
     sqlx::query("update closed_provider set opens_at = now()")
         .execute(&world.database.pool)
         .await
-        .expect("the ledger takes it");
+        .expect("the statement succeeds");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fifty_messages_behind_a_refused_account_are_all_sent_once_when_it_heals() {
+async fn messages_held_by_an_account_refusal_are_sent_once_after_recovery() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     let config = world.config().channel(channel.max_sends(1).concurrency(4));
@@ -78,26 +81,30 @@ async fn fifty_messages_behind_a_refused_account_are_all_sent_once_when_it_heals
     let mut second = world.start(&config).await;
     publisher.send_all(keys("sms", 50)).await;
     for worker in [&mut first, &mut second] {
-        knows(worker, "account_refused").await;
+        wait_for_breaker(worker, "account_refused").await;
         worker
             .says("all its providers are unavailable channel=sms")
             .await;
-        assert_eq!(worker.readiness().await.status, 200, "a pause is no fault");
+        assert_eq!(
+            worker.readiness().await.status,
+            200,
+            "a paused worker is still ready"
+        );
     }
     let refused = requests(&world).await;
-    assert!(refused < 25, "{refused} of 50 messages had to find out");
+    assert!(refused < 25, "{refused} of 50 messages were attempted");
     world.sandbox.plan(FaultPlan::default()).await;
 
     for row in world.rest(50).await {
-        let told = (row.phase, row.sends, row.generation);
-        assert_eq!(told, (Phase::Sent, 1, 1), "{row:#?}");
+        let state = (row.phase, row.sends, row.generation);
+        assert_eq!(state, (Phase::Sent, 1, 1), "{row:#?}");
     }
     let summary = world.sandbox.summary().await;
     assert_eq!(
         (&summary["sent"], &summary["redirects_followed"]),
         (&50.into(), &0.into())
     );
-    wait_until("both go on", async || {
+    wait_until("both workers resume", async || {
         let paused = first.metrics().await.sum("nuncio_channel_paused", "")
             + second.metrics().await.sum("nuncio_channel_paused", "");
         (paused == 0.0).then_some(())
@@ -109,23 +116,26 @@ async fn fifty_messages_behind_a_refused_account_are_all_sent_once_when_it_heals
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_starts_behind_a_closed_provider_asks_nothing_and_leaves_the_backlog() {
+async fn a_worker_started_during_an_outage_makes_no_request_and_claims_nothing() {
     let world = World::new().await;
     let config = world
         .config()
         .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
     let publisher = world.publisher(&config).await;
     publisher.send_all(keys("sms", 20)).await;
-    close(&world, "sms").await;
+    make_unavailable(&world, "sms").await;
     let mut worker = world.start(&config).await;
     worker
         .says("all its providers are unavailable channel=sms")
         .await;
     assert_eq!(requests(&world).await, 0);
-    assert!(world.rows().await.is_empty(), "the backlog is the broker's");
+    assert!(
+        world.rows().await.is_empty(),
+        "the backlog stays in the broker"
+    );
     let ready = worker.readiness().await.json();
     assert_eq!(ready["paused"], serde_json::json!(["sms"]), "{ready}");
-    open(&world).await;
+    make_available(&world).await;
     world.rest(20).await;
     assert_eq!(requests(&world).await, 20);
     worker.stop().await;
@@ -133,7 +143,7 @@ async fn a_worker_that_starts_behind_a_closed_provider_asks_nothing_and_leaves_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_row_of_failures_one_probe_of_one_worker_opens_the_provider_for_both() {
+async fn after_consecutive_failures_a_single_probe_restores_the_provider_for_all_workers() {
     let world = World::new().await;
     let config = world
         .config()
@@ -144,20 +154,20 @@ async fn after_a_row_of_failures_one_probe_of_one_worker_opens_the_provider_for_
     let mut second = world.start(&config).await;
     publisher.send_all(keys("sms", 60)).await;
     for worker in [&mut first, &mut second] {
-        knows(worker, "failing").await;
+        wait_for_breaker(worker, "failing").await;
         worker.says("channel paused").await;
     }
-    // From here on a request is not answered until the test says so.
+    // From now on, requests hang until the test releases them.
     world.sandbox.plan(always(Fault::HangBefore)).await;
     end_pauses(&world).await;
     let holding = async || world.sandbox.summary().await["holding"].as_u64();
-    wait_until("the probe is on its way", async || {
+    wait_until("the probe is in flight", async || {
         (holding().await == Some(1)).then_some(())
     })
     .await;
-    // Both have seen that the pause is over, and that somebody has the probe.
+    // Give both workers time to see that the pause is over and that the probe is taken.
     let began = chrono::Utc::now();
-    wait_until("both have looked", async || {
+    wait_until("both workers have polled", async || {
         (chrono::Utc::now() - began > chrono::TimeDelta::seconds(3)).then_some(())
     })
     .await;
@@ -172,7 +182,7 @@ async fn after_a_row_of_failures_one_probe_of_one_worker_opens_the_provider_for_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retry_after_holds_every_worker_and_ends_by_itself() {
+async fn retry_after_pauses_every_worker_until_it_expires() {
     let world = World::new().await;
     let config = world
         .config()
@@ -188,13 +198,13 @@ async fn a_retry_after_holds_every_worker_and_ends_by_itself() {
     let mut second = world.start(&config).await;
     publisher.send("sms", "throttled").await;
     for worker in [&mut first, &mut second] {
-        knows(worker, "throttled").await;
+        wait_for_breaker(worker, "throttled").await;
     }
     let opens_at: chrono::DateTime<chrono::Utc> =
         sqlx::query_scalar("select opens_at from closed_provider")
             .fetch_one(&world.database.pool)
             .await
-            .expect("it is closed");
+            .expect("the provider is unavailable");
     publisher.send_all(keys("sms", 20)).await;
     world.rest(21).await;
     for (_, key) in keys("sms", 20) {
@@ -211,18 +221,18 @@ async fn a_retry_after_holds_every_worker_and_ends_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_broker_had_sent_when_a_long_pause_began_is_kept_in_the_ledger() {
+async fn prefetched_messages_are_stored_in_the_ledger_during_a_long_pause() {
     let world = World::new().await;
     let config = world
         .config()
         .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
-    close(&world, "sms").await;
-    knows(&mut worker, "account_refused").await;
-    // More than the broker hands out at once.
+    make_unavailable(&world, "sms").await;
+    wait_for_breaker(&mut worker, "account_refused").await;
+    // More than the prefetch limit.
     publisher.send_all(keys("sms", 150)).await;
-    let held = wait_until("the reader leaves the queue alone", async || {
+    let held = wait_until("the worker unsubscribes", async || {
         let rows = world.rows().await;
         let consumers: i64 = world
             .broker
@@ -231,7 +241,7 @@ async fn what_the_broker_had_sent_when_a_long_pause_began_is_kept_in_the_ledger(
             .values()
             .map(|q| q.1 as i64)
             .sum();
-        // It leaves the queue before it writes down what it had of it.
+        // The worker unsubscribes before it stores its prefetched messages.
         (consumers == 0 && !rows.is_empty()).then_some(rows)
     })
     .await;
@@ -241,7 +251,7 @@ async fn what_the_broker_had_sent_when_a_long_pause_began_is_kept_in_the_ledger(
     );
     assert!(held.len() <= 100, "{} held", held.len());
     assert_eq!(requests(&world).await, 0);
-    open(&world).await;
+    make_available(&world).await;
     for row in world.rest(150).await {
         assert_eq!((row.phase, row.attempt), (Phase::Sent, 1), "{row:#?}");
     }
@@ -250,7 +260,7 @@ async fn what_the_broker_had_sent_when_a_long_pause_began_is_kept_in_the_ledger(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_probe_takes_another_message_than_the_one_that_closed_the_provider() {
+async fn a_probe_avoids_the_message_that_tripped_the_breaker() {
     let world = World::new().await;
     let config = world
         .config()
@@ -263,13 +273,13 @@ async fn a_probe_takes_another_message_than_the_one_that_closed_the_provider() {
     good["send_at"] = "9999-12-31T23:59:59Z".into();
     let mut worker = world.start(&config).await;
     publisher.json("sms", &good).await;
-    let is_kept = |row: &Row| row.phase == Phase::Queued;
-    world.row_when("is kept", "sms", "good", is_kept).await;
+    let is_queued = |row: &Row| row.phase == Phase::Queued;
+    world.row_when("queued", "sms", "good", is_queued).await;
     publisher.send("sms", "bad").await;
-    knows(&mut worker, "account_refused").await;
+    wait_for_breaker(&mut worker, "account_refused").await;
     let tried = |row: &Row| row.phase == Phase::Queued && row.attempt > 0;
-    world.row_when("was tried", "sms", "bad", tried).await;
-    // The bad one has waited for longer.
+    world.row_when("attempted", "sms", "bad", tried).await;
+    // The bad message has been due for longer.
     sqlx::query(
         "update entry set due_at = now() - make_interval(mins => case when key = 'bad' then 9 else 1 end)",
     )
@@ -279,9 +289,9 @@ async fn a_probe_takes_another_message_than_the_one_that_closed_the_provider() {
     let before = world.sandbox.so_far(bad).await.requests.len();
     end_pauses(&world).await;
     let is_sent = |row: &Row| row.phase == Phase::Sent;
-    world.row_when("is sent", "sms", "good", is_sent).await;
-    let first = |requests: &[serde_json::Value], place: usize| {
-        let request = requests.get(place)?;
+    world.row_when("sent", "sms", "good", is_sent).await;
+    let first = |requests: &[serde_json::Value], index: usize| {
+        let request = requests.get(index)?;
         Some(request["at"].as_str().expect("a time").to_owned())
     };
     let good = world.sandbox.so_far(World::reference("sms", "good")).await;

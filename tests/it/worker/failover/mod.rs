@@ -1,4 +1,4 @@
-//! Providers that are closed for every worker, and channels with more than one.
+//! The shared circuit breaker, and channels with several providers.
 
 mod breaker;
 mod refusals;

@@ -9,7 +9,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
-use super::breaker::{keys, knows};
+use super::breaker::{keys, wait_for_breaker};
 use crate::harness::wording::stable;
 use crate::harness::{Channel, Config, Gives, Publisher, Row, World, body, wait_until};
 use crate::providers::fake::{Fake, Reply};
@@ -73,11 +73,11 @@ fn count(rows: &[Row], phase: Phase) -> u32 {
 async fn send_and_wait(world: &World, publisher: &Publisher, channel: &str, key: &str) {
     publisher.send(channel, key).await;
     world
-        .row_when("is sent", channel, key, |row| row.phase == Phase::Sent)
+        .row_when("sent", channel, key, |row| row.phase == Phase::Sent)
         .await;
 }
 
-/// Sends one code after another until so many other messages have failed.
+/// Sends one code after another until `failed` other messages have failed.
 async fn send_codes_until_failed(world: &World, publisher: &Publisher, failed: u32) {
     let mut codes = keys("codes", usize::MAX);
     wait_until("the refused messages fail", async || {
@@ -89,7 +89,7 @@ async fn send_codes_until_failed(world: &World, publisher: &Publisher, failed: u
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_of_unknown_refusals_across_workers_moves_the_backlog_to_the_next_provider() {
+async fn a_run_of_unknown_refusals_across_workers_triggers_failover() {
     let world = World::new().await;
     let (first, second) = (twilio(UNKNOWN, |_| true).await, twilio(0, |_| false).await);
     let config = config(&world, &[&first, &second]);
@@ -100,11 +100,11 @@ async fn a_run_of_unknown_refusals_across_workers_moves_the_backlog_to_the_next_
     let failed = count(&rows, Phase::Failed);
     assert!(failed < RUN_LENGTH, "{failed} failed");
     assert_eq!(second.book().taken.len(), 80 - failed as usize);
-    knows(&mut workers[0], "account_refused").await;
+    wait_for_breaker(&mut workers[0], "account_refused").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_low_traffic_a_run_holds_later_messages_and_the_failed_ones_can_be_resent() {
+async fn a_slow_run_of_refusals_holds_later_messages_and_failures_can_be_resent() {
     let world = World::new().await;
     let exhausted = Arc::new(AtomicBool::new(true));
     let quota = exhausted.clone();
@@ -117,7 +117,7 @@ async fn with_low_traffic_a_run_holds_later_messages_and_the_failed_ones_can_be_
         world.rest(index + 1).await;
     }
     publisher.send("offers", "held").await;
-    knows(&mut worker, "account_refused").await;
+    wait_for_breaker(&mut worker, "account_refused").await;
     exhausted.store(false, SeqCst);
     assert_eq!(count(&world.rest(5).await, Phase::Failed), 4);
 
@@ -129,12 +129,14 @@ async fn with_low_traffic_a_run_holds_later_messages_and_the_failed_ones_can_be_
         "--by=ann",
         "--yes",
     ];
-    let unnamed = world
+    let unselected = world
         .nuncio(&config, &[&resend[..], &["--expect=4"]].concat())
         .await;
-    insta::assert_snapshot!(stable(&unnamed.stdout), @"No notifications to change.");
-    for which in [&["offers 0"][..], &["--phase=failed", "--expect=3"]] {
-        let resent = world.nuncio(&config, &[&resend[..], which].concat()).await;
+    insta::assert_snapshot!(stable(&unselected.stdout), @"No notifications to change.");
+    for selection in [&["offers 0"][..], &["--phase=failed", "--expect=3"]] {
+        let resent = world
+            .nuncio(&config, &[&resend[..], selection].concat())
+            .await;
         assert_eq!(resent.code, Some(0), "{}{}", resent.stdout, resent.stderr);
         assert!(
             resent.stdout.contains("may have resent"),
@@ -181,7 +183,7 @@ async fn a_rejected_campaign_fails_and_does_not_hold_back_other_messages() {
         let publisher = world.publisher(&config).await;
         let mut worker = world.start(&config).await;
         publisher.send_all(keys("offers", 100)).await;
-        knows(&mut worker, "account_refused").await;
+        wait_for_breaker(&mut worker, "account_refused").await;
         send_and_wait(&world, &publisher, channel, "other content").await;
         let trips = world.said(TRIPPED);
         send_codes_until_failed(&world, &publisher, 100).await;
@@ -190,13 +192,13 @@ async fn a_rejected_campaign_fails_and_does_not_hold_back_other_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_that_nothing_ends_fails_its_messages_after_a_bounded_time() {
+async fn an_endless_run_of_refusals_fails_its_messages_after_a_bounded_time() {
     let world = World::new().await;
     let config = config(&world, &[&twilio(UNKNOWN, |_| true).await]);
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
     publisher.send_all(keys("offers", 40)).await;
-    knows(&mut worker, "account_refused").await;
+    wait_for_breaker(&mut worker, "account_refused").await;
     wait_until("all have failed", async || {
         sqlx::query("update refusal_run set started_at = now() - interval '15 minutes'")
             .execute(&world.database.pool)
@@ -208,7 +210,7 @@ async fn a_run_that_nothing_ends_fails_its_messages_after_a_bounded_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unsupported_destinations_go_to_the_next_provider_or_fail_without_tripping_the_breaker() {
+async fn unsupported_destinations_fail_over_or_fail_without_tripping_the_breaker() {
     let world = World::new().await;
     let first = twilio(21606, |text| text.contains("offers")).await;
     let second = twilio(21659, |text| text.ends_with("offers 0")).await;
@@ -235,7 +237,7 @@ async fn unsupported_destinations_go_to_the_next_provider_or_fail_without_trippi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_alone_gets_an_account_error_fails() {
+async fn an_account_error_for_only_one_message_fails_that_message() {
     let world = World::new().await;
     let config = world
         .config()
@@ -252,7 +254,7 @@ async fn a_message_that_alone_gets_an_account_error_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_account_error_that_comes_and_goes_fails_no_message() {
+async fn an_intermittent_account_error_fails_no_message() {
     let world = World::new().await;
     let config = world
         .config()

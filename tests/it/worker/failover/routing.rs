@@ -1,4 +1,4 @@
-//! Another provider only when the earlier attempts certainly had no effect: the counts of both say so.
+//! A message fails over only if its earlier attempts certainly had no effect. Both providers count what they send.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::{Fault, FaultPlan, Settings};
 
-use super::breaker::{always, close, keys, knows, open};
+use super::breaker::{always, keys, make_available, make_unavailable, wait_for_breaker};
 use crate::harness::{Audit, Channel, Config, Gives, Row, Sandbox, World, wait_until};
 
-/// Longer than any test: who waits for another try has waited in vain.
+/// A retry delay longer than any test, so a message that waits for a retry fails the test.
 const NO_RETRY: &str = "retry = { first = \"10m\", longest = \"10m\" }";
 
 /// Two channels, one of each policy, with the world's sandbox first and `spare` second.
@@ -39,7 +39,7 @@ async fn sent(sandbox: &Sandbox) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certain_no_goes_to_the_next_provider_at_once_and_under_a_new_key() {
+async fn a_definite_rejection_fails_over_immediately_under_a_new_key() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
     let config = config(&world, &spare, Gives::Replay, NO_RETRY);
@@ -55,9 +55,9 @@ async fn a_certain_no_goes_to_the_next_provider_at_once_and_under_a_new_key() {
             (row.generation, row.sends, row.possible_duplicates),
             (2, 2, 0)
         );
-        let told = world.history(&row.channel, &row.key).await;
+        let history = world.history(&row.channel, &row.key).await;
         insta::allow_duplicates! {
-        insta::assert_snapshot!(told[0].detail.replace(&row.channel, "CHANNEL"), @r#"CHANNEL: not sent, the provider did not process it: HTTP 503: {"code":"unavailable","status":"refused"}; next provider: CHANNEL-spare, under a new key"#);
+        insta::assert_snapshot!(history[0].detail.replace(&row.channel, "CHANNEL"), @r#"CHANNEL: not sent, the provider did not process it: HTTP 503: {"code":"unavailable","status":"refused"}; next provider: CHANNEL-spare, under a new key"#);
         }
     }
     assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (0, 2));
@@ -66,7 +66,7 @@ async fn a_certain_no_goes_to_the_next_provider_at_once_and_under_a_new_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_only_one_of_the_providers_has_a_form_for_waits_for_that_one() {
+async fn a_message_waits_for_the_only_provider_that_can_render_it() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
     let channel = Channel::new("once", AtMostOnce, Gives::Nothing)
@@ -74,14 +74,14 @@ async fn what_only_one_of_the_providers_has_a_form_for_waits_for_that_one() {
         .field("shop", "at {{ metadata.shop }}");
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
-    close(&world, "spare").await;
+    make_unavailable(&world, "spare").await;
     let mut worker = world.start(&config).await;
-    knows(&mut worker, "account_refused").await;
+    wait_for_breaker(&mut worker, "account_refused").await;
     publisher.send("once", "without a shop").await;
-    let waits = |row: &Row| row.phase == Phase::Queued && row.attempt > 0;
+    let queued = |row: &Row| row.phase == Phase::Queued && row.attempt > 0;
     let key = "without a shop";
-    world.row_when("waits", "once", key, waits).await;
-    open(&world).await;
+    world.row_when("waiting", "once", key, queued).await;
+    make_available(&world).await;
     let row = &world.rest(1).await[0];
     assert_eq!((row.phase, &*row.provider), (Phase::Sent, "spare"));
     assert_eq!(row.sends, 1);
@@ -90,12 +90,12 @@ async fn what_only_one_of_the_providers_has_a_form_for_waits_for_that_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unknown_outcome_never_goes_to_another_provider_whatever_the_policy() {
+async fn an_unknown_outcome_never_fails_over_under_either_policy() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
     let config = config(&world, &spare, Gives::Nothing, "");
     let publisher = world.publisher(&config).await;
-    // Accepted and no answer; and then a certain no, which says nothing about the first.
+    // Accepted without a response. The later refusal says nothing about that first request.
     let doubt = || vec![Fault::Hang, Fault::Refuse503];
     let references = [("once", "a"), ("again", "b")].map(|(c, k)| World::reference(c, k));
     world
@@ -125,27 +125,27 @@ async fn an_unknown_outcome_never_goes_to_another_provider_whatever_the_policy()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_closed_provider_is_passed_over_but_by_what_is_in_doubt_about_it() {
+async fn an_unavailable_provider_is_skipped_except_by_its_messages_in_doubt() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
     let config = config(&world, &spare, Gives::Nothing, NO_RETRY);
     let publisher = world.publisher(&config).await;
-    let doubtful = World::reference("again", "doubtful");
+    let reference = World::reference("again", "doubtful");
     world
         .sandbox
-        .script([(doubtful, vec![Fault::CutAfterAccept])])
+        .script([(reference, vec![Fault::CutAfterAccept])])
         .await;
     let mut worker = world.start_as(&config, "worker").await;
     publisher.send("again", "doubtful").await;
     world
         .row_when("in doubt", "again", "doubtful", |r| r.doubt_cause.is_some())
         .await;
-    close(&world, "again").await;
-    knows(&mut worker, "account_refused").await;
+    make_unavailable(&world, "again").await;
+    wait_for_breaker(&mut worker, "account_refused").await;
     let resolver = world.start_as(&config, "resolver").await;
     world.let_pass(std::time::Duration::from_secs(3600)).await;
     world
-        .row_when("to be sent again", "again", "doubtful", |row| {
+        .row_when("queued for a resend", "again", "doubtful", |row| {
             row.phase == Phase::Queued
         })
         .await;
@@ -154,16 +154,16 @@ async fn a_closed_provider_is_passed_over_but_by_what_is_in_doubt_about_it() {
         (sent(&spare).await == 20).then_some(())
     })
     .await;
-    let waits = world.row("again", "doubtful").await;
+    let queued = world.row("again", "doubtful").await;
     assert_eq!(
-        (waits.phase, waits.provider.as_str()),
+        (queued.phase, queued.provider.as_str()),
         (Phase::Queued, "again")
     );
-    open(&world).await;
-    let sent_again = world
+    make_available(&world).await;
+    let resent = world
         .row_when("sent", "again", "doubtful", |row| row.phase == Phase::Sent)
         .await;
-    assert_eq!(sent_again.provider, "again");
+    assert_eq!(resent.provider, "again");
     assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (2, 20));
     worker.stop().await;
     resolver.stop().await;
@@ -171,7 +171,7 @@ async fn a_closed_provider_is_passed_over_but_by_what_is_in_doubt_about_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_preferred_provider_gets_the_messages_again_once_a_probe_was_taken() {
+async fn traffic_returns_to_the_preferred_provider_after_a_successful_probe() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
     let config = config(&world, &spare, Gives::Replay, NO_RETRY);
@@ -184,7 +184,7 @@ async fn the_preferred_provider_gets_the_messages_again_once_a_probe_was_taken()
     assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (0, 10));
     world.sandbox.plan(FaultPlan::default()).await;
     let mut number = 0;
-    wait_until("messages go to the first again", async || {
+    wait_until("traffic returns to the first provider", async || {
         number += 1;
         publisher.send("once", &format!("later {number}")).await;
         (sent(&world.sandbox).await >= 3).then_some(())

@@ -1,4 +1,4 @@
-//! A bulk cancel stops a whole campaign, or says how to.
+//! A bulk cancel stops a whole campaign, or reports how to stop the rest.
 
 use futures_util::StreamExt as _;
 use nuncio::domain::phase::Phase::{Sent, Unconfirmed};
@@ -17,7 +17,7 @@ fn offer(key: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancel_stops_rows_in_doubt_and_its_commands_stop_the_rest_in_the_queue() {
+async fn a_cancel_stops_rows_in_doubt_and_suggests_commands_for_the_queue() {
     let world = World::new().await;
     let config = world
         .config()

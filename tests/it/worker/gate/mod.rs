@@ -1,4 +1,4 @@
-//! The send gate, where features meet. Messages are counted at the provider.
+//! The send gate and how its guards interact. Messages are counted at the provider.
 
 mod cancel;
 mod only_to_and_same_text;
@@ -54,7 +54,7 @@ async fn lock(world: &World, statement: &'static str) -> sqlx::PgTransaction<'st
     transaction
 }
 
-/// Leaves these messages in doubt, although none has reached the provider, and no worker running.
+/// Leaves these messages in doubt without the provider having accepted any, and stops the worker.
 async fn lose_requests(world: &World, config: &Config, messages: &[Value]) {
     let mut unguarded = config.clone();
     unguarded.channels[0].more.clear();
@@ -77,7 +77,7 @@ async fn lose_requests(world: &World, config: &Config, messages: &[Value]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_three_equal_texts_in_doubt_one_is_replayed_or_resent() {
+async fn only_one_of_three_identical_texts_in_doubt_is_replayed_or_resent() {
     for (policy, gives, others) in [
         (AtMostOnce, Gives::Replay, Unconfirmed),
         (AtMostOnce, Gives::ReplayAndLookUp, Suppressed),
@@ -120,7 +120,7 @@ async fn a_row_in_doubt_is_not_blocked_by_its_own_text() {
     }
 }
 
-/// Opts Ann out while a statement waits for `lock`, and releases it once what was read before is stale.
+/// Suppresses `ANN` while a statement waits for `lock`. By its release, the earlier suppression check is stale.
 async fn opt_out_during(world: &World, config: &Config, lock: sqlx::PgTransaction<'static>) {
     wait_until("a statement has waited for over a second", async || {
         let waiting = sqlx::query(
@@ -201,8 +201,11 @@ async fn undecodable_content_is_held_and_listed_until_it_can_be_read() {
     let stuck = world.nuncio(&config, &["list", "--stuck"]).await.stdout;
     for key in ["held", "in-doubt"] {
         assert!(stuck.contains(key), "{stuck}");
-        let story = world.nuncio(&config, &["explain", key]).await.stdout;
-        assert!(story.contains("content cannot be decoded"), "{story}");
+        let explained = world.nuncio(&config, &["explain", key]).await.stdout;
+        assert!(
+            explained.contains("content cannot be decoded"),
+            "{explained}"
+        );
     }
 
     execute(&world, r#"update entry set due_at = now(), content = '{"text":"content of held"}' where key = 'held'"#).await;

@@ -1,4 +1,4 @@
-//! Guards of a channel against messages that nobody wanted to send: `only_to` and `same_text_within`.
+//! The channel guards against unintended messages: `only_to` and `same_text_within`.
 
 use std::time::Duration;
 
@@ -21,13 +21,13 @@ async fn send(publisher: &Publisher, key: &str, to: &str, text: &str) {
     publisher.json("sms", &message).await;
 }
 
-async fn at_rest(world: &World, key: &str) -> Row {
+async fn final_row(world: &World, key: &str) -> Row {
     world
-        .row_when("rests", "sms", key, |row| row.phase.is_final())
+        .row_when("final", "sms", key, |row| row.phase.is_final())
         .await
 }
 
-fn with(world: &World, line: &str) -> Config {
+fn config_with(world: &World, line: &str) -> Config {
     let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing);
     world.config().channel(match line {
         "" => channel,
@@ -38,11 +38,11 @@ fn with(world: &World, line: &str) -> Config {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_of_production_sends_only_to_recipients_in_only_to() {
     let world = World::new().await;
-    let production = with(&world, "");
+    let production = config_with(&world, "");
     let publisher = world.publisher(&production).await;
     world.sandbox.script([("*", vec![Fault::Hang])]).await;
     let mut worker = world.start(&production).await;
-    // One is to be sent later, of another nobody knows whether it was sent.
+    // One message is scheduled, and another is left in doubt.
     let mut later = body("sms", "later");
     later["to"] = json!(BOB);
     later["send_at"] = json!(Utc::now() + TimeDelta::hours(1));
@@ -63,7 +63,7 @@ async fn a_copy_of_production_sends_only_to_recipients_in_only_to() {
         .await
         .expect("the ledger can be written");
     world.sandbox.script([("*", vec![Fault::Ok])]).await;
-    let staging = with(&world, &format!("only_to = [\"{ANN}\"]"));
+    let staging = config_with(&world, &format!("only_to = [\"{ANN}\"]"));
     let worker = world.start(&staging).await;
     send(&publisher, "new", BOB, "hello").await;
     send(&publisher, "allowed", "020 7946 0018", "hello").await;
@@ -72,11 +72,11 @@ async fn a_copy_of_production_sends_only_to_recipients_in_only_to() {
         ("in doubt", Phase::Unconfirmed, 1),
         ("new", Phase::Suppressed, 0),
     ] {
-        let row = at_rest(&world, key).await;
+        let row = final_row(&world, key).await;
         assert_eq!((row.phase, row.sends), (phase, sends), "{key}");
     }
-    let told = world.nuncio(&staging, &["explain", "new"]).await.stdout;
-    insta::assert_snapshot!(lines_with(&told, "outcome:"), @"TIME attempt 1 worker outcome: not sent: `only_to` of this channel does not name the recipient");
+    let explained = world.nuncio(&staging, &["explain", "new"]).await.stdout;
+    insta::assert_snapshot!(lines_with(&explained, "outcome:"), @"TIME attempt 1 worker outcome: not sent: `only_to` of this channel does not name the recipient");
     worker.stop().await;
     for key in ["later", "new"] {
         let arrived = world.sandbox.so_far(World::reference("sms", key)).await;
@@ -86,7 +86,7 @@ async fn a_copy_of_production_sends_only_to_recipients_in_only_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_equal_text_under_another_key_is_sent_once_by_all_workers_together() {
+async fn identical_texts_under_different_keys_are_sent_once_across_workers() {
     let world = World::new().await;
     let channel =
         Channel::new("sms", AtMostOnce, Gives::Nothing).line("same_text_within = \"10m\"");
@@ -118,25 +118,25 @@ async fn an_equal_text_under_another_key_is_sent_once_by_all_workers_together() 
         .expect("one");
     let others = rows.iter().filter(|row| row.phase == Phase::Suppressed);
     let named = others.filter(|row| {
-        let told = row.last_text.as_deref().unwrap_or_default();
-        told.contains(&format!("{first:?}"))
+        let reason = row.last_text.as_deref().unwrap_or_default();
+        reason.contains(&format!("{first:?}"))
     });
-    assert!(named.count() > 0, "none names the one that it repeats");
+    assert!(named.count() > 0, "no suppressed copy names the original");
 
-    // Once the time is over it is news again, and so it is if the first was certainly not sent.
-    for (ended, key) in [
+    // The text may be sent again after the period, or if the first was certainly not sent.
+    for (statement, key) in [
         ("update recent_text set until = now()", "a day later"),
         (
             "update recent_text set notification_id = (select id from entry where phase = 'suppressed' limit 1)",
             "after a refusal",
         ),
     ] {
-        sqlx::query(ended)
+        sqlx::query(statement)
             .execute(&world.database.pool)
             .await
             .expect("written");
         send(&publisher, key, ANN, "Your order has left").await;
-        assert_eq!(at_rest(&world, key).await.phase, Phase::Sent, "{key}");
+        assert_eq!(final_row(&world, key).await.phase, Phase::Sent, "{key}");
     }
     for worker in workers {
         worker.stop().await;

@@ -1,4 +1,4 @@
-//! Who is on the suppression list is not written to, by nobody.
+//! No channel sends to a suppressed recipient.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use sqlx::Connection as _;
 use crate::harness::wording::{last_line, lines_with};
 use crate::harness::{Channel, Config, Ended, Gives, Publisher, Row, World, body, wait_until};
 
-/// The sandbox refuses it: opted out.
+/// The sandbox refuses this number as opted out.
 const OPTED_OUT: &str = "+15550000002";
 const ANN: &str = "+442079460018";
-/// `ANN` and ann@example.org under the SHA-256 of "nuncio", as Python's hmac makes them.
+/// The HMACs of `ANN` and ann@example.org, keyed with the SHA-256 of "nuncio". Computed with Python's `hmac`.
 const HASHES: [&str; 2] = [
     "51f1becc5a91ca09f6c9106aaeb8cf1d8c358097d3f7e5b5125dc8c8a7849b52",
     "b2e2c1e4e219c01feb1a985abdf809f157e6d7f9b2a7ebf7780e813783d4ba52",
@@ -26,27 +26,27 @@ async fn send(publisher: &Publisher, channel: &str, key: &str, to: &str) {
     publisher.json(channel, &message).await;
 }
 
-async fn at_rest(world: &World, channel: &str, key: &str) -> Row {
-    let rests = |row: &Row| row.phase.is_final();
-    world.row_when("rests", channel, key, rests).await
+async fn final_row(world: &World, channel: &str, key: &str) -> Row {
+    let is_final = |row: &Row| row.phase.is_final();
+    world.row_when("final", channel, key, is_final).await
 }
 
-/// `nuncio suppress`, for a reason.
-async fn suppress(world: &World, config: &Config, what: &[&str]) -> Ended {
-    let why = ["--reason", "ticket 7", "--by", "anna"];
+/// Runs `nuncio suppress` with a reason and an operator.
+async fn suppress(world: &World, config: &Config, arguments: &[&str]) -> Ended {
+    let reason = ["--reason", "ticket 7", "--by", "anna"];
     world
-        .nuncio(config, &[&["suppress"], what, &why].concat())
+        .nuncio(config, &[&["suppress"], arguments, &reason].concat())
         .await
 }
 
-fn keyed(config: &Config, key: &str) -> Config {
+fn with_secret(config: &Config, key: &str) -> Config {
     let mut config = config.clone();
     config.end = format!("[suppression]\nkey = \"{key}\"\n");
     config
 }
 
-/// Every column of the list, its past and its key, as text.
-async fn whole_list(world: &World) -> String {
+/// The list, its history and its key, as text.
+async fn dump_list(world: &World) -> String {
     let rows: Vec<String> = sqlx::query_scalar(
         "select s::text from suppression s union all select p::text from suppression_past p
          union all select k::text from suppression_key k",
@@ -58,7 +58,7 @@ async fn whole_list(world: &World) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_opt_out_at_one_worker_stops_the_next_message_at_another_and_on_another_channel() {
+async fn an_opt_out_applies_across_workers_and_channels() {
     let world = World::new().await;
     let channel = |name| Channel::new(name, AtMostOnce, Gives::Nothing);
     let codes = world.config().channel(channel("codes"));
@@ -69,14 +69,14 @@ async fn an_opt_out_at_one_worker_stops_the_next_message_at_another_and_on_anoth
     let mut second = world.start(&offers).await;
 
     send(&publisher, "codes", "1", OPTED_OUT).await;
-    let refused = at_rest(&world, "codes", "1").await;
+    let refused = final_row(&world, "codes", "1").await;
     assert_eq!((refused.phase, refused.sends), (Phase::Suppressed, 1));
 
     send(&publisher, "offers", "2", "+1 (555) 000-0002").await;
-    let suppressed = at_rest(&world, "offers", "2").await;
+    let suppressed = final_row(&world, "offers", "2").await;
     assert_eq!((suppressed.phase, suppressed.sends), (Phase::Suppressed, 0));
 
-    // A redelivery is a duplicate, also when the person is off the list again.
+    // A redelivery is a duplicate, even after the recipient is removed from the list.
     let removed = suppress(&world, &both, &["remove", OPTED_OUT]).await;
     assert_eq!(removed.stdout, "Removed 1 recipient; 0 not on the list.\n");
     send(&publisher, "offers", "2", OPTED_OUT).await;
@@ -95,10 +95,13 @@ async fn an_opt_out_at_one_worker_stops_the_next_message_at_another_and_on_anoth
             .is_empty()
     );
 
-    // A new notification goes out, and teaches the same again.
+    // A new notification reaches the provider, whose refusal suppresses the recipient again.
     send(&publisher, "offers", "3", OPTED_OUT).await;
-    let asked = at_rest(&world, "offers", "3").await;
-    assert_eq!((asked.phase, asked.sends), (Phase::Suppressed, 1));
+    let refused_again = final_row(&world, "offers", "3").await;
+    assert_eq!(
+        (refused_again.phase, refused_again.sends),
+        (Phase::Suppressed, 1)
+    );
     let shown = suppress_show(&world, &both, OPTED_OUT).await;
     assert_eq!(shown["suppressed"], true);
     assert_eq!(shown["entries"][0]["reason"], "opted_out");
@@ -109,8 +112,11 @@ async fn an_opt_out_at_one_worker_stops_the_next_message_at_another_and_on_anoth
     for worker in [first, second] {
         worker.stop().await;
     }
-    let list = whole_list(&world).await;
-    assert!(!list.contains("5550000002"), "an address: {list}");
+    let list = dump_list(&world).await;
+    assert!(
+        !list.contains("5550000002"),
+        "the list contains an address: {list}"
+    );
     world.audit(&both).await;
 }
 
@@ -124,7 +130,7 @@ async fn suppress_show(world: &World, config: &Config, to: &str) -> serde_json::
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_that_comes_due_after_the_opt_out_is_not_sent() {
     let world = World::new().await;
-    // Tried again when the test says so.
+    // The test triggers the retry.
     let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing)
         .line("retry = { first = \"1h\", longest = \"1h\" }");
     let config = world.config().channel(channel);
@@ -134,14 +140,14 @@ async fn a_retry_that_comes_due_after_the_opt_out_is_not_sent() {
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
     send(&publisher, "sms", "1", ANN).await;
-    let waits = |row: &Row| row.phase == Phase::Queued;
-    world.row_when("waits", "sms", "1", waits).await;
+    let is_queued = |row: &Row| row.phase == Phase::Queued;
+    world.row_when("waiting", "sms", "1", is_queued).await;
 
     suppress(&world, &config, &["add", ANN]).await;
     let due = "update entry set due_at = now() where phase = 'queued'";
     let due = sqlx::query(due).execute(&world.database.pool).await;
     assert_eq!(due.expect("due").rows_affected(), 1);
-    let row = at_rest(&world, "sms", "1").await;
+    let row = final_row(&world, "sms", "1").await;
     assert_eq!((row.phase, row.sends), (Phase::Suppressed, 1));
     worker.stop().await;
     assert_eq!(world.sandbox.so_far(reference).await.requests.len(), 1);
@@ -149,7 +155,7 @@ async fn a_retry_that_comes_due_after_the_opt_out_is_not_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_resolver_repeats_no_request_to_somebody_on_the_list_and_still_finds_the_proof() {
+async fn the_resolver_looks_up_but_never_replays_to_a_suppressed_recipient() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtLeastOnce, Gives::ReplayAndLookUp);
     let config = world.config().channel(channel);
@@ -163,7 +169,7 @@ async fn the_resolver_repeats_no_request_to_somebody_on_the_list_and_still_finds
     let in_doubt = |row: &Row| row.doubt_since.is_some();
     for key in ["sent", "lost"] {
         send(&publisher, "sms", key, ANN).await;
-        world.row_when("is in doubt", "sms", key, in_doubt).await;
+        world.row_when("in doubt", "sms", key, in_doubt).await;
     }
     worker.stop().await;
     suppress(&world, &config, &["add", ANN]).await;
@@ -180,7 +186,7 @@ async fn the_resolver_repeats_no_request_to_somebody_on_the_list_and_still_finds
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_between_the_refusal_and_its_outcome_the_opt_out_is_remembered() {
+async fn an_opt_out_survives_a_crash_before_the_outcome_is_recorded() {
     let world = World::new().await;
     let config = world
         .config()
@@ -191,15 +197,15 @@ async fn killed_between_the_refusal_and_its_outcome_the_opt_out_is_remembered() 
     let mut worker = world.start_as(&config, "worker").await;
     send(&publisher, "sms", "1", OPTED_OUT).await;
     world.sandbox.asked(World::reference("sms", "1"), 1).await;
-    // Whoever holds the row keeps its outcome from being written.
+    // Block the write of the outcome.
     let mut session = world.database.session().await;
-    let mut holding = session.begin().await.expect("begun");
-    world.database.hold_outcomes(&mut holding).await;
+    let mut lock = session.begin().await.expect("a transaction");
+    world.database.hold_outcomes(&mut lock).await;
     world.sandbox.release().await;
     world.database.waiter("the outcome waits").await;
     worker.kill().await;
     world.database.end_sessions_of_programs().await;
-    holding.rollback().await.expect("let go");
+    lock.rollback().await.expect("rolled back");
 
     assert_eq!(world.row("sms", "1").await.phase, Phase::Sending);
     assert_eq!(
@@ -209,7 +215,7 @@ async fn killed_between_the_refusal_and_its_outcome_the_opt_out_is_remembered() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_channel_that_ignores_the_list_sends_and_the_others_of_its_kind_do_not() {
+async fn ignores_suppression_exempts_only_its_own_channel() {
     let world = World::new().await;
     let codes =
         Channel::new("codes", AtMostOnce, Gives::Nothing).line("ignores_suppression = true");
@@ -220,27 +226,27 @@ async fn a_channel_that_ignores_the_list_sends_and_the_others_of_its_kind_do_not
     let worker = world.start(&config).await;
     for (channel, phase) in [("codes", Phase::Sent), ("offers", Phase::Suppressed)] {
         send(&publisher, channel, "1", ANN).await;
-        assert_eq!(at_rest(&world, channel, "1").await.phase, phase);
+        assert_eq!(final_row(&world, channel, "1").await.phase, phase);
     }
     worker.stop().await;
     world.audit(&config).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_secret_seals_the_key_of_a_list_that_stands_and_no_process_with_another_starts() {
+async fn a_secret_seals_the_existing_key_and_other_secrets_are_rejected() {
     let world = World::new().await;
     let without = world
         .config()
         .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
     let publisher = world.publisher(&without).await;
     suppress(&world, &without, &["add", ANN]).await;
-    let before = world.start(&without).await;
+    let running = world.start(&without).await;
 
-    let with = keyed(&without, "a secret of the configuration, long enough");
+    let with = with_secret(&without, "a secret of the configuration, long enough");
     assert_eq!(world.nuncio(&with, &["check"]).await.code, Some(0));
     assert_eq!(world.nuncio(&without, &["check"]).await.code, Some(0));
     world.start(&with).await.stop().await;
-    let other = keyed(&without, "another secret, and as long as the first");
+    let other = with_secret(&without, "another secret, and as long as the first");
     for wrong in [&without, &other] {
         let ended = world.spawn(wrong, &[]).ended().await;
         assert_eq!(ended.code, Some(1));
@@ -257,19 +263,19 @@ async fn a_secret_seals_the_key_of_a_list_that_stands_and_no_process_with_anothe
         assert_eq!(added.code, Some(2), "{}", added.stdout);
     }
 
-    // Who was on the list is still on it, and who was running still reads it.
+    // Existing entries still apply, and a worker that was already running can read new ones.
     suppress(&world, &with, &["add", "+442079460019"]).await;
     for (key, to) in [("1", ANN), ("2", "+442079460019")] {
         send(&publisher, "sms", key, to).await;
-        let row = at_rest(&world, "sms", key).await;
+        let row = final_row(&world, "sms", key).await;
         assert_eq!((row.phase, row.sends), (Phase::Suppressed, 0));
     }
-    before.stop().await;
+    running.stop().await;
     world.audit(&with).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_hashes_are_hmac_sha256_and_there_is_no_address_in_the_list() {
+async fn the_list_stores_hmac_sha256_hashes_and_no_addresses() {
     let world = World::new().await;
     sqlx::query("insert into suppression_key (key) values (sha256('nuncio'))")
         .execute(&world.database.pool)
@@ -293,7 +299,7 @@ async fn the_hashes_are_hmac_sha256_and_there_is_no_address_in_the_list() {
             .expect("the ledger can be read");
     assert_eq!(hashes, HASHES);
     suppress(&world, &config, &["remove", ANN]).await;
-    let list = whole_list(&world).await;
+    let list = dump_list(&world).await;
     for address in ["442079460018", "ann@", "Ann@", "example"] {
         assert!(!list.contains(address), "{address} in {list}");
     }

@@ -1,4 +1,4 @@
-//! Order and times hold across a pause, the resolver's waiting, and an erasure.
+//! Ordering and schedules survive a pause, a log's settle time and an erasure.
 
 use chrono::Utc;
 use nuncio::domain::phase::Phase::{Queued, Sent, Superseded};
@@ -17,14 +17,14 @@ fn strict(gives: Gives) -> Channel {
     Channel::new("sms", AtLeastOnce, gives).line("ordering = \"strict\"")
 }
 
-async fn pause(world: &World, config: &Config, what: &str) {
+async fn pause(world: &World, config: &Config, flag: &str) {
     run(
         world,
         config,
-        &format!("pause {what} sms --reason test --yes"),
+        &format!("pause {flag} sms --reason test --yes"),
     )
     .await;
-    wait_until("nobody reads the queue", async || {
+    wait_until("the queue has no consumers", async || {
         (world.broker.ready(&config.queue("sms")).await.1 == 0).then_some(())
     })
     .await;
@@ -39,7 +39,7 @@ async fn the_gap_timeout_does_not_run_while_the_missing_message_is_in_a_paused_q
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     publisher.json("sms", &step(2)).await;
-    world.row_when("waits", "sms", "2", |_| true).await;
+    world.row_when("waiting", "sms", "2", |_| true).await;
     pause(&world, &config, "--provider").await;
     publisher.json("sms", &step(1)).await;
     execute(
@@ -83,7 +83,7 @@ async fn the_gap_timeout_does_not_run_during_the_settle_time_of_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reschedule_behind_the_backlog_of_a_paused_queue_wins_against_the_old_time() {
+async fn a_reschedule_behind_a_paused_backlog_overrides_the_old_time() {
     let world = World::new().await;
     let mut channel = Channel::new("sms", AtLeastOnce, Gives::Nothing);
     // The backlog takes longer to send than the test waits.
@@ -147,7 +147,7 @@ async fn a_stream_keeps_its_position_when_its_name_is_erased() {
             let fields = json!({ "to": ANN, "stream": format!("of/{ANN}"), "seq": seq });
             publisher.json("sms", &message(key, fields)).await;
             let row = world
-                .row_when("ends", "sms", key, |row| row.phase.is_final())
+                .row_when("final", "sms", key, |row| row.phase.is_final())
                 .await;
             assert_eq!(row.phase, phase, "{ordering}: {key}");
             run(
@@ -167,7 +167,7 @@ async fn a_stream_keeps_its_position_when_its_name_is_erased() {
 }
 
 #[tokio::test]
-async fn forget_erases_a_stream_name_while_its_cancelled_message_is_still_in_line() {
+async fn forget_erases_the_stream_name_of_a_cancelled_message_that_is_waiting() {
     let world = World::new().await;
     let config = world
         .config()
@@ -176,7 +176,7 @@ async fn forget_erases_a_stream_name_while_its_cancelled_message_is_still_in_lin
     let fields = json!({ "to": ANN, "stream": format!("of/{ANN}"), "seq": 2 });
     let publisher = world.publisher(&config).await;
     publisher.json("sms", &message("second", fields)).await;
-    world.row_when("waits", "sms", "second", |_| true).await;
+    world.row_when("waiting", "sms", "second", |_| true).await;
     worker.stop().await;
 
     let forget = format!("forget {ANN} --open cancel --reason request --yes");

@@ -5,7 +5,7 @@ use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
-use super::at;
+use super::stream_message;
 use crate::harness::wording::{lines_with, stable};
 use crate::harness::{Channel, Config, Gives, Row, World, recipient, wait_until};
 
@@ -14,12 +14,12 @@ fn latest(world: &World, policy: Policy, gives: Gives) -> Config {
     world.config().channel(channel)
 }
 
-/// Has everything that is queued come due.
+/// Makes every queued row due.
 async fn due_now(world: &World) {
     sqlx::query("update entry set due_at = now() where phase = 'queued'")
         .execute(&world.database.pool)
         .await
-        .expect("the database takes it");
+        .expect("the statement succeeds");
 }
 
 async fn requests(world: &World, key: &str) -> usize {
@@ -28,9 +28,9 @@ async fn requests(world: &World, key: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_the_newer_one_was_taken_an_older_one_is_superseded_whenever_it_comes() {
+async fn an_older_message_is_superseded_whether_it_is_retried_or_arrives_late() {
     let world = World::new().await;
-    // Tried again when the test says so.
+    // The test triggers each retry.
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing)
         .line("retry = { first = \"1h\", longest = \"1h\" }")
         .line("ordering = \"latest\"");
@@ -40,13 +40,17 @@ async fn after_the_newer_one_was_taken_an_older_one_is_superseded_whenever_it_co
     let mut workers = [world.start(&config).await, world.start(&config).await];
     let publisher = world.publisher(&config).await;
 
-    // Refused until the newer one is there; then the provider would take it.
-    publisher.json("sms", &at("alarm", 1, "on")).await;
+    // Refused until the newer message is sent. The next retry would be accepted.
+    publisher
+        .json("sms", &stream_message("alarm", 1, "on"))
+        .await;
     for refusals in 1..=3 {
         let refused = |row: &Row| row.phase == Queued && row.sends == refusals;
         world.row_when("refused", "sms", "on", refused).await;
         if refusals == 3 {
-            publisher.json("sms", &at("alarm", 2, "off")).await;
+            publisher
+                .json("sms", &stream_message("alarm", 2, "off"))
+                .await;
             world
                 .row_when("sent", "sms", "off", |row| row.phase == Sent)
                 .await;
@@ -54,29 +58,37 @@ async fn after_the_newer_one_was_taken_an_older_one_is_superseded_whenever_it_co
         due_now(&world).await;
     }
     let on = world
-        .row_when("rests", "sms", "on", |row| row.phase.is_final())
+        .row_when("final", "sms", "on", |row| row.phase.is_final())
         .await;
     assert_eq!(on.phase, Superseded);
-    let told = world.history("sms", "on").await;
-    let last = told.last().expect("it says why");
+    let history = world.history("sms", "on").await;
+    let last = history.last().expect("a history entry");
     insta::assert_snapshot!(last.detail, @"superseded by a newer notification of its stream: not sent again");
 
-    // The queue gives the newer one first; then one with the same place, and both once more.
-    publisher.json("sms", &at("door", 2, "closed")).await;
+    // The newer message arrives first, then an older one, one with the same position, and two duplicates.
+    publisher
+        .json("sms", &stream_message("door", 2, "closed"))
+        .await;
     world
         .row_when("sent", "sms", "closed", |row| row.phase == Sent)
         .await;
     for (seq, key) in [(1, "open"), (2, "ajar"), (2, "closed"), (1, "open")] {
-        publisher.json("sms", &at("door", seq, key)).await;
+        publisher
+            .json("sms", &stream_message("door", seq, key))
+            .await;
     }
-    // Behind the next one, the tie would have come late.
+    // Wait here, or the next message could supersede the tie before it is evaluated.
     for key in ["open", "ajar"] {
-        let rests = |row: &Row| row.phase.is_final();
-        world.row_when("rests", "sms", key, rests).await;
+        let is_final = |row: &Row| row.phase.is_final();
+        world.row_when("final", "sms", key, is_final).await;
     }
-    // Places are missing before this one, and another stream knows nothing of all that.
-    publisher.json("sms", &at("door", 6, "locked")).await;
-    publisher.json("sms", &at("window", 1, "window")).await;
+    // This skips three positions, which does not affect another stream.
+    publisher
+        .json("sms", &stream_message("door", 6, "locked"))
+        .await;
+    publisher
+        .json("sms", &stream_message("window", 1, "window"))
+        .await;
     world.rest(7).await;
     for (key, phase) in [
         ("off", Sent),
@@ -105,7 +117,7 @@ async fn after_the_newer_one_was_taken_an_older_one_is_superseded_whenever_it_co
         one.metrics().await.sum(name, label) + two.metrics().await.sum(name, label)
     };
     let gaps = "nuncio_stream_gaps_total";
-    // A redelivery is no late one. The last of them may still be on its way when all rows rest.
+    // Duplicates do not count as late. The last one may still be queued when all rows are final.
     wait_until("3 gaps opened, 1 filled, and 2 duplicates", async || {
         let opened = count(gaps, "result=\"opened\"").await;
         let filled = count(gaps, "result=\"filled\"").await;
@@ -120,9 +132,9 @@ async fn after_the_newer_one_was_taken_an_older_one_is_superseded_whenever_it_co
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn doubt_about_an_older_one_holds_up_nothing_and_is_never_sent_again() {
+async fn an_older_message_in_doubt_blocks_nothing_and_is_never_resent() {
     for (policy, gives, fault, phase) in [
-        // At-least-once would send it again, were it still the newest.
+        // At-least-once would resend it if it were still the newest.
         (
             AtLeastOnce,
             Gives::Nothing,
@@ -139,11 +151,15 @@ async fn doubt_about_an_older_one_holds_up_nothing_and_is_never_sent_again() {
         let worker = world.start_as(&config, "worker").await;
         let other = world.start_as(&config, "worker").await;
         let publisher = world.publisher(&config).await;
-        publisher.json("sms", &at("alarm", 1, "on")).await;
+        publisher
+            .json("sms", &stream_message("alarm", 1, "on"))
+            .await;
         world
             .row_when("in doubt", "sms", "on", |row| row.doubt_since.is_some())
             .await;
-        publisher.json("sms", &at("alarm", 2, "off")).await;
+        publisher
+            .json("sms", &stream_message("alarm", 2, "off"))
+            .await;
         world
             .row_when("sent", "sms", "off", |row| row.phase == Sent)
             .await;
@@ -168,7 +184,7 @@ async fn an_operator_cannot_resend_a_superseded_message() {
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     for (stream, key) in [("alarm", "on"), ("door", "open")] {
-        publisher.json("sms", &at(stream, 1, key)).await;
+        publisher.json("sms", &stream_message(stream, 1, key)).await;
         world
             .row_when("parked", "sms", key, |row| row.phase == Parked)
             .await;
@@ -188,7 +204,9 @@ async fn an_operator_cannot_resend_a_superseded_message() {
         ];
         world.nuncio(&config, &arguments).await
     };
-    publisher.json("sms", &at("alarm", 2, "off")).await;
+    publisher
+        .json("sms", &stream_message("alarm", 2, "off"))
+        .await;
     world
         .row_when("sent", "sms", "off", |row| row.phase == Sent)
         .await;
@@ -197,16 +215,18 @@ async fn an_operator_cannot_resend_a_superseded_message() {
     insta::assert_snapshot!(stable(&ended.stdout), @"on on sms: Nothing was changed. Its stream has already reached 2, so it cannot be sent again. To close it, use --close. If you have proof that it was sent, use --sent.");
     assert_eq!(world.row("sms", "on").await.phase, Parked);
 
-    // Told to before the newer one was there, and not done yet.
+    // A resend that was requested before the newer message arrived, but is still pending.
     worker.stop().await;
     let ended = resend("open").await;
     assert_eq!(ended.code, Some(0), "{}", ended.stdout);
     sqlx::query("update entry set due_at = now() + interval '1 hour' where key = 'open'")
         .execute(&world.database.pool)
         .await
-        .expect("the database takes it");
+        .expect("the statement succeeds");
     let worker = world.start(&config).await;
-    publisher.json("sms", &at("door", 2, "closed")).await;
+    publisher
+        .json("sms", &stream_message("door", 2, "closed"))
+        .await;
     world
         .row_when("sent", "sms", "closed", |row| row.phase == Sent)
         .await;
@@ -225,14 +245,16 @@ async fn a_scheduled_message_enters_its_stream_when_it_is_due() {
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     let later = |stream: &str, seq, key: &str| {
-        let mut message = at(stream, seq, key);
+        let mut message = stream_message(stream, seq, key);
         message["send_at"] = json!("9999-12-31T23:59:59Z");
         message
     };
     publisher.json("sms", &later("visit", 5, "reminder")).await;
     publisher.json("sms", &later("trip", 5, "packing")).await;
     for (stream, seq, key) in [("visit", 4, "booked"), ("trip", 6, "cancelled")] {
-        publisher.json("sms", &at(stream, seq, key)).await;
+        publisher
+            .json("sms", &stream_message(stream, seq, key))
+            .await;
         world
             .row_when("sent", "sms", key, |row| row.phase == Sent)
             .await;
@@ -240,7 +262,7 @@ async fn a_scheduled_message_enters_its_stream_when_it_is_due() {
     // Their claims may end after those of what came behind them.
     for key in ["reminder", "packing"] {
         world
-            .row_when("waits", "sms", key, |row| row.phase == Queued)
+            .row_when("waiting", "sms", key, |row| row.phase == Queued)
             .await;
     }
     due_now(&world).await;

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use crate::harness::body;
 
-/// The message of a key, at a place in a stream.
-fn at(stream: &str, seq: i64, key: &str) -> Value {
+/// A message at position `seq` of a stream.
+fn stream_message(stream: &str, seq: i64, key: &str) -> Value {
     let mut message = body("sms", key);
     message["stream"] = json!(stream);
     message["seq"] = json!(seq);

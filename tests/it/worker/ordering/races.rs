@@ -1,4 +1,4 @@
-//! Two workers at one stream.
+//! Concurrent and repeated claims on one stream.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::harness::{World, recipient};
 
 fn open(world: &World) -> Ledger {
-    Ledger::open(&world.database.url.to_string().into(), 1, false).expect("the URL can be read")
+    Ledger::open(&world.database.url.to_string().into(), 1, false).expect("a valid URL")
 }
 
 fn claim(stream: &str, seq: i64, key: &str) -> NewClaim {
@@ -49,22 +49,22 @@ fn terms() -> ClaimTerms {
 
 const CLAIMED: Claim = Claim::Claimed { expires: None };
 
-async fn take(ledger: &Ledger, batch: &[NewClaim]) -> Vec<Claim> {
+async fn claim_batch(ledger: &Ledger, batch: &[NewClaim]) -> Vec<Claim> {
     let claimed = ledger.claim_latest(&terms(), batch, Uuid::new_v4()).await;
-    claimed.expect("the database answers").0
+    claimed.expect("the query succeeds").0
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_workers_at_one_stream_the_second_sees_what_the_first_took() {
+async fn the_second_of_two_concurrent_claims_sees_the_firsts_position() {
     let world = World::new().await;
     let (one, two) = (open(&world), open(&world));
-    for (first, second, answers) in [
+    for (first, second, results) in [
         (1, 2, [CLAIMED, CLAIMED]),
         (2, 1, [CLAIMED, Claim::Superseded]),
         (2, 2, [CLAIMED, Claim::Superseded]),
     ] {
         let stream = format!("{first} before {second}");
-        take(&one, &[claim(&stream, 0, &format!("{stream}: 0"))]).await;
+        claim_batch(&one, &[claim(&stream, 0, &format!("{stream}: 0"))]).await;
         let mut session = world.database.session().await;
         let mut barrier = session.begin().await.expect("a transaction");
         sqlx::query("select 1 from stream where name = $1 for update")
@@ -73,18 +73,18 @@ async fn of_two_workers_at_one_stream_the_second_sees_what_the_first_took() {
             .await
             .expect("locked");
         let batch = [claim(&stream, first, &format!("{stream}: first"))];
-        let one = take(&one, &batch);
+        let one = claim_batch(&one, &batch);
         let batch = [claim(&stream, second, &format!("{stream}: second"))];
         let two = async {
             world.database.waiters(1).await;
-            take(&two, &batch).await
+            claim_batch(&two, &batch).await
         };
-        let go = async {
+        let release = async {
             world.database.waiters(2).await;
             barrier.commit().await.expect("unlocked");
         };
-        let (one, two, ()) = tokio::join!(one, two, go);
-        assert_eq!([&one[..], &two[..]].concat(), answers, "{stream}");
+        let (one, two, ()) = tokio::join!(one, two, release);
+        assert_eq!([&one[..], &two[..]].concat(), results, "{stream}");
     }
 }
 
@@ -98,17 +98,24 @@ async fn batches_over_the_same_streams_in_opposite_order_do_not_deadlock() {
             let claims = (0..10).map(|n| claim(&n.to_string(), 2 * round + worker, &key(n)));
             claims.collect()
         };
-        let there = batch(0);
-        let back: Vec<_> = batch(1).into_iter().rev().collect();
-        let (there, back) = tokio::join!(take(&one, &there), take(&two, &back));
-        assert!(back.iter().all(|claim| *claim == CLAIMED), "{back:?}");
-        let same = there.iter().all(|claim| *claim == there[0]);
-        assert!(same, "places are taken together: {there:?}");
+        let forward = batch(0);
+        let reversed: Vec<_> = batch(1).into_iter().rev().collect();
+        let (forward, reversed) =
+            tokio::join!(claim_batch(&one, &forward), claim_batch(&two, &reversed));
+        assert!(
+            reversed.iter().all(|claim| *claim == CLAIMED),
+            "{reversed:?}"
+        );
+        let same = forward.iter().all(|claim| *claim == forward[0]);
+        assert!(
+            same,
+            "a batch advances all its streams atomically: {forward:?}"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_one_batch_only_the_newest_of_each_stream_is_claimed_and_its_repeat_is_ours() {
+async fn a_batch_claims_only_the_newest_of_each_stream_and_is_idempotent() {
     let world = World::new().await;
     let ledger = open(&world);
     let batch = [
@@ -118,58 +125,61 @@ async fn of_one_batch_only_the_newest_of_each_stream_is_claimed_and_its_repeat_i
         claim("a", 2, "a2"),
     ];
     let token = Uuid::new_v4();
-    for known in [false, true] {
+    for is_repeat in [false, true] {
         let claimed = ledger.claim_latest(&terms(), &batch, token).await;
-        let (answers, gaps) = claimed.expect("the database answers");
-        let late = match known {
+        let (results, gaps) = claimed.expect("the query succeeds");
+        let late = match is_repeat {
             false => Claim::Superseded,
             true => Claim::Duplicate(Phase::Superseded),
         };
         let expected = [late.clone(), CLAIMED, CLAIMED, late];
-        assert_eq!(answers, expected);
+        assert_eq!(results, expected);
         assert_eq!((gaps.opened, gaps.filled), (0, 0));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_claim_gives_up_what_is_behind_by_now() {
+async fn a_repeated_claim_drops_messages_superseded_in_the_meantime() {
     let world = World::new().await;
     let (one, two) = (open(&world), open(&world));
     let batch = [claim("a", 1, "older"), claim("b", 1, "other")];
     let token = Uuid::new_v4();
     let claimed = async || {
         let claimed = one.claim_latest(&terms(), &batch, token).await;
-        claimed.expect("the database answers").0
+        claimed.expect("the query succeeds").0
     };
     assert_eq!(claimed().await, [CLAIMED, CLAIMED]);
-    assert_eq!(take(&two, &[claim("a", 2, "newer")]).await, [CLAIMED]);
-    // As after a commit of which the worker heard nothing: no request was made.
+    assert_eq!(
+        claim_batch(&two, &[claim("a", 2, "newer")]).await,
+        [CLAIMED]
+    );
+    // The retry after an unconfirmed commit. No request has been made.
     assert_eq!(claimed().await, [Claim::Superseded, CLAIMED]);
     let older = world.row("sms", "older").await;
     assert_eq!((older.phase, older.sends), (Phase::Superseded, 0));
-    let told = world.history("sms", "older").await;
-    insta::assert_snapshot!(told[0].detail, @"superseded by a newer notification of its stream: no request was made");
+    let history = world.history("sms", "older").await;
+    insta::assert_snapshot!(history[0].detail, @"superseded by a newer notification of its stream: no request was made");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_of_late_ones_only_leaves_no_record_and_one_for_later_opens_no_gap() {
+async fn superseded_claims_record_no_batch_and_scheduled_ones_open_no_gap() {
     let world = World::new().await;
     let ledger = open(&world);
     let mut later = claim("a", 8, "later");
-    let notification = Arc::get_mut(&mut later.notification).expect("nobody else has it");
+    let notification = Arc::get_mut(&mut later.notification).expect("not shared");
     notification.send_at = Some(chrono::Utc::now() + Duration::from_secs(3600));
     let batch = [claim("a", 5, "now"), later];
     let claimed = ledger.claim_latest(&terms(), &batch, Uuid::new_v4()).await;
-    let (answers, gaps) = claimed.expect("the database answers");
-    assert_eq!(answers, [CLAIMED, Claim::Queued]);
+    let (results, gaps) = claimed.expect("the query succeeds");
+    assert_eq!(results, [CLAIMED, Claim::Queued]);
     assert_eq!((gaps.opened, gaps.filled), (0, 0));
 
     let late = [claim("a", 3, "late"), claim("a", 4, "less late")];
     let both = [Claim::Superseded, Claim::Superseded];
-    assert_eq!(take(&ledger, &late).await, both);
+    assert_eq!(claim_batch(&ledger, &late).await, both);
     let records: i64 = sqlx::query_scalar("select count(*) from claim_batch")
         .fetch_one(&world.database.pool)
         .await
-        .expect("the database answers");
-    assert_eq!(records, 1, "that of the one that is being sent");
+        .expect("the query succeeds");
+    assert_eq!(records, 1, "only the batch of the claimed message");
 }

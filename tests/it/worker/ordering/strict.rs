@@ -1,4 +1,4 @@
-//! `ordering = "strict"`: one after the other, and nothing waits for ever.
+//! `ordering = "strict"`: a stream's messages are sent one at a time, and no wait is unbounded.
 
 use nuncio::domain::identity::send_key;
 use nuncio::domain::phase::Phase::{Cancelled, Parked, Queued, Sending, Sent, Superseded};
@@ -8,7 +8,7 @@ use nuncio::ledger::Ledger;
 use nuncio::ledger::transition::Move;
 use nuncio::simulation::sandbox::Fault;
 
-use super::at;
+use super::stream_message;
 use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Config, Gives, World, recipient, wait_until};
 
@@ -19,7 +19,7 @@ fn strict(world: &World, policy: Policy, gives: Gives) -> Config {
     world.config().channel(channel)
 }
 
-/// When the first request for a message arrived, under whichever send key.
+/// When the message's first request arrived, under any send key.
 async fn arrival(world: &World, key: &str) -> String {
     for generation in 1..=world.row("sms", key).await.generation.unsigned_abs() {
         let reference = send_key("sms", key, generation);
@@ -31,7 +31,7 @@ async fn arrival(world: &World, key: &str) -> String {
     panic!("{key} never arrived")
 }
 
-/// Has the gap timeout pass for everybody who waits, and for every doubt.
+/// Expires the gap timeout of every waiting or in-doubt row.
 async fn let_an_hour_pass(world: &World) {
     for statement in [
         "update entry set waits_since = waits_since - interval '1 h',
@@ -41,7 +41,7 @@ async fn let_an_hour_pass(world: &World) {
         sqlx::query(statement)
             .execute(&world.database.pool)
             .await
-            .expect("the database takes it");
+            .expect("the statement succeeds");
     }
 }
 
@@ -49,20 +49,20 @@ async fn let_an_hour_pass(world: &World) {
 async fn a_message_waits_until_its_predecessor_is_final_and_other_streams_continue() {
     let world = World::new().await;
     let config = strict(&world, AtMostOnce, Gives::Nothing);
-    // The first is refused once, which changes nothing, and then takes its time.
+    // The first message is refused once, and its retry hangs.
     let script = [(recipient("slow 1"), vec![Fault::Refuse503, Fault::Hang])];
     world.sandbox.script(script).await;
     let workers = [world.start(&config).await, world.start(&config).await];
     let publisher = world.publisher(&config).await;
     for seq in [3, 1, 2] {
-        let message = at("slow", seq, &format!("slow {seq}"));
+        let message = stream_message("slow", seq, &format!("slow {seq}"));
         publisher.json("sms", &message).await;
     }
     let first = World::reference("sms", "slow 1");
     world.sandbox.sent(first, 1).await;
     for seq in 1..=10 {
         for stream in ["a", "b", "c"] {
-            let message = at(stream, seq, &format!("{stream} {seq}"));
+            let message = stream_message(stream, seq, &format!("{stream} {seq}"));
             publisher.json("sms", &message).await;
         }
     }
@@ -101,7 +101,7 @@ async fn a_message_waits_until_its_predecessor_is_final_and_other_streams_contin
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hundred_messages_over_five_streams_keep_their_order_when_a_worker_is_killed() {
+async fn streams_keep_their_order_when_a_worker_is_killed() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtLeastOnce, Gives::ReplayAndLookUp)
         .times("5s", "11s")
@@ -113,7 +113,7 @@ async fn a_hundred_messages_over_five_streams_keep_their_order_when_a_worker_is_
     let streams = ["a", "b", "c", "d", "e"];
     for seq in 1..=20 {
         for stream in streams {
-            let message = at(stream, seq, &format!("{stream} {seq}"));
+            let message = stream_message(stream, seq, &format!("{stream} {seq}"));
             publisher.json("sms", &message).await;
         }
         if seq == 10 {
@@ -142,35 +142,39 @@ async fn a_missing_message_is_awaited_until_the_gap_timeout() {
     world.sandbox.script(script).await;
     let mut workers = [world.start(&config).await, world.start(&config).await];
     let publisher = world.publisher(&config).await;
-    let publish = async |seq: i64| publisher.json("sms", &at("s", seq, &seq.to_string())).await;
+    let publish = async |seq: i64| {
+        publisher
+            .json("sms", &stream_message("s", seq, &seq.to_string()))
+            .await
+    };
     let is_sent = async |seq: i64| {
         let is_sent = |row: &crate::harness::Row| row.phase == Sent;
         world
             .row_when("sent", "sms", &seq.to_string(), is_sent)
             .await
     };
-    // Missing for a moment: nobody goes first.
+    // A delayed message is not overtaken.
     publish(1).await;
     is_sent(1).await;
     publish(3).await;
-    world.row_when("waits", "sms", "3", |_| true).await;
+    world.row_when("waiting", "sms", "3", |_| true).await;
     publish(2).await;
     is_sent(3).await;
     assert!(arrival(&world, "2").await < arrival(&world, "3").await);
 
-    // Missing for good, and then it comes all the same.
+    // A message that arrives after the gap timeout is superseded.
     publish(5).await;
-    world.row_when("waits", "sms", "5", |_| true).await;
+    world.row_when("waiting", "sms", "5", |_| true).await;
     let_an_hour_pass(&world).await;
     is_sent(5).await;
-    let told = world.history("sms", "5").await;
-    insta::assert_snapshot!(told[0].detail, @"1 earlier in its stream did not arrive within 1h: sent without waiting longer");
+    let history = world.history("sms", "5").await;
+    insta::assert_snapshot!(history[0].detail, @"1 earlier in its stream did not arrive within 1h: sent without waiting longer");
     publish(4).await;
     world
         .row_when("superseded", "sms", "4", |row| row.phase == Superseded)
         .await;
 
-    // In doubt, and nobody decides.
+    // A parked message blocks the stream until the gap timeout.
     publish(6).await;
     publish(7).await;
     world
@@ -195,7 +199,7 @@ async fn a_missing_message_is_awaited_until_the_gap_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_turn_that_nobody_passed_on_is_found_and_a_cancelled_one_holds_up_nobody() {
+async fn a_stream_advances_after_a_missed_handover_and_skips_cancelled_messages() {
     let world = World::new().await;
     let config = strict(&world, AtMostOnce, Gives::Nothing);
     world
@@ -205,26 +209,26 @@ async fn a_turn_that_nobody_passed_on_is_found_and_a_cancelled_one_holds_up_nobo
     let worker = world.start_as(&config, "worker").await;
     let publisher = world.publisher(&config).await;
     for seq in 1..=3 {
-        let message = at("s", seq, &seq.to_string());
+        let message = stream_message("s", seq, &seq.to_string());
         publisher.json("sms", &message).await;
     }
     let first = World::reference("sms", "1");
     world.sandbox.sent(first, 1).await;
     for seq in ["2", "3"] {
-        world.row_when("waits", "sms", seq, |_| true).await;
+        world.row_when("waiting", "sms", seq, |_| true).await;
     }
     let line = ["resolve", "2", "--channel", "sms", "--cancel", "--yes"];
     let reason = ["--by", "ann", "--reason", "page 4711"];
     let ended = world.nuncio(&config, &[&line[..], &reason].concat()).await;
     assert_eq!(ended.code, Some(0), "{}", ended.stdout);
 
-    // Settled by somebody who ends before it passes the turn on.
+    // Simulate a process that settles the row and dies before it advances the stream.
     let url = world.database.url.to_string();
-    let ledger = Ledger::open(&url.into(), 1, false).expect("the URL can be read");
+    let ledger = Ledger::open(&url.into(), 1, false).expect("a valid URL");
     let sent = Move::new(first, 1, Sending, Sent)
         .expect("legal")
         .proof(Source::Response, None);
-    let done = ledger.apply(&[sent]).await.expect("the database answers");
+    let done = ledger.apply(&[sent]).await.expect("the query succeeds");
     assert_eq!(done.len(), 1);
     world
         .row_when("sent", "sms", "3", |row| row.phase == Sent)
@@ -236,7 +240,7 @@ async fn a_turn_that_nobody_passed_on_is_found_and_a_cancelled_one_holds_up_nobo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_channel_that_lost_its_provider_keeps_the_order_for_as_long_as_that_takes() {
+async fn a_provider_outage_longer_than_the_gap_timeout_preserves_the_order() {
     let world = World::new().await;
     let config = strict(&world, AtMostOnce, Gives::Nothing);
     let script = [("*", vec![Fault::Refuse503; 3])];
@@ -244,7 +248,7 @@ async fn a_channel_that_lost_its_provider_keeps_the_order_for_as_long_as_that_ta
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     for seq in 1..=3 {
-        let message = at("s", seq, &seq.to_string());
+        let message = stream_message("s", seq, &seq.to_string());
         publisher.json("sms", &message).await;
     }
     world
@@ -267,9 +271,9 @@ async fn waiting_rows_are_sent_after_strict_ordering_is_turned_off() {
     let mut config = strict(&world, AtMostOnce, Gives::Nothing);
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
-    // Nothing comes before it, for an hour.
-    publisher.json("sms", &at("s", 2, "2")).await;
-    world.row_when("waits", "sms", "2", |_| true).await;
+    // It would wait an hour for its predecessor.
+    publisher.json("sms", &stream_message("s", 2, "2")).await;
+    world.row_when("waiting", "sms", "2", |_| true).await;
     worker.stop().await;
     config.channels[0].more.clear();
     let worker = world.start(&config).await;

@@ -30,8 +30,8 @@ fn messages(channel: &str, count: usize) -> impl Iterator<Item = (String, String
     (0..count).map(move |n| (channel.to_owned(), format!("order-{n}")))
 }
 
-async fn count(world: &World, what: &str) -> u64 {
-    world.sandbox.summary().await[what]
+async fn count(world: &World, field: &str) -> u64 {
+    world.sandbox.summary().await[field]
         .as_u64()
         .expect("a count")
 }

@@ -30,7 +30,7 @@ fn messages(count: usize) -> impl Iterator<Item = (String, String)> {
     (0..count).map(|n| ("sms".into(), format!("order-{n}")))
 }
 
-async fn arrived(world: &World, requests: usize) {
+async fn wait_for_requests(world: &World, requests: usize) {
     wait_until(&format!("{requests} requests arrive"), async || {
         let so_far = world.sandbox.summary().await["requests"].as_u64();
         (so_far >= Some(requests as u64)).then_some(())
@@ -72,7 +72,7 @@ async fn four_workers_share_the_rate_of_one_account() {
         workers.push(world.start_as(&config, "worker").await);
     }
     publisher.send_all(messages(WINDOW)).await;
-    arrived(&world, WINDOW).await;
+    wait_for_requests(&world, WINDOW).await;
     keeps_the_rate(&world, 0.0).await;
     world.rest(WINDOW).await;
     for mut worker in workers {
@@ -88,30 +88,30 @@ async fn four_workers_share_the_rate_of_one_account() {
 }
 
 #[tokio::test]
-async fn the_rate_holds_while_workers_die_stand_still_wake_up_and_join() {
+async fn the_rate_holds_while_workers_crash_freeze_resume_and_join() {
     let world = World::new().await;
     let config = with_rate(&world, "40/s");
     let publisher = world.publisher(&config).await;
-    let mut dies = world.start_as(&config, "worker").await;
-    let stands_still = world.start_as(&config, "worker").await;
-    let stays = world.start_as(&config, "worker").await;
+    let mut killed = world.start_as(&config, "worker").await;
+    let frozen = world.start_as(&config, "worker").await;
+    let survivor = world.start_as(&config, "worker").await;
     publisher.send_all(messages(WINDOW + 40)).await;
-    arrived(&world, 100).await;
-    dies.kill().await;
-    arrived(&world, 200).await;
-    stands_still.stand_still();
-    arrived(&world, 300).await;
-    let joins = world.start_as(&config, "worker").await;
-    arrived(&world, 400).await;
-    stands_still.go_on();
-    arrived(&world, WINDOW).await;
+    wait_for_requests(&world, 100).await;
+    killed.kill().await;
+    wait_for_requests(&world, 200).await;
+    frozen.stand_still();
+    wait_for_requests(&world, 300).await;
+    let newcomer = world.start_as(&config, "worker").await;
+    wait_for_requests(&world, 400).await;
+    frozen.go_on();
+    wait_for_requests(&world, WINDOW).await;
     // The killed one and the one that stood still had taken turns for up to a second each.
     keeps_the_rate(&world, 2.0).await;
-    for worker in [stands_still, stays, joins] {
+    for worker in [frozen, survivor, newcomer] {
         assert_eq!(worker.stop().await.code, Some(0));
     }
 
-    // What the killed one left in doubt.
+    // Resolve the killed worker's claims.
     world.let_pass(Duration::from_secs(60)).await;
     let last = world.start(&config).await;
     let rows = world.rest(WINDOW + 40).await;
@@ -121,7 +121,7 @@ async fn the_rate_holds_while_workers_die_stand_still_wake_up_and_join() {
 }
 
 #[tokio::test]
-async fn a_replay_takes_its_turn_and_a_copy_or_a_bad_message_takes_none() {
+async fn replays_count_against_the_rate_but_duplicates_and_invalid_messages_do_not() {
     let world = World::new().await;
     let config = with_rate(&world, "20/s");
     let publisher = world.publisher(&config).await;
@@ -152,7 +152,7 @@ async fn a_replay_takes_its_turn_and_a_copy_or_a_bad_message_takes_none() {
 }
 
 #[tokio::test]
-async fn without_a_turn_nothing_is_claimed_and_a_stop_does_not_wait_for_one() {
+async fn messages_over_the_rate_stay_unclaimed_and_do_not_delay_shutdown() {
     let world = World::new().await;
     let mut channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     channel.more_of_provider = "rate = \"60/h\"".into();
@@ -174,7 +174,7 @@ async fn without_a_turn_nothing_is_claimed_and_a_stop_does_not_wait_for_one() {
         ended.stderr
     );
     assert_eq!(world.rows().await.len(), 1);
-    // What it had not acked comes back a moment after its connection has ended.
+    // The broker requeues unacked deliveries shortly after the connection closes.
     wait_until("the others are in the queue", async || {
         (world.broker.ready(&config.queue("sms")).await.0 == 4).then_some(())
     })

@@ -89,7 +89,7 @@ async fn messages_over_the_budget_wait_until_it_is_raised_or_the_period_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_what_may_have_been_sent_is_charged_and_a_replay_is_free() {
+async fn only_possibly_sent_messages_are_charged_and_replays_are_free() {
     let world = World::new().await;
     let config = config(&world, "budget = \"2/d\"\nmax_segments = 1");
     let faults = vec![Fault::Refuse503, Fault::Ok, Fault::Drop];
@@ -107,7 +107,7 @@ async fn only_what_may_have_been_sent_is_charged_and_a_replay_is_free() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replays_of_claims_that_were_never_charged_keep_to_the_budget() {
+async fn replays_of_uncharged_claims_stay_within_the_budget() {
     let world = World::new().await;
     let proxy = Proxy::before(world.sandbox.address).await;
     proxy.flow(Flow::Hold);
@@ -164,7 +164,7 @@ async fn a_stalled_worker_cannot_refund_a_charge_that_a_replay_relies_on() {
     };
     let (original, replay, resend) = (request(1, 1), request(1, 2), request(2, 3));
     let BudgetState::Charged(unused) = charge(original).await else {
-        panic!("the first request fits");
+        panic!("the first request is within the budget");
     };
     assert_eq!(charge(replay).await, BudgetState::Spent);
     let refund = ledger.refund_budget("sms", budget, original, unused);
@@ -184,7 +184,7 @@ async fn waiting_for_the_budget_does_not_use_up_the_dedupe_window() {
     let mut worker = world.start(&config).await;
     send(&world, &config, "fits", ANN).await;
     world.publisher(&config).await.send("sms", "waits").await;
-    // Its first claim is blocked, and after a restart a claim of the due row.
+    // Both its first claim and, after a restart, the claim of the due row are blocked.
     for attempt in [1, 2] {
         let is_blocked = |row: &Row| row.phase == Queued && row.attempt >= attempt;
         world.row_when("blocked", "sms", "waits", is_blocked).await;

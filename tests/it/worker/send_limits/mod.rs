@@ -54,7 +54,7 @@ async fn send(world: &World, config: &Config, key: &str, to: &str) -> Row {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_producers_loop_reaches_one_person_exactly_as_often_as_allowed_across_workers() {
+async fn the_per_recipient_limit_is_exact_across_workers() {
     let world = World::new().await;
     let config = config(&world, "per_recipient = \"5/h\"");
     let workers = [world.start(&config).await, world.start(&config).await];
@@ -86,7 +86,7 @@ async fn a_producers_loop_reaches_one_person_exactly_as_often_as_allowed_across_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retries_replays_and_resends_are_not_new_messages_and_a_failed_one_does_not_count() {
+async fn retries_replays_resends_and_failures_use_no_extra_recipient_quota() {
     for gives in [Gives::Replay, Gives::Nothing] {
         let world = World::new().await;
         let channel = Channel::new("sms", AtLeastOnce, gives).line("per_recipient = \"1/h\"");

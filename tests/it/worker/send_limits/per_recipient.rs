@@ -11,8 +11,8 @@ use super::{ANN, BAD_NUMBER, config, delivered, execute, message};
 use crate::harness::{Channel, Gives, World};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_notification_that_waits_for_a_retry_holds_no_quota_and_passes_the_gate_again() {
-    for (ordering, end) in [("", Suppressed), ("ordering = \"latest\"", Superseded)] {
+async fn a_pending_retry_holds_no_quota_and_passes_the_gate_again() {
+    for (ordering, expected) in [("", Suppressed), ("ordering = \"latest\"", Superseded)] {
         let world = World::new().await;
         let retry = "retry = { first = \"10m\", longest = \"10m\" }";
         let lines = format!("per_recipient = \"1/h\"\n{retry}\n{ordering}");
@@ -25,10 +25,10 @@ async fn a_notification_that_waits_for_a_retry_holds_no_quota_and_passes_the_gat
             _ => message(key, json!({ "to": ANN, "stream": "ann", "seq": seq })),
         };
         publisher.json("sms", &code("first", 1)).await;
-        let waits = world.row_when("waits", "sms", "first", |row| {
+        let queued = world.row_when("waiting", "sms", "first", |row| {
             row.phase == Queued && row.sends == 1
         });
-        waits.await;
+        queued.await;
 
         publisher.json("sms", &code("second", 2)).await;
         let second = world.row_when("final", "sms", "second", |row| row.phase.is_final());
@@ -36,15 +36,15 @@ async fn a_notification_that_waits_for_a_retry_holds_no_quota_and_passes_the_gat
 
         let retry_now = "update entry set due_at = now() where phase = 'queued'";
         execute(&world, retry_now).await;
-        assert_eq!(world.rest(2).await[0].phase, end);
+        assert_eq!(world.rest(2).await[0].phase, expected);
         assert_eq!(delivered(&world).await, 1);
         worker.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_in_flight_delays_the_next_and_suppresses_it_only_if_it_is_accepted() {
-    for (to, ends) in [(ANN, [Sent, Suppressed]), (BAD_NUMBER, [Failed, Failed])] {
+async fn a_request_in_flight_blocks_the_next_and_suppresses_it_if_accepted() {
+    for (to, expected) in [(ANN, [Sent, Suppressed]), (BAD_NUMBER, [Failed, Failed])] {
         let world = World::new().await;
         let mut config = config(&world, "per_recipient = \"1/h\"").grace("120s");
         config.channels[0] = config.channels[0].clone().times("100s", "120s");
@@ -64,7 +64,7 @@ async fn a_request_in_flight_delays_the_next_and_suppresses_it_only_if_it_is_acc
 
         world.sandbox.release().await;
         let rows = world.rest(2).await;
-        assert_eq!([rows[0].phase, rows[1].phase], ends);
+        assert_eq!([rows[0].phase, rows[1].phase], expected);
         worker.stop().await;
     }
 }
@@ -80,7 +80,7 @@ async fn a_blocked_resend_ends_unconfirmed_instead_of_being_counted_again() {
     world.rest(1).await;
     // In doubt for two hours, and to the same recipient.
     crate::resolver::backlog::seed(&world, "sms", 1).await;
-    let row = world.row_when("ends", "sms", "1", |row| {
+    let row = world.row_when("settled", "sms", "1", |row| {
         !matches!(row.phase, Queued | Sending)
     });
     let row = row.await;

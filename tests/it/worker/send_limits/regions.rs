@@ -40,7 +40,7 @@ async fn other_regions_and_premium_rate_numbers_are_suppressed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_channel_routes_by_country_and_never_fails_over_to_a_provider_of_another() {
+async fn a_channel_routes_by_region_and_never_fails_over_across_regions() {
     let settings = || Settings {
         keep_bodies: true,
         ..Settings::default()

@@ -25,7 +25,7 @@ fn closed_window() -> (String, DateTime<Utc>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn outside_the_window_a_message_waits_for_the_opening_in_its_own_zone_or_expires() {
+async fn a_message_outside_the_window_waits_in_its_own_time_zone_or_expires() {
     let world = World::new().await;
     let (window, opens) = closed_window();
     let config = config(&world, &window);
