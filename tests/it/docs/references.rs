@@ -1,4 +1,4 @@
-//! What the documents say of tests and of each other is so.
+//! The tests and links that the documentation cites exist.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,6 @@ fn read(path: &Path) -> Option<String> {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).ok()
 }
 
-/// A page's text.
 pub fn page(path: &str) -> String {
     read(Path::new(path)).unwrap_or_else(|| panic!("{path} cannot be read"))
 }
@@ -18,26 +17,26 @@ pub fn page(path: &str) -> String {
 fn pages() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut pages = Vec::new();
-    let mut folders = vec![PathBuf::new()];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(root.join(&folder)).expect("a folder") {
-            let path = folder.join(entry.expect("an entry").file_name());
+    let mut directories = vec![PathBuf::new()];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(root.join(&directory)).expect("a readable directory") {
+            let path = directory.join(entry.expect("an entry").file_name());
             if path.extension().is_some_and(|extension| extension == "md") {
                 pages.push(path);
             } else if path.starts_with("docs") && root.join(&path).is_dir() {
-                folders.push(path);
+                directories.push(path);
             }
         }
     }
     pages
 }
 
-/// The items of a page's lists that begin with a few words in bold, each with what is below it.
+/// The list items that begin with bold text, each with its continuation lines.
 fn items(page: &str) -> Vec<String> {
     let mut items: Vec<String> = Vec::new();
     for line in page.lines() {
-        let (mark, _) = line.split_once(" **").unwrap_or_default();
-        let is_item = mark == "-" || mark.trim_end_matches('.').parse::<u8>().is_ok();
+        let (marker, _) = line.split_once(" **").unwrap_or_default();
+        let is_item = marker == "-" || marker.trim_end_matches('.').parse::<u8>().is_ok();
         match items.last_mut() {
             _ if is_item => items.push(line.to_owned()),
             Some(item) if line.starts_with(' ') => *item += line,
@@ -47,34 +46,34 @@ fn items(page: &str) -> Vec<String> {
     items
 }
 
-/// What stands in backquotes as `path/of/a/file.rs::name_of_a_test`.
-fn named(text: &str) -> BTreeSet<(&str, &str)> {
+/// Citations of the form `path/to/file.rs::test_name`, in backticks.
+fn cited_tests(text: &str) -> BTreeSet<(&str, &str)> {
     let quoted = text.split('`').skip(1).step_by(2);
     quoted
         .filter_map(|quoted| quoted.split_once(".rs::"))
         .collect()
 }
 
-/// Whether a file has such a test: a function, or a line of a macro that makes tests.
+/// Whether a file defines the test, as a function or through a macro.
 fn has_test(file: &str, name: &str) -> bool {
     let Some(source) = read(Path::new(file)) else {
         return false;
     };
-    let made_by_a_macro = format!("{name}: ");
+    let macro_entry = format!("{name}: ");
     source.contains("#[test]") && source.contains(&format!("fn {name}()"))
         || source.contains("#[tokio::test") && source.contains(&format!("fn {name}()"))
         || source
             .lines()
-            .any(|line| line.trim_start().starts_with(&made_by_a_macro))
+            .any(|line| line.trim_start().starts_with(&macro_entry))
 }
 
 #[test]
-fn every_test_that_a_document_names_exists() {
+fn every_test_cited_in_the_docs_exists() {
     let mut missing = Vec::new();
     let mut found = 0;
     for path in pages() {
         let text = read(&path).unwrap_or_default();
-        for (file, name) in named(&text) {
+        for (file, name) in cited_tests(&text) {
             found += 1;
             if !has_test(&format!("{file}.rs"), name) {
                 missing.push(format!("{}: {file}.rs::{name}", path.display()));
@@ -83,19 +82,19 @@ fn every_test_that_a_document_names_exists() {
     }
     assert!(
         missing.is_empty(),
-        "named, and not there:\n{}",
+        "cited tests do not exist:\n{}",
         missing.join("\n")
     );
     assert!(
         found > 100,
-        "{found} names only: are they still written that way?"
+        "only {found} citations: has their format changed?"
     );
 }
 
 #[test]
 fn every_known_failure_and_every_invariant_has_a_test() {
     let cases = items(&page("docs/internals/cases.md"));
-    assert!(cases.len() > 40, "{} cases only", cases.len());
+    assert!(cases.len() > 40, "only {} cases", cases.len());
     let proof = page("docs/internals/proof.md");
     let invariants = proof
         .split("\n## ")
@@ -104,11 +103,11 @@ fn every_known_failure_and_every_invariant_has_a_test() {
         .expect("a section on invariants");
     assert_eq!(invariants.len(), INVARIANTS);
     for item in cases.iter().chain(&invariants) {
-        assert!(!named(item).is_empty(), "no test: {item}");
+        assert!(!cited_tests(item).is_empty(), "no test: {item}");
     }
 }
 
-/// As GitHub names a heading in an address.
+/// The anchor that GitHub generates for a heading.
 fn anchor(heading: &str) -> String {
     let letters = heading.trim().to_lowercase();
     let letters = letters.chars().filter_map(|c| match c {
@@ -120,7 +119,7 @@ fn anchor(heading: &str) -> String {
 }
 
 /// Whether a file exists and, unless `heading` is empty, has that heading or an explicit `<a id>` anchor.
-pub fn leads_to_a_heading(page: &Path, heading: &str) -> bool {
+pub fn link_resolves(page: &Path, heading: &str) -> bool {
     if heading.is_empty() {
         return Path::new(env!("CARGO_MANIFEST_DIR")).join(page).is_file();
     }
@@ -132,7 +131,7 @@ pub fn leads_to_a_heading(page: &Path, heading: &str) -> bool {
 }
 
 #[test]
-fn every_link_between_documents_leads_to_a_file_and_a_heading() {
+fn every_link_between_documents_resolves() {
     let mut broken = Vec::new();
     for path in pages() {
         let text = read(&path).unwrap_or_default();
@@ -140,15 +139,15 @@ fn every_link_between_documents_leads_to_a_file_and_a_heading() {
         let links = links.filter_map(|rest| rest.split_once(')'));
         for (link, _) in links.filter(|(link, _)| !link.contains("://")) {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
-            let folder = path.parent().unwrap_or(Path::new(""));
+            let directory = path.parent().unwrap_or(Path::new(""));
             let target = match file {
                 "" => path.clone(),
-                file => folder.join(file),
+                file => directory.join(file),
             };
-            if !leads_to_a_heading(&target, heading) {
+            if !link_resolves(&target, heading) {
                 broken.push(format!("{}: {link}", path.display()));
             }
         }
     }
-    assert!(broken.is_empty(), "leads nowhere:\n{}", broken.join("\n"));
+    assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
 }

@@ -1,12 +1,12 @@
-//! What Docker sends to the build of the image.
+//! The Docker build context.
 
 use std::path::{Path, PathBuf};
 
-const SENT: &str = include_str!("../../../../.dockerignore");
+const DOCKERIGNORE: &str = include_str!("../../../../.dockerignore");
 
-/// The sources of the program with this extension, without those of its tests.
-fn sources(folder: &Path, wanted: &str) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).expect("a folder");
+/// Source files with this extension, excluding tests.
+fn sources(directory: &Path, wanted: &str) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).expect("a readable directory");
     let entries = entries.map(|entry| entry.expect("an entry"));
     let paths = entries
         .filter(|entry| !entry.file_name().to_string_lossy().contains("tests"))
@@ -23,9 +23,9 @@ fn sources(folder: &Path, wanted: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-/// The files whose text a source puts into the program.
+/// The files that a source file embeds with `include_str!`.
 fn included(source: &Path) -> Vec<PathBuf> {
-    let text = std::fs::read_to_string(source).expect("a text");
+    let text = std::fs::read_to_string(source).expect("a readable file");
     let program = text.split("\nmod tests {").next().unwrap_or_default();
     let names = program.split("include_str!(").skip(1);
     names
@@ -34,15 +34,15 @@ fn included(source: &Path) -> Vec<PathBuf> {
             _ if rest.starts_with("concat!") => sources(&source.with_file_name(""), "html"),
             name => Vec::from_iter(name.map(|name| source.with_file_name(name))),
         })
-        .map(|file| file.canonicalize().expect("it is there"))
+        .map(|file| file.canonicalize().expect("the file exists"))
         .collect()
 }
 
 #[test]
-fn the_image_is_built_with_every_file_that_the_program_includes() {
+fn the_docker_context_has_every_embedded_file() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let root = root.canonicalize().expect("a folder");
-    let sent: Vec<_> = SENT
+    let root = root.canonicalize().expect("a readable directory");
+    let context: Vec<_> = DOCKERIGNORE
         .lines()
         .filter_map(|line| line.strip_prefix('!'))
         .map(|name| root.join(name))
@@ -53,7 +53,7 @@ fn the_image_is_built_with_every_file_that_the_program_includes() {
         .collect();
     assert!(files.len() > 10, "found only {files:?}");
     for file in files {
-        let is_sent = sent.iter().any(|sent| file.starts_with(sent));
-        assert!(is_sent, ".dockerignore leaves out {}", file.display());
+        let is_in_context = context.iter().any(|context| file.starts_with(context));
+        assert!(is_in_context, ".dockerignore excludes {}", file.display());
     }
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use regex::Regex;
 use serde_json::Value;
 
-use super::{ALERTS, DASHBOARD, prometheus, ran, rules};
+use super::{ALERTS, DASHBOARD, prometheus, rules, run};
 
 const SCENARIOS: &str = include_str!("../../../deploy/alerts.yaml");
 
@@ -16,13 +16,13 @@ fn labels_that_differ_between_pods_change_no_alert() {
     let labels = r#"instance="$1",node="node-$1",pod_template_hash="hash-$1""#;
     let scenarios = instance.replace_all(SCENARIOS, labels);
     let scenarios = scenarios.replace("../../deploy/alerts.yaml", "rules.yaml");
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("alerts-with-pod-labels");
-    std::fs::create_dir_all(&folder).unwrap();
-    std::fs::write(folder.join("rules.yaml"), ALERTS).unwrap();
-    std::fs::write(folder.join("scenarios.yaml"), scenarios).unwrap();
-    let output = ran(Command::new(prometheus::program("promtool"))
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("alerts-with-pod-labels");
+    std::fs::create_dir_all(&directory).unwrap();
+    std::fs::write(directory.join("rules.yaml"), ALERTS).unwrap();
+    std::fs::write(directory.join("scenarios.yaml"), scenarios).unwrap();
+    let output = run(Command::new(prometheus::program("promtool"))
         .args(["test", "rules"])
-        .arg(folder.join("scenarios.yaml")));
+        .arg(directory.join("scenarios.yaml")));
     assert!(output.status.success(), "{output:?}");
 }
 

@@ -1,19 +1,17 @@
-//! The metrics that a text names, with the labels that it gives them.
+//! Extracts metric names and labels from queries and documents.
 
 use regex::Regex;
 
-/// A metric as a query or a document names it.
 #[derive(Debug)]
-pub struct Named {
+pub struct MetricReference {
     pub name: String,
-    /// Labels, each with the values that must exist; none where any will do.
+    /// Each label with the values that must exist. An empty list accepts any value.
     pub labels: Vec<(String, Vec<String>)>,
 }
 
-/// All in a text.
-pub fn metrics(text: &str) -> Vec<Named> {
-    let metric = Regex::new(r"\b(nuncio_[a-z_]+)\b(?:\{([^}]*)\})?").expect("a pattern");
-    let found = metric.captures_iter(text).map(|found| Named {
+pub fn metrics(text: &str) -> Vec<MetricReference> {
+    let metric = Regex::new(r"\b(nuncio_[a-z_]+)\b(?:\{([^}]*)\})?").expect("a valid regex");
+    let found = metric.captures_iter(text).map(|found| MetricReference {
         name: found[1].to_owned(),
         labels: found
             .get(2)
@@ -23,9 +21,9 @@ pub fn metrics(text: &str) -> Vec<Named> {
 }
 
 fn labels(inner: &str) -> Vec<(String, Vec<String>)> {
-    let label = Regex::new(r#"([a-z_]+)(?:(=~|!~|!=|=)"([^"]*)")?"#).expect("a pattern");
+    let label = Regex::new(r#"([a-z_]+)(?:(=~|!~|!=|=)"([^"]*)")?"#).expect("a valid regex");
     let found = label.captures_iter(inner).map(|found| {
-        let values = match found.get(2).map(|sign| sign.as_str()) {
+        let values = match found.get(2).map(|operator| operator.as_str()) {
             Some("=" | "=~") => found[3].split('|').map(str::to_owned).collect(),
             _ => Vec::new(),
         };
@@ -34,21 +32,21 @@ fn labels(inner: &str) -> Vec<(String, Vec<String>)> {
     found.collect()
 }
 
-/// Labels that an expression groups or joins by, or that a text repeats.
+/// Labels that an expression groups or joins by, or that a template interpolates.
 pub fn labels_used(text: &str) -> Vec<String> {
-    let lists = Regex::new(r"\b(?:by|on) \(([^)]+)\)").expect("a pattern");
-    let repeated = Regex::new(r"\{\{ ?(?:\$labels\.)?([a-z_]+) ?\}\}").expect("a pattern");
+    let lists = Regex::new(r"\b(?:by|on) \(([^)]+)\)").expect("a valid regex");
+    let interpolated = Regex::new(r"\{\{ ?(?:\$labels\.)?([a-z_]+) ?\}\}").expect("a valid regex");
     let lists = lists.captures_iter(text).map(|found| found[1].to_owned());
-    let repeated = repeated
+    let interpolated = interpolated
         .captures_iter(text)
         .map(|found| found[1].to_owned());
-    let names = lists.chain(repeated);
+    let names = lists.chain(interpolated);
     let names = names.flat_map(|list| list.split(", ").map(str::to_owned).collect::<Vec<_>>());
     names.collect()
 }
 
 #[test]
-fn a_query_and_a_table_name_metrics_in_their_ways() {
+fn metrics_and_labels_are_parsed_from_queries_and_tables() {
     let query = r#"sum by (job, le) (rate(nuncio_a_total{job=~"$job",result=~"x|y",cause!="z"}[5m])) > nuncio_b"#;
     let found = metrics(query);
     assert_eq!(

@@ -1,4 +1,4 @@
-//! What ships for those who run nuncio in production: alert rules, a dashboard, a Kubernetes manifest, and an image.
+//! The deployment files: alert rules, dashboard, Kubernetes manifest and image.
 
 mod image;
 mod installations;
@@ -10,35 +10,35 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use crate::docs::references::leads_to_a_heading;
+use crate::docs::references::link_resolves;
 
 const ALERTS: &str = include_str!("../../../../deploy/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../../deploy/dashboard.json");
 const MANIFEST: &str = include_str!("../../../../deploy/kubernetes.yaml");
 
-fn ran(command: &mut Command) -> Output {
+fn run(command: &mut Command) -> Output {
     let root = env!("CARGO_MANIFEST_DIR");
     let output = command.current_dir(root).output();
     output.unwrap_or_else(|error| panic!("{command:?} cannot be run: {error}"))
 }
 
 #[test]
-fn people_are_called_for_what_they_have_to_do_and_for_nothing_else() {
+fn alerts_fire_as_specified_and_link_to_the_runbook() {
     let promtool = prometheus::program("promtool");
     for arguments in [
         ["check", "rules", "deploy/alerts.yaml"],
         ["test", "rules", "tests/deploy/alerts.yaml"],
     ] {
-        let told = ran(Command::new(&promtool).args(arguments));
-        assert!(told.status.success(), "{arguments:?}: {told:?}");
+        let output = run(Command::new(&promtool).args(arguments));
+        assert!(output.status.success(), "{arguments:?}: {output:?}");
     }
     for rule in rules() {
         let link = rule.split("runbook_url: ").nth(1).unwrap_or_default();
         let link = link.lines().next().unwrap_or_default();
         let (page, heading) = link.split_once('#').unwrap_or_default();
         assert!(
-            page == "runbook.md" && leads_to_a_heading(Path::new(page), heading),
-            "leads nowhere: {rule}"
+            page == "runbook.md" && link_resolves(Path::new(page), heading),
+            "broken runbook link: {rule}"
         );
     }
 }
@@ -66,38 +66,37 @@ fn the_runbook_keeps_every_anchor_that_released_alerts_link_to() {
         "why-is-it-still-in-doubt",
     ] {
         let anchor = format!("task-{task}");
-        assert!(
-            leads_to_a_heading(Path::new("runbook.md"), &anchor),
-            "{anchor}"
-        );
+        assert!(link_resolves(Path::new("runbook.md"), &anchor), "{anchor}");
     }
 }
 
-/// The rules, each with what is said of it.
+/// The text of each alert rule, including its annotations.
 fn rules() -> impl Iterator<Item = &'static str> {
     ALERTS.split("- alert: ").skip(1)
 }
 
 #[tokio::test]
-async fn the_manifest_is_what_kubernetes_and_nuncio_take() {
+async fn the_manifest_is_valid_for_kubernetes_and_nuncio() {
     let validate = ["-m", "kubernetes_validate", "--strict", "--no-warn"];
-    let told = ran(crate::harness::tools::python()
+    let output = run(crate::harness::tools::python()
         .await
         .as_std_mut()
         .args(validate)
         .arg("deploy/kubernetes.yaml"));
-    assert!(told.status.success(), "{told:?}");
+    assert!(output.status.success(), "{output:?}");
 
     let (_, rest) = MANIFEST
         .split_once("nuncio.toml: |\n")
         .expect("a configuration");
-    let (block, _) = rest.split_once("\n---\n").expect("its end");
+    let (block, _) = rest
+        .split_once("\n---\n")
+        .expect("the end of the ConfigMap");
     let toml: String = block
         .lines()
         .flat_map(|line| [line.strip_prefix("    ").unwrap_or(line), "\n"])
         .collect();
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("kubernetes.toml");
-    std::fs::write(&file, toml).expect("a file can be made");
+    std::fs::write(&file, toml).expect("the file is written");
     let secret = |name: &str| {
         let url = match name {
             "NUNCIO_DATABASE_URL" => "postgres://nuncio@db/nuncio?sslmode=verify-full",
@@ -114,19 +113,22 @@ async fn the_manifest_is_what_kubernetes_and_nuncio_take() {
         .map(Duration::from_secs);
     assert!(
         grace > Some(config.shutdown_grace + Duration::from_secs(2)),
-        "Kubernetes would kill a worker that finishes its requests"
+        "Kubernetes would kill a worker that is still draining"
     );
-    let probed = format!("containerPort: {}", config.http.listen.port());
-    assert!(MANIFEST.contains(&probed), "its probes ask another port");
-    let console = config.console.expect("the person on call needs it");
-    let told = format!("port-forward deployment/nuncio {}", console.listen.port());
+    let probe_port = format!("containerPort: {}", config.http.listen.port());
+    assert!(
+        MANIFEST.contains(&probe_port),
+        "the probes use another port"
+    );
+    let console = config.console.expect("the console is configured");
+    let port_forward = format!("port-forward deployment/nuncio {}", console.listen.port());
     for text in [
         MANIFEST,
         &crate::docs::references::page("docs/operations/deploy.md"),
     ] {
         assert!(
-            console.listen.ip().is_loopback() && text.contains(&told),
-            "{told}"
+            console.listen.ip().is_loopback() && text.contains(&port_forward),
+            "{port_forward}"
         );
     }
 }

@@ -15,45 +15,45 @@ pub fn program(name: &str) -> PathBuf {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/prometheus");
     let found = Command::new(script).stderr(Stdio::inherit()).output();
     let found = found.expect("the script can be run");
-    assert!(found.status.success(), "there is no Prometheus");
-    let folder = String::from_utf8(found.stdout).expect("a path");
-    PathBuf::from(folder.trim()).join(name)
+    assert!(found.status.success(), "Prometheus is not available");
+    let directory = String::from_utf8(found.stdout).expect("a path");
+    PathBuf::from(directory.trim()).join(name)
 }
 
-/// Ended when it is dropped, with its folder.
+/// Dropping it kills the process and deletes its directory.
 pub struct Prometheus {
     _child: Child,
     address: String,
     http: Http,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Prometheus {
-    /// Starts one that scrapes a worker every second, and evaluates the rules of deploy/alerts.yaml as often.
+    /// Starts a server that scrapes a worker and evaluates deploy/alerts.yaml every second.
     pub async fn scraping(worker: SocketAddr) -> Self {
-        let folder =
+        let directory =
             PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("prometheus-{worker}"));
-        std::fs::create_dir_all(&folder).expect("a folder can be made");
+        std::fs::create_dir_all(&directory).expect("the directory is created");
         let settings = format!(
             "global: {{ scrape_interval: 1s, evaluation_interval: 1s }}\n\
              rule_files: [{}/deploy/alerts.yaml]\n\
              scrape_configs: [{{ job_name: nuncio, static_configs: [{{ targets: [\"{worker}\"] }}] }}]\n",
             env!("CARGO_MANIFEST_DIR")
         );
-        let (file, log) = (folder.join("prometheus.yml"), folder.join("log"));
-        std::fs::write(&file, settings).expect("a file can be made");
+        let (file, log) = (directory.join("prometheus.yml"), directory.join("log"));
+        std::fs::write(&file, settings).expect("the file is written");
         let child = tokio::process::Command::new(program("prometheus"))
             .arg("--config.file")
             .arg(&file)
             .arg("--storage.tsdb.path")
-            .arg(folder.join("data"))
+            .arg(directory.join("data"))
             .arg("--web.listen-address=127.0.0.1:0")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(std::fs::File::create(&log).expect("a file can be made"))
+            .stderr(std::fs::File::create(&log).expect("the file is written"))
             .kill_on_drop(true)
             .spawn()
-            .expect("it can be started");
+            .expect("Prometheus starts");
         let address = wait_until("Prometheus listens", async || {
             let log = std::fs::read_to_string(&log).ok()?;
             let (_, rest) = log.split_once("msg=\"Listening on\" address=")?;
@@ -64,23 +64,23 @@ impl Prometheus {
             _child: child,
             address,
             http: Http::new(),
-            folder,
+            directory,
         }
     }
 
-    /// What its interface answers, if it is ready.
-    pub async fn ask(&self, path: &str, parameters: &[(&str, &str)]) -> Option<Value> {
+    /// The `data` of an API response, or `None` if the server is not ready.
+    pub async fn get(&self, path: &str, parameters: &[(&str, &str)]) -> Option<Value> {
         let url = format!("http://{}/api/v1/{path}", self.address);
         let url = Url::parse_with_params(&url, parameters).expect("a URL");
-        let answer = self.http.get(url.as_str()).await;
-        assert_ne!(answer.status, 400, "{parameters:?}: {}", answer.text);
-        (answer.status == 200).then(|| answer.json()["data"].clone())
+        let response = self.http.get(url.as_str()).await;
+        assert_ne!(response.status, 400, "{parameters:?}: {}", response.text);
+        (response.status == 200).then(|| response.json()["data"].clone())
     }
 
     /// Waits until a query has a result.
-    pub async fn finds(&self, query: &str) {
+    pub async fn wait_for_result(&self, query: &str) {
         wait_until(&format!("Prometheus finds {query}"), async || {
-            let data = self.ask("query", &[("query", query)]).await?;
+            let data = self.get("query", &[("query", query)]).await?;
             let found = data["result"].as_array()?;
             (!found.is_empty()).then_some(())
         })
@@ -90,6 +90,6 @@ impl Prometheus {
 
 impl Drop for Prometheus {
     fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.folder);
+        let _ = std::fs::remove_dir_all(&self.directory);
     }
 }

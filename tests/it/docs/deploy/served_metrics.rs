@@ -1,4 +1,4 @@
-//! What rules, dashboard and runbook ask for is what a worker serves.
+//! A worker serves every metric that the alerts, the dashboard and the runbook use.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use crate::ledger;
 use crate::ops::harness::{Harness, notification};
 use crate::ops::health::{Sent, collect, record_reconciliation};
 
-/// Labels that Prometheus adds to what it scrapes, or to an alert.
-const OF_PROMETHEUS: [&str; 7] = [
+/// Labels that Prometheus adds to scraped series or to alerts.
+const PROMETHEUS_LABELS: [&str; 7] = [
     "cluster",
     "namespace",
     "job",
@@ -27,7 +27,7 @@ const OF_PROMETHEUS: [&str; 7] = [
     "severity",
 ];
 
-/// A configuration with which there is something of everything to count.
+/// A configuration that exercises every metric.
 fn config(world: &World) -> Config {
     let limited = Channel {
         more_of_provider: "rate = \"100/s\"".into(),
@@ -48,8 +48,8 @@ fn config(world: &World) -> Config {
     config
 }
 
-/// Leaves something in doubt, parked and behind, closes a provider, and pauses another and its channel.
-async fn spoil(world: &World) {
+/// Creates doubtful, parked and orphaned rows, an unavailable provider, and a paused provider and channel.
+async fn create_problems(world: &World) {
     let ledger = Harness {
         ledger: ledger::open(world, 1),
         pool: world.database.pool.clone(),
@@ -65,40 +65,42 @@ async fn spoil(world: &World) {
     undelivered.insert(&ledger).await;
     collect(&ledger).await;
     record_reconciliation(&ledger, "sms", 0, json!({})).await;
-    let (hour, why) = (Duration::from_secs(3600), "HTTP 401");
-    let closed = ledger
+    let (hour, detail) = (Duration::from_secs(3600), "HTTP 401");
+    let marked = ledger
         .ledger
-        .mark_unavailable("sms", TripCause::Account, why, hour, 1);
-    assert!(closed.await.expect("the ledger answers"));
-    for part in [PauseTarget::Channel, PauseTarget::Provider] {
-        let paused = ledger.ledger.pause(part, "steps", None, "ann", "a test");
-        paused.await.expect("the ledger answers");
+        .mark_unavailable("sms", TripCause::Account, detail, hour, 1);
+    assert!(marked.await.expect("the query succeeds"));
+    for target in [PauseTarget::Channel, PauseTarget::Provider] {
+        let paused = ledger.ledger.pause(target, "steps", None, "ann", "a test");
+        paused.await.expect("the query succeeds");
     }
 }
 
 /// Whether some series has this name, and these labels.
 fn is_served(series: &[Value], name: &str, labels: &[(String, Vec<String>)]) -> bool {
-    // A histogram is named without what its series end in.
+    // A histogram is referred to without its series' suffix.
     let parts = [name.to_owned(), format!("{name}_count")];
-    let is_of_it = |one: &&Value| parts.iter().any(|part| one["__name__"] == **part);
-    let of_name: Vec<&Value> = series.iter().filter(is_of_it).collect();
+    let has_name = |candidate: &&Value| parts.iter().any(|part| candidate["__name__"] == **part);
+    let matching: Vec<&Value> = series.iter().filter(has_name).collect();
     let has = |(label, values): &(String, Vec<String>)| {
-        OF_PROMETHEUS.contains(&&**label)
+        PROMETHEUS_LABELS.contains(&&**label)
             || match values.is_empty() {
-                true => of_name.iter().any(|one| one[label].is_string()),
+                true => matching
+                    .iter()
+                    .any(|candidate| candidate[label].is_string()),
                 false => values
                     .iter()
-                    .all(|value| of_name.iter().any(|one| one[label] == **value)),
+                    .all(|value| matching.iter().any(|candidate| candidate[label] == **value)),
             }
     };
-    !of_name.is_empty() && labels.iter().all(has)
+    !matching.is_empty() && labels.iter().all(has)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_metric_that_rules_dashboard_and_runbook_name_is_served_with_its_labels() {
+async fn every_metric_in_alerts_dashboard_and_runbook_is_served_with_its_labels() {
     let world = World::new().await;
     let config = config(&world);
-    spoil(&world).await;
+    create_problems(&world).await;
     let install = ["outbox", "install", "--apply", "shop"];
     assert_eq!(world.nuncio(&config, &install).await.code, Some(0));
     let roles = "worker,resolver,events,intake,outbox";
@@ -124,24 +126,30 @@ async fn every_metric_that_rules_dashboard_and_runbook_name_is_served_with_its_l
             .replace("$cluster", ".*")
             .replace("$namespace", ".*")
             .replace("$job", ".*");
-        // At rest a worker has nothing above a limit.
-        let without_limit = query.trim_end_matches(" > 0");
-        prometheus.finds(without_limit).await;
+        // An idle worker exceeds no threshold.
+        let without_threshold = query.trim_end_matches(" > 0");
+        prometheus.wait_for_result(without_threshold).await;
     }
 
     let all = [("match[]", "{__name__=~\"nuncio_.*\"}")];
-    let series = prometheus.ask("series", &all).await.expect("it is ready");
+    let series = prometheus
+        .get("series", &all)
+        .await
+        .expect("Prometheus is ready");
     let series = series.as_array().expect("series");
     let runbook = crate::docs::references::page("runbook.md");
     let mut missing = Vec::new();
     for text in [ALERTS, DASHBOARD, &runbook] {
         let text = text.replace("\\\"", "\"");
-        let named = metrics(&text);
-        assert!(named.len() > 10, "named in another way? {named:?}");
-        let unknown = named
+        let references = metrics(&text);
+        assert!(
+            references.len() > 10,
+            "too few metrics; has their format changed? {references:?}"
+        );
+        let unknown = references
             .into_iter()
-            .filter(|of| !is_served(series, &of.name, &of.labels));
-        missing.extend(unknown.map(|of| format!("{of:?}")));
+            .filter(|metric| !is_served(series, &metric.name, &metric.labels));
+        missing.extend(unknown.map(|metric| format!("{metric:?}")));
     }
     let texts = rules().map(str::to_owned);
     let texts = texts.chain(
@@ -150,12 +158,12 @@ async fn every_metric_that_rules_dashboard_and_runbook_name_is_served_with_its_l
             .map(|(query, legend)| format!("{query} {legend}")),
     );
     for text in texts {
-        let of = metrics(&text);
+        let used = metrics(&text);
         for label in labels_used(&text) {
             let label = (label, Vec::new());
-            if !of
+            if !used
                 .iter()
-                .any(|of| is_served(series, &of.name, std::slice::from_ref(&label)))
+                .any(|metric| is_served(series, &metric.name, std::slice::from_ref(&label)))
             {
                 missing.push(format!("{}: {text}", label.0));
             }
@@ -168,13 +176,13 @@ async fn every_metric_that_rules_dashboard_and_runbook_name_is_served_with_its_l
     );
 
     wait_until("every rule can be evaluated", async || {
-        let data = prometheus.ask("rules", &[]).await?;
+        let data = prometheus.get("rules", &[]).await?;
         let rules = data["groups"][0]["rules"].as_array()?.clone();
-        let faults: Vec<&Value> = rules
+        let errors: Vec<&Value> = rules
             .iter()
             .filter(|rule| rule["health"] == "err")
             .collect();
-        assert!(faults.is_empty(), "{faults:#?}");
+        assert!(errors.is_empty(), "{errors:#?}");
         rules
             .iter()
             .all(|rule| rule["health"] == "ok")

@@ -128,7 +128,7 @@ async fn the_shop_tutorial_works_as_written() {
 }
 
 #[tokio::test]
-async fn the_generated_sandbox_passes_headers_on_and_only_email_channels_take_files() {
+async fn the_generated_config_forwards_headers_and_allows_attachments_only_for_email() {
     let world = World::new().await;
     let directory = directory(&world);
     let setup = "nuncio init --provider sandbox; head -c 300000 /dev/zero > large.pdf";

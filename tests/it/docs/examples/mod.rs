@@ -1,4 +1,4 @@
-//! The programs in `examples/`, as they stand there, and the first steps of a new user.
+//! The programs in `examples/`, run unchanged, and a new user's first steps.
 
 mod first_steps;
 mod ledgers;
@@ -58,8 +58,8 @@ async fn each_example_sends_one_text_however_often_it_runs() {
         };
         run.arg(order.to_string()).envs(environment.clone());
         for _ in 0..2 {
-            let ended = run.output().await.expect("an interpreter");
-            assert!(ended.status.success(), "{name}: {ended:?}");
+            let output = run.output().await.expect("an interpreter");
+            assert!(output.status.success(), "{name}: {output:?}");
         }
     }
     let rows = world.rest(programs.len()).await;

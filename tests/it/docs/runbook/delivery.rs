@@ -1,11 +1,11 @@
-//! Delivery incidents. Three of them are played with a worker and the sandbox, and must be solved in three commands.
+//! Delivery incidents. Three of them run with a worker and the sandbox, and must be solved in three commands.
 
 use nuncio::domain::receipt::Delivery::{self, Delivered, Undelivered};
 use nuncio::ledger::control::pauses::PauseTarget;
 use nuncio::simulation::sandbox::FaultPlan;
 use serde_json::json;
 
-use super::incidents::change;
+use super::incidents::execute;
 use super::page::{Step, Task};
 use super::system::System;
 use crate::harness::{body, wait_until};
@@ -37,7 +37,7 @@ pub async fn another_application_shares_the_account(system: &mut System) {
     let foreign = json!({"count": 6, "from": "OtherApp", "to": "+336123#####", "over": "20m"});
     system.world.sandbox.foreign(foreign).await;
     wait_for_deliveries(system, &[(Delivered, 200)]).await;
-    system.codes = vec![("reconcile", 1)];
+    system.exit_codes = vec![("reconcile", 1)];
 }
 
 /// Receipts came until an hour ago. Of the messages since then, the French ones were not delivered.
@@ -93,7 +93,7 @@ pub async fn a_list_bounces(system: &System) {
     Sent::new(12, Some("bounced")).insert(&system.ledger).await;
     let history = "insert into history (notification_id, attempt, actor, event, detail)
         select id, attempt, 'receipts', 'receipt', 'bounced' from entry where delivery = 'bounced'";
-    change(&system.ledger, history).await;
+    execute(&system.ledger, history).await;
     collect(&system.ledger).await;
 }
 
@@ -112,7 +112,7 @@ pub async fn the_budget_is_nearly_used(system: &mut System) {
     Sent::new(80, None).insert(&system.ledger).await;
     // Dated ahead, so that midnight cannot reset it.
     let used = "insert into budget_usage values ('sms', 86400, now() + interval '1 hour', 80)";
-    change(&system.ledger, used).await;
+    execute(&system.ledger, used).await;
     collect(&system.ledger).await;
 }
 
@@ -130,7 +130,7 @@ pub async fn no_process_collects(system: &System) {
     Sent::new(5, None).ago(30).insert(&system.ledger).await;
     collect(&system.ledger).await;
     let stopped = "update stats_state set counted_until = now() - interval '10 min'";
-    change(&system.ledger, stopped).await;
+    execute(&system.ledger, stopped).await;
 }
 
 pub async fn the_outbox_table_is_missing(system: &mut System) {
@@ -145,7 +145,7 @@ pub async fn the_outbox_table_is_missing(system: &mut System) {
     })
     .await;
     system.workers.push(relay);
-    system.codes = vec![("check", 1)];
+    system.exit_codes = vec![("check", 1)];
 }
 
 fn undelivered(rule: &str) -> FaultPlan {
@@ -216,11 +216,11 @@ async fn backdate(system: &System, interval: &str) {
         "delivery_at",
     ];
     let moved = columns.map(|column| format!("{column} = {column} - interval '{interval}'"));
-    change(
+    execute(
         &system.ledger,
         &format!("update entry set {}", moved.join(", ")),
     )
     .await;
     let acceptances = format!("update acceptance set at = at - interval '{interval}'");
-    change(&system.ledger, &acceptances).await;
+    execute(&system.ledger, &acceptances).await;
 }

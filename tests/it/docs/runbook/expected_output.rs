@@ -1,7 +1,7 @@
 //! Expected output of the commands for which the runbook shows none.
 
 /// By task: a fragment of the command (`$` anchors it at the end) and a fragment of its output, empty if it prints nothing.
-const SAYS: [(&str, &[(&str, &str)]); 37] = [
+const EXPECTED: [(&str, &[(&str, &str)]); 37] = [
     ("Triage", &[("list", "1 notification.")]),
     (
         "a provider is unavailable",
@@ -216,14 +216,14 @@ const SAYS: [(&str, &[(&str, &str)]); 37] = [
     ),
 ];
 
-/// What a command of a task prints.
-pub fn of<'a>(task: &str, command: &'a str) -> impl Iterator<Item = &'a str> {
-    let of_task = SAYS.iter().find(|(name, _)| *name == task);
-    let says = of_task.map_or(&[][..], |(_, says)| says);
-    let is_about = move |part: &str| match part.strip_suffix('$') {
+/// The fragments that the output of a task's command must contain.
+pub fn fragments<'a>(task: &str, command: &'a str) -> impl Iterator<Item = &'a str> {
+    let entry = EXPECTED.iter().find(|(name, _)| *name == task);
+    let expected = entry.map_or(&[][..], |(_, expected)| expected);
+    let matches = move |part: &str| match part.strip_suffix('$') {
         Some(end) => command.ends_with(end),
         None => command.contains(part),
     };
-    let of_command = says.iter().filter(move |(part, _)| is_about(part));
-    of_command.map(|(_, says)| *says)
+    let matching = expected.iter().filter(move |(part, _)| matches(part));
+    matching.map(|(_, expected)| *expected)
 }

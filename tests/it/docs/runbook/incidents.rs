@@ -21,9 +21,9 @@ use crate::harness::{Row, World, body};
 use crate::ledger::first;
 use crate::ops::harness::{Harness, notification, terms};
 
-/// Claims many on one channel at once.
+/// Claims a batch of notifications on one channel.
 async fn claim(ledger: &Harness, notifications: Vec<Notification>) -> Vec<Uuid> {
-    let ids = notifications.iter().map(|one| one.id).collect();
+    let ids = notifications.iter().map(|message| message.id).collect();
     let channel = notifications[0].channel.clone();
     let claims = notifications.into_iter().map(|notification| NewClaim {
         notification: Arc::new(notification),
@@ -35,12 +35,12 @@ async fn claim(ledger: &Harness, notifications: Vec<Notification>) -> Vec<Uuid> 
         .ledger
         .claim(&terms(channel), &claims, Uuid::new_v4())
         .await;
-    assert_eq!(claimed.expect("the ledger answers").len(), claims.len());
+    assert_eq!(claimed.expect("the query succeeds").len(), claims.len());
     ids
 }
 
-/// Claims some that are to be sent tomorrow.
-pub async fn wait(ledger: &Harness, channel: &str, keys: impl Iterator<Item = String>) {
+/// Schedules notifications for tomorrow.
+pub async fn schedule(ledger: &Harness, channel: &str, keys: impl Iterator<Item = String>) {
     let tomorrow = Utc::now() + TimeDelta::days(1);
     let later = keys.map(|key| Notification {
         send_at: Some(tomorrow),
@@ -49,24 +49,24 @@ pub async fn wait(ledger: &Harness, channel: &str, keys: impl Iterator<Item = St
     claim(ledger, later.collect()).await;
 }
 
-/// Changes the ledger behind its back.
-pub async fn change(ledger: &Harness, statement: &str) {
+/// Runs SQL directly on the ledger's database.
+pub async fn execute(ledger: &Harness, statement: &str) {
     let changed = sqlx::query(AssertSqlSafe(statement))
         .execute(&ledger.pool)
         .await;
-    changed.expect("the ledger takes it");
+    changed.expect("the statement succeeds");
 }
 
-/// The provider refuses the account, and all wait: in the ledger, and in the queue.
+/// The provider rejects the credentials, so messages wait in both the ledger and the queue.
 pub async fn credentials_expired(system: &mut System) {
     let ledger = &system.ledger;
-    let (pause, why) = (Duration::from_secs(40), "HTTP 401");
-    let closed = ledger
+    let (pause, detail) = (Duration::from_secs(40), "HTTP 401");
+    let marked = ledger
         .ledger
-        .mark_unavailable("gateway", TripCause::Account, why, pause, 1);
-    assert!(closed.await.expect("the ledger answers"));
-    wait(ledger, "sms", (0..64).map(|n| format!("order/{n}"))).await;
-    change(
+        .mark_unavailable("gateway", TripCause::Account, detail, pause, 1);
+    assert!(marked.await.expect("the query succeeds"));
+    schedule(ledger, "sms", (0..64).map(|n| format!("order/{n}"))).await;
+    execute(
         ledger,
         "update entry set due_at = now(), expires_at = now()
             + case when key < 'order/2' then interval '30 min' else interval '1 day' end",
@@ -81,8 +81,8 @@ pub async fn credentials_expired(system: &mut System) {
 }
 
 /// Another host's worker is killed every few seconds.
-pub async fn a_worker_dies(ledger: &Harness) {
-    change(
+pub async fn crash_looping_worker(ledger: &Harness) {
+    execute(
         ledger,
         "insert into process (id, host, pid, version, roles, started_at, seen_at, lost_claims)
          select n::text, host, pid, '0.2.0', 'worker,resolver,receipts,intake,outbox,events,console',
@@ -99,26 +99,26 @@ pub async fn a_worker_dies(ledger: &Harness) {
     .await;
 }
 
-/// For eight minutes an hour ago the provider did not answer, and its support has sent a file of what arrived. One more
-/// request was lost ten minutes ago.
+/// An hour ago the provider did not respond for eight minutes, and its support has sent an export of what arrived.
+/// One more request was lost ten minutes ago.
 pub async fn hundreds_in_doubt(system: &mut System) {
-    const MANY: usize = 800;
+    const COUNT: usize = 800;
     let key = |n: usize| format!("order-{n:03}");
-    let notifications = (0..MANY).map(|n| Notification {
+    let notifications = (0..COUNT).map(|n| Notification {
         to: format!("+447700{n:06}"),
         ..notification("sms", &key(n))
     });
     let ids = claim(&system.ledger, notifications.collect()).await;
     let park = |id: &Uuid| {
-        let parked = Move::new(*id, 1, Phase::Sending, Phase::Parked).expect("legal");
+        let parked = Move::new(*id, 1, Phase::Sending, Phase::Parked).expect("a legal transition");
         parked
             .doubt(DoubtAfter::Because(Doubt::Timeout))
             .requested()
     };
     let moves: Vec<Move> = ids.iter().map(park).collect();
     let moved = system.ledger.ledger.apply(&moves).await;
-    assert_eq!(moved.expect("the ledger answers").len(), MANY);
-    let began = Utc::now() - TimeDelta::hours(1);
+    assert_eq!(moved.expect("the query succeeds").len(), COUNT);
+    let start = Utc::now() - TimeDelta::hours(1);
     let times = format!(
         "update entry set accepted_at = at, first_request_at = at, last_request_at = at, doubt_since = at,
             parked_at = at + interval '5 min'
@@ -126,19 +126,19 @@ pub async fn hundreds_in_doubt(system: &mut System) {
                 else n * interval '600 ms' end as at
             from (select id, right(key, 3)::int as n from entry) each) times
          where times.id = entry.id",
-        began.to_rfc3339()
+        start.to_rfc3339()
     );
-    change(&system.ledger, &times).await;
-    let made = (began + TimeDelta::minutes(30)).format("%Y-%m-%d %H:%M:%S");
-    let mut file = format!("Report of {made} (UTC)\nreference,to,status,sent\n");
-    for n in (0..MANY - 1).filter(|n| n % 5 != 2) {
+    execute(&system.ledger, &times).await;
+    let exported_at = (start + TimeDelta::minutes(30)).format("%Y-%m-%d %H:%M:%S");
+    let mut file = format!("Report of {exported_at} (UTC)\nreference,to,status,sent\n");
+    for n in (0..COUNT - 1).filter(|n| n % 5 != 2) {
         let (id, at) = (
             World::reference("sms", &key(n)),
-            began + TimeDelta::milliseconds(n as i64 * 600 + 50),
+            start + TimeDelta::milliseconds(n as i64 * 600 + 50),
         );
         let at = at.format("%Y-%m-%d %H:%M:%S%.3f");
         file += &format!("{id},+447700{n:06},delivered,{at}\n");
-        if n == MANY / 2 {
+        if n == COUNT / 2 {
             // A confirmed notification, against which the file is checked for completeness.
             let id = system.ledger.parked("control", Doubt::Timeout).await;
             let confirmed = format!(
@@ -154,9 +154,9 @@ pub async fn hundreds_in_doubt(system: &mut System) {
     system.write("support.csv", &file);
 }
 
-/// A campaign is in the queue, in front of three other messages. Workers have taken one of it before.
-pub async fn wrong_messages(system: &System) {
-    // More than a quorum queue hands out where no limit is set.
+/// A campaign is queued ahead of three other messages. One of its messages is already in the ledger.
+pub async fn campaign_in_queue(system: &System) {
+    // More than a quorum queue delivers without a prefetch limit.
     const CAMPAIGN: usize = 2100;
     campaign(&system.ledger, 1).await;
     drop(system.world.publisher(&system.config).await); // declares the queues
@@ -188,43 +188,47 @@ pub async fn wrong_messages(system: &System) {
 pub async fn campaign(ledger: &Harness, messages: usize) {
     let tomorrow = Utc::now() + TimeDelta::days(1);
     let notifications = (0..messages).map(|n| {
-        let mut one = notification("sms", &format!("spring/{n}"));
-        one.send_at = Some(tomorrow);
+        let mut message = notification("sms", &format!("spring/{n}"));
+        message.send_at = Some(tomorrow);
         let campaign = ("campaign".to_owned(), "spring".to_owned());
-        one.content.metadata.extend([campaign]);
-        one
+        message.content.metadata.extend([campaign]);
+        message
     });
     claim(ledger, notifications.collect()).await;
 }
 
 /// A producer has published the same text under three keys.
-pub async fn three_texts(ledger: &Harness) {
+pub async fn duplicate_texts(ledger: &Harness) {
     for (n, key) in ["parcel/17-a", "parcel/17-b", "parcel/17-c"]
         .into_iter()
         .enumerate()
     {
         let token = Uuid::new_v4();
-        let mut one = notification("sms", key);
-        one.to = "+447700900123".to_owned();
-        let id = ledger.claim(one, token).await;
+        let mut message = notification("sms", key);
+        message.to = "+447700900123".to_owned();
+        let id = ledger.claim(message, token).await;
         let sent = Move::accepted(first(token, id), Some(format!("81f3c{n}")));
-        ledger.apply(sent.expect("legal")).await;
+        ledger.apply(sent.expect("a legal transition")).await;
         let delivered = "delivery = 'delivered', delivery_at = now()";
         ledger.set(id, delivered).await;
     }
 }
 
-/// The configuration lacked the rule for what the gateway answers, and by now has it.
-pub async fn no_rule(system: &mut System) {
+/// The configuration had no rule for the gateway's response, and has since been fixed.
+pub async fn unclassified_response(system: &mut System) {
     let rule = "json = { \"$.status\" = \"accepted\" }\nid = \"$.id\"\nmeans = \"accepted\"\n";
-    let whole = system.config.whole.take().expect("it has a file");
+    let whole = system
+        .config
+        .whole
+        .take()
+        .expect("the example configuration");
     // Remove the log and the idempotency keys, so that only the response can settle the notification.
     let (whole, _) = whole
         .split_once("[providers.gateway.lookup]")
         .expect("the example has a lookup section");
     let whole = whole.replace("dedupe = {", "# dedupe = {");
     let wrong = whole.replace(rule, &rule.replace("accepted\" }", "taken\" }"));
-    assert_ne!(whole, wrong, "the example has another rule");
+    assert_ne!(whole, wrong, "the example no longer has this rule");
     system.config.whole = Some(wrong);
     let worker = system.world.start(&system.config).await;
     let publisher = system.world.publisher(&system.config).await;

@@ -2,7 +2,7 @@
 //!
 //! [`tasks`] puts a system into the state that the task describes, and fills placeholders such as KEY. The task's `sh`
 //! blocks then run in order. A block without a language is the expected output of the commands above it, and a quotation
-//! in a comment is an expected fragment; times and durations may differ. [`says`] has the remaining expectations.
+//! in a comment is an expected fragment; times and durations may differ. [`expected_output`] has the rest.
 
 mod delivery;
 mod expected_output;
@@ -13,20 +13,17 @@ mod tasks;
 
 use std::process::Command;
 
-use page::{Step, Task, inline_commands, read, without_times};
+use page::{Step, Task, inline_commands, normalize, parse};
 use system::System;
 
 /// Commands that cannot run in a test, and why.
-const ELSEWHERE: [(&str, &str); 2] = [
-    (
-        "systemctl ",
-        "it needs systemd, and a service of this machine",
-    ),
+const NOT_RUNNABLE: [(&str, &str); 2] = [
+    ("systemctl ", "it needs systemd and an installed service"),
     ("kubectl ", "it needs a cluster"),
 ];
 
 /// The output of an empty list, which means that the task's setup had no effect.
-const NOTHING: [&str; 4] = [
+const EMPTY_OUTPUTS: [&str; 4] = [
     "No notifications.",
     "No notifications to change.",
     "Nothing is stuck.",
@@ -97,7 +94,7 @@ task_tests! {
 
 #[test]
 fn every_task_with_commands_has_a_test() {
-    let tasks = read(&runbook()).into_iter().filter(Task::has_commands);
+    let tasks = parse(&runbook()).into_iter().filter(Task::has_commands);
     let mut expected: Vec<String> = tasks.map(|task| task.test_name()).collect();
     let mut tested = TESTED.to_vec();
     expected.sort_unstable();
@@ -105,65 +102,68 @@ fn every_task_with_commands_has_a_test() {
     assert_eq!(tested, expected, "update `task_tests!`");
 }
 
-fn is_elsewhere(command: &str) -> bool {
-    ELSEWHERE
+fn is_not_runnable(command: &str) -> bool {
+    NOT_RUNNABLE
         .iter()
         .any(|(program, _)| command.starts_with(program))
 }
 
 async fn run_task(test_name: &str) {
-    let tasks = read(&runbook());
+    let tasks = parse(&runbook());
     let task = tasks.iter().find(|task| task.test_name() == test_name);
     let task = task.expect("runbook.md has a task with this test's name");
     let mut system = System::new().await;
     tasks::prepare(&task.heading, &mut system).await;
     // Output since the last block of expected output.
-    let mut printed = String::new();
-    let mut unsaid = Vec::new();
+    let mut output = String::new();
+    let mut unchecked = Vec::new();
     for step in &task.steps {
         match step {
-            Step::Run { command, .. } if is_elsewhere(command) => {}
+            Step::Run { command, .. } if is_not_runnable(command) => {}
             Step::Run { command, quoted } => {
-                let ran = system.run(command).await;
-                println!("{}\n$ {}\n{}", task.heading, ran.command, ran.printed);
-                let place = format!("{}:\n$ {}\n{}", task.heading, ran.command, ran.printed);
+                let result = system.run(command).await;
+                println!("{}\n$ {}\n{}", task.heading, result.command, result.output);
+                let context = format!("{}:\n$ {}\n{}", task.heading, result.command, result.output);
                 assert_eq!(
-                    ran.code,
+                    result.code,
                     system.expected_code(command),
-                    "exit code in {place}"
+                    "exit code in {context}"
                 );
-                for nothing in NOTHING {
-                    let is_meant = quoted.iter().any(|part| part == nothing);
+                for empty in EMPTY_OUTPUTS {
+                    let is_expected = quoted.iter().any(|part| part == empty);
                     assert!(
-                        is_meant || !ran.printed.contains(nothing),
-                        "nothing to do in {place}"
+                        is_expected || !result.output.contains(empty),
+                        "empty result in {context}"
                     );
                 }
                 let quoted = quoted.iter().map(|part| &**part);
                 let parts: Vec<&str> = quoted
-                    .chain(expected_output::of(&task.heading, command))
+                    .chain(expected_output::fragments(&task.heading, command))
                     .collect();
                 for part in &parts {
-                    assert!(ran.printed.contains(part), "{part:?} is missing in {place}");
+                    assert!(
+                        result.output.contains(part),
+                        "{part:?} is missing in {context}"
+                    );
                 }
                 if parts.is_empty() {
-                    unsaid.push(command);
+                    unchecked.push(command);
                 }
-                printed += &ran.printed;
+                output += &result.output;
             }
-            Step::Shown(lines) => {
-                unsaid.clear();
-                let so_far = std::mem::take(&mut printed);
-                let mut there = so_far.lines().map(without_times);
+            Step::Output(lines) => {
+                unchecked.clear();
+                let actual = std::mem::take(&mut output);
+                let mut actual_lines = actual.lines().map(normalize);
                 for line in lines {
-                    let line = without_times(line);
-                    let matches = |one: String| match line.strip_suffix("...") {
-                        Some(start) => one.starts_with(start),
-                        None => one == line,
+                    let line = normalize(line);
+                    let matches = |candidate: String| match line.strip_suffix("...") {
+                        Some(start) => candidate.starts_with(start),
+                        None => candidate == line,
                     };
                     assert!(
-                        there.any(matches),
-                        "{} shows {line:?}, and nuncio printed:\n{so_far}",
+                        actual_lines.any(matches),
+                        "{} shows {line:?}, and nuncio printed:\n{actual}",
                         task.heading
                     );
                 }
@@ -171,16 +171,16 @@ async fn run_task(test_name: &str) {
         }
     }
     assert!(
-        unsaid.is_empty(),
-        "tests/it/docs/runbook/expected_output.rs does not say what is printed by {unsaid:#?}"
+        unchecked.is_empty(),
+        "tests/it/docs/runbook/expected_output.rs has no expected output for {unchecked:#?}"
     );
     delivery::assert_solved(task, &system).await;
-    system.end().await;
+    system.stop_workers().await;
 }
 
 /// Covers the commands quoted inside sentences, which are not run.
 #[test]
-fn every_command_that_the_text_names_has_these_options() {
+fn inline_commands_use_only_existing_options() {
     let page = runbook();
     let commands = inline_commands(&page);
     assert!(commands.len() > 5, "{commands:#?}");

@@ -1,10 +1,10 @@
-//! The runbook as a list of tasks.
+//! Parses the runbook into tasks.
 
 use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// A section with its blocks.
+/// A runbook section and its code blocks.
 #[derive(Debug)]
 pub struct Task {
     pub heading: String,
@@ -13,13 +13,13 @@ pub struct Task {
 
 #[derive(Debug, PartialEq)]
 pub enum Step {
-    /// A command, and what its comment quotes from its output.
+    /// A command, and the output fragments quoted in its comment.
     Run {
         command: String,
         quoted: Vec<String>,
     },
-    /// What the commands before it print.
-    Shown(Vec<String>),
+    /// The expected output of the preceding commands.
+    Output(Vec<String>),
 }
 
 impl Task {
@@ -36,8 +36,7 @@ impl Task {
     }
 }
 
-/// The sections of a page.
-pub fn read(page: &str) -> Vec<Task> {
+pub fn parse(page: &str) -> Vec<Task> {
     let sections = page.split("\n## ").skip(1).map(|section| {
         let (heading, text) = section.split_once('\n').unwrap_or((section, ""));
         let heading = heading.strip_prefix("Task: ").unwrap_or(heading).to_owned();
@@ -60,7 +59,7 @@ fn steps(text: &str) -> Vec<Step> {
         let block: Vec<String> = block.map(str::to_owned).collect();
         match language {
             "sh" => steps.extend(commands(&block)),
-            "" => steps.push(Step::Shown(block)),
+            "" => steps.push(Step::Output(block)),
             _ => {}
         }
     }
@@ -73,10 +72,10 @@ fn commands(block: &[String]) -> Vec<Step> {
     let mut command = String::new();
     for line in block {
         match line.strip_suffix('\\') {
-            Some(begun) => command += begun,
+            Some(continued) => command += continued,
             None => {
-                let whole = std::mem::take(&mut command) + line.trim();
-                let (code, comment) = whole.split_once(" # ").unwrap_or((&whole, ""));
+                let joined = std::mem::take(&mut command) + line.trim();
+                let (code, comment) = joined.split_once(" # ").unwrap_or((&joined, ""));
                 if !code.trim().is_empty() && !code.starts_with('#') {
                     let quoted = comment.split('"').skip(1).step_by(2).map(str::to_owned);
                     let command = code.trim().to_owned();
@@ -91,25 +90,26 @@ fn commands(block: &[String]) -> Vec<Step> {
     commands
 }
 
-/// A line without what differs from run to run: times, spans, and the width of columns.
-pub fn without_times(line: &str) -> String {
+/// Masks what differs between runs: times, durations and column widths.
+pub fn normalize(line: &str) -> String {
     static TIME: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"(\d{4}-\d\d-\d\d )?\b\d\d:\d\d(:\d\d)?\b").expect("a pattern")
+        Regex::new(r"(\d{4}-\d\d-\d\d )?\b\d\d:\d\d(:\d\d)?\b").expect("a valid regex")
     });
-    static SPAN: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"\b\d+ (s|min|h|days?)\b").expect("a pattern"));
+    static DURATION: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"\b\d+ (s|min|h|days?)\b").expect("a valid regex"));
     let line = line.split_whitespace().collect::<Vec<_>>().join(" ");
-    SPAN.replace_all(&TIME.replace_all(&line, "TIME"), "SPAN")
+    DURATION
+        .replace_all(&TIME.replace_all(&line, "TIME"), "SPAN")
         .into_owned()
 }
 
 /// Commands with arguments that are quoted inline.
 pub fn inline_commands(page: &str) -> Vec<&str> {
-    let mut in_a_block = false;
+    let mut in_block = false;
     let lines = page.lines().filter(|line| {
         let is_fence = line.trim_start().starts_with("```");
-        in_a_block ^= is_fence;
-        !in_a_block && !is_fence
+        in_block ^= is_fence;
+        !in_block && !is_fence
     });
     let quoted = lines.flat_map(|line| line.split('`').skip(1).step_by(2));
     let mut commands: Vec<&str> = quoted
@@ -121,28 +121,25 @@ pub fn inline_commands(page: &str) -> Vec<&str> {
 }
 
 #[test]
-fn a_section_is_read_as_people_read_it() {
+fn a_section_is_parsed_into_commands_and_expected_output() {
     let page = "# Page\n## Task: one\nText\n   ```sh\n   # first\n   nuncio list   # \"queued, in line\"\n   \
         a b \\\n      c\n   ```\nand\n```\n X  04:12:03 (12 min)\n```\n```toml\nx = 1\n```\n## Other\n";
-    let tasks = read(page);
+    let tasks = parse(page);
     assert_eq!((tasks.len(), &*tasks[0].heading), (2, "one"));
     let run = |command: &str, quoted: &[&str]| Step::Run {
         command: command.to_owned(),
         quoted: quoted.iter().map(|part| (*part).to_owned()).collect(),
     };
-    let shown = Step::Shown(vec![" X  04:12:03 (12 min)".to_owned()]);
+    let output = Step::Output(vec![" X  04:12:03 (12 min)".to_owned()]);
     assert_eq!(
         tasks[0].steps,
         [
             run("nuncio list", &["queued, in line"]),
             run("a b c", &[]),
-            shown
+            output
         ]
     );
-    assert_eq!(
-        without_times(" X  2026-02-11 04:12 (12 min)"),
-        "X TIME (SPAN)"
-    );
+    assert_eq!(normalize(" X  2026-02-11 04:12 (12 min)"), "X TIME (SPAN)");
     assert_eq!(
         inline_commands("`nuncio x y`, `nuncio`\n```sh\n`nuncio z`\n```"),
         ["nuncio x y"]

@@ -1,4 +1,4 @@
-//! The system that a task's commands are run on: a ledger and queues of its own, and the configuration of examples/.
+//! The system under test for a runbook task: its own ledger and queues, with the example configuration.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
@@ -16,33 +16,32 @@ use crate::ops::harness::Harness;
 
 const EXAMPLE: &str = include_str!("../../../../examples/nuncio.toml");
 
-/// For commands that ask: all that they ask is confirmed.
+/// Confirms every prompt.
 const YES: &[u8] = b"y\ny\ny\n";
 
 static ADDRESS: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"://(?:[^\s/@]*@)?([^\s/:?]+)").expect("a pattern"));
+    LazyLock::new(|| Regex::new(r"://(?:[^\s/@]*@)?([^\s/:?]+)").expect("a valid regex"));
 static COLOUR: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new("\x1b\\[[0-9;?]*[A-Za-z]").expect("a pattern"));
+    LazyLock::new(|| Regex::new("\x1b\\[[0-9;?]*[A-Za-z]").expect("a valid regex"));
 
 pub struct System {
     pub world: World,
     pub ledger: Harness,
     pub config: Config,
-    /// What stands for KEY: the next command with one takes the next of them.
+    /// Values for the KEY placeholder, used in order. The last one repeats.
     pub keys: Vec<&'static str>,
-    /// What other placeholders stand for, and what must not be taken at its word, such as an address.
-    pub fill: Vec<(&'static str, String)>,
-    /// Exit codes other than 0, by a part of the command.
-    pub codes: Vec<(&'static str, i32)>,
+    /// Values for other placeholders, and replacements for literals such as addresses.
+    pub substitutions: Vec<(&'static str, String)>,
+    /// Expected non-zero exit codes, by command fragment.
+    pub exit_codes: Vec<(&'static str, i32)>,
     pub workers: Vec<Worker>,
 }
 
-/// How a command ended.
-pub struct Ran {
-    /// With its placeholders filled.
+pub struct CommandResult {
+    /// The command after substitution.
     pub command: String,
     pub code: i32,
-    pub printed: String,
+    pub output: String,
 }
 
 impl System {
@@ -55,9 +54,9 @@ impl System {
         };
         let config = example(&world);
         Self {
-            fill: vec![("CHANNEL", "sms".to_owned())],
+            substitutions: vec![("CHANNEL", "sms".to_owned())],
             keys: Vec::new(),
-            codes: Vec::new(),
+            exit_codes: Vec::new(),
             workers: Vec::new(),
             world,
             ledger,
@@ -65,80 +64,77 @@ impl System {
         }
     }
 
-    /// A file in the folder in which the commands are run.
+    /// Writes a file to the commands' working directory.
     pub fn write(&self, name: &str, text: &str) -> PathBuf {
-        let path = self.folder().join(name);
-        std::fs::write(&path, text).expect("a file can be made");
+        let path = self.directory().join(name);
+        std::fs::write(&path, text).expect("the file is written");
         path
     }
 
-    /// A program that the commands find under this name.
-    pub fn program(&self, name: &str, script: &str) {
+    /// Puts a shell script on the commands' `PATH`.
+    pub fn install_script(&self, name: &str, script: &str) {
         let path = self.write(name, &format!("#!/bin/sh\n{script}\n"));
-        let all = std::fs::Permissions::from_mode(0o755);
-        std::fs::set_permissions(path, all).expect("it is ours");
+        let executable = std::fs::Permissions::from_mode(0o755);
+        std::fs::set_permissions(path, executable).expect("the permissions are set");
     }
 
-    pub fn folder(&self) -> PathBuf {
+    pub fn directory(&self) -> PathBuf {
         let file = self.world.file(&self.config);
-        file.parent().expect("a file is in a folder").to_owned()
+        file.parent().expect("a parent directory").to_owned()
     }
 
     pub fn expected_code(&self, command: &str) -> i32 {
-        let code = self.codes.iter().find(|(part, _)| command.contains(part));
+        let code = self
+            .exit_codes
+            .iter()
+            .find(|(part, _)| command.contains(part));
         code.map_or(0, |(_, code)| *code)
     }
 
-    fn filled(&mut self, command: &str) -> String {
-        let mut filled = command.to_owned();
-        for (placeholder, text) in &self.fill {
-            filled = filled.replace(placeholder, text);
+    fn expand(&mut self, command: &str) -> String {
+        let mut expanded = command.to_owned();
+        for (placeholder, text) in &self.substitutions {
+            expanded = expanded.replace(placeholder, text);
         }
-        if filled.contains("KEY") {
+        if expanded.contains("KEY") {
             assert!(
                 !self.keys.is_empty(),
-                "no preparation says what KEY is in: {command}"
+                "the setup has no value for KEY in: {command}"
             );
             let key = match self.keys.len() {
                 1 => self.keys[0],
                 _ => self.keys.remove(0),
             };
-            filled = filled.replace("KEY", key);
+            expanded = expanded.replace("KEY", key);
         }
         // No command may reach beyond this machine.
-        for found in ADDRESS.captures_iter(&filled) {
+        for found in ADDRESS.captures_iter(&expanded) {
             assert_eq!(
                 &found[1], "127.0.0.1",
-                "no preparation has a stand-in for the address in: {command}"
+                "the setup has no substitute for the address in: {command}"
             );
         }
-        filled
+        expanded
     }
 
-    /// Runs a command at a terminal, and says yes to its questions.
-    pub async fn run(&mut self, command: &str) -> Ran {
-        let command = self.filled(command);
+    /// Runs a command in a terminal and confirms its prompts.
+    pub async fn run(&mut self, command: &str) -> CommandResult {
+        let command = self.expand(command);
         let file = self.world.file(&self.config);
-        let folder = self.folder();
-        let programs = PathBuf::from(env!("CARGO_BIN_EXE_nuncio"));
-        let programs = programs.parent().expect("a program is in a folder");
+        let directory = self.directory();
+        let binaries = PathBuf::from(env!("CARGO_BIN_EXE_nuncio"));
+        let binaries = binaries.parent().expect("a parent directory");
         let path = [
-            folder.display().to_string(),
-            programs.display().to_string(),
+            directory.display().to_string(),
+            binaries.display().to_string(),
             std::env::var("NUNCIO_PG_BIN").unwrap_or_default(),
             std::env::var("PATH").unwrap_or_default(),
         ];
         let url = &self.world.database.url;
-        let in_a_terminal = format!("stty cols 200 -echo; echo BEGINS; {command}");
-        let mut running = Command::new("script")
-            .args([
-                "--quiet",
-                "--return",
-                "--command",
-                &in_a_terminal,
-                "/dev/null",
-            ])
-            .current_dir(&folder)
+        let script = format!("stty cols 200 -echo; echo BEGINS; {command}");
+        let mut child = Command::new("script")
+            .args(["--quiet", "--return", "--command", &script, "/dev/null"])
+            .current_dir(&directory)
             .env("SHELL", "/bin/sh")
             .env("PATH", path.join(":"))
             .env("USER", "ann")
@@ -154,47 +150,51 @@ impl System {
             .kill_on_drop(true)
             .spawn()
             .expect("`script` of bsdutils can be started");
-        // Held open until it has ended: it would wait for its end.
-        let mut keyboard = running.stdin.take().expect("it is piped");
-        // One that asks nothing may have ended.
-        let _ = keyboard.write_all(YES).await;
-        let ended = tokio::time::timeout(PATIENCE, running.wait_with_output()).await;
-        let ended = ended.unwrap_or_else(|_| panic!("did not end: {command}"));
-        let ended = ended.expect("a child can be waited for");
-        drop(keyboard);
-        let printed = String::from_utf8_lossy(&ended.stdout);
-        let (_, printed) = printed.split_once("BEGINS\r\n").unwrap_or(("", &printed));
-        let printed = COLOUR.replace_all(printed, "");
-        let mut printed = printed.lines().map(seen).collect::<Vec<_>>().join("\n") + "\n";
-        // The queues have names of their own here.
+        // Keep stdin open until the command exits, or `script` waits for its end.
+        let mut stdin = child.stdin.take().expect("stdin is piped");
+        // A command without a prompt may have exited already.
+        let _ = stdin.write_all(YES).await;
+        let exited = tokio::time::timeout(PATIENCE, child.wait_with_output()).await;
+        let exited = exited.unwrap_or_else(|_| panic!("timed out: {command}"));
+        let exited = exited.expect("an exit status");
+        drop(stdin);
+        let output = String::from_utf8_lossy(&exited.stdout);
+        let (_, output) = output.split_once("BEGINS\r\n").unwrap_or(("", &output));
+        let output = COLOUR.replace_all(output, "");
+        let mut output = output
+            .lines()
+            .map(visible_text)
+            .collect::<Vec<_>>()
+            .join("\n")
+            + "\n";
+        // Replace the test's unique queue names with the default ones.
         for channel in &self.config.channels {
             let plain = format!("nuncio.{}", channel.name);
-            printed = printed.replace(&self.config.queue(&channel.name), &plain);
+            output = output.replace(&self.config.queue(&channel.name), &plain);
         }
-        Ran {
-            code: ended.status.code().unwrap_or(-1),
+        CommandResult {
+            code: exited.status.code().unwrap_or(-1),
             command,
-            printed,
+            output,
         }
     }
 
-    /// Stops what the preparation has started.
-    pub async fn end(&mut self) {
+    pub async fn stop_workers(&mut self) {
         for worker in self.workers.drain(..) {
             worker.stop().await;
         }
     }
 }
 
-/// What is left to see of a line that a progress bar has written over.
-fn seen(line: &str) -> &str {
+/// The visible part of a line that a progress bar has overwritten.
+fn visible_text(line: &str) -> &str {
     line.trim_end_matches('\r')
         .rsplit('\r')
         .next()
         .unwrap_or_default()
 }
 
-/// examples/nuncio.toml with the servers and queues of a world.
+/// examples/nuncio.toml with the world's servers and queues.
 fn example(world: &World) -> Config {
     let mut config = world.config();
     for name in ["sms-otp", "sms"] {

@@ -16,7 +16,7 @@ use crate::intake::dead_letters::dead;
 use crate::ops::harness::notification;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-/// Brings a system into the state that the task is about.
+/// Puts the system into the state that the task describes.
 pub async fn prepare(task: &str, system: &mut System) {
     let ledger = &system.ledger;
     match task {
@@ -35,7 +35,7 @@ pub async fn prepare(task: &str, system: &mut System) {
             incidents::hundreds_in_doubt(system).await;
         }
         "remove messages from a queue" => {
-            incidents::wrong_messages(system).await;
+            incidents::campaign_in_queue(system).await;
         }
         "stop a campaign" => {
             incidents::campaign(ledger, 12).await;
@@ -45,13 +45,13 @@ pub async fn prepare(task: &str, system: &mut System) {
                 ledger.accept(soon).await;
             }
         }
-        "a worker is crash-looping" => incidents::a_worker_dies(ledger).await,
-        "a recipient got duplicates" => incidents::three_texts(ledger).await,
+        "a worker is crash-looping" => incidents::crash_looping_worker(ledger).await,
+        "a recipient got duplicates" => incidents::duplicate_texts(ledger).await,
         "erase personal data" => {
-            incidents::three_texts(ledger).await;
+            incidents::duplicate_texts(ledger).await;
         }
         "no rule matches a response" => {
-            incidents::no_rule(system).await;
+            incidents::unclassified_response(system).await;
         }
         "stop a message that is in doubt" => {
             let id = ledger.doubtful("order/42").await;
@@ -80,8 +80,8 @@ pub async fn prepare(task: &str, system: &mut System) {
                     .set(id, "delivery = 'undelivered', delivery_at = now()")
                     .await;
             }
-            // What its receipt leaves behind, too.
-            incidents::change(
+            // The history entry that a receipt would have written.
+            incidents::execute(
                 ledger,
                 "insert into history (notification_id, attempt, actor, event, detail)
                  select id, attempt, 'receipts', 'receipt', 'undelivered' from entry",
@@ -89,23 +89,24 @@ pub async fn prepare(task: &str, system: &mut System) {
             .await;
         }
         "a channel or provider is not configured any more" => {
-            incidents::wait(ledger, "old-sms", (1..=12).map(|n| format!("order/{n}"))).await;
+            incidents::schedule(ledger, "old-sms", (1..=12).map(|n| format!("order/{n}"))).await;
             let id = ledger.accept(notification("old-sms", "order/13")).await;
             ledger.park(id, 1, Doubt::Timeout).await;
         }
-        "the ledger was restored" => restored(system).await,
+        "the ledger was restored" => take_backup(system).await,
         "no request can be built for messages" => {
             for order in 42..54 {
                 let id = ledger.sending(&format!("order/{order}")).await;
-                let waits = Move::new(id, 1, Phase::Sending, Phase::Queued).expect("legal");
-                let waits = waits.wait(Duration::from_secs(60)).without_form(true);
+                let queued =
+                    Move::new(id, 1, Phase::Sending, Phase::Queued).expect("a legal transition");
+                let queued = queued.wait(Duration::from_secs(60)).without_form(true);
                 ledger
-                    .apply(waits.note("worker", "outcome", "no request can be built".into()))
+                    .apply(queued.note("worker", "outcome", "no request can be built".into()))
                     .await;
             }
             system.keys = vec!["order/42"];
         }
-        "messages in quarantine" => quarantined(system).await,
+        "messages in quarantine" => fill_quarantine(system).await,
         "messages in a dead-letter queue" => {
             dead(
                 &system.world,
@@ -113,12 +114,12 @@ pub async fn prepare(task: &str, system: &mut System) {
                 &["news/1", "order/42", "news/2"],
             )
             .await;
-            // In the part of the broker that the tests have. Servers that somebody has named may have no such program.
+            // Restricted to the tests' vhost. Externally provided servers may have no rabbitmqctl.
             let vhost = system.world.broker.vhost();
             let script = format!(
                 "[ -z \"$NUNCIO_RABBITMQCTL\" ] || exec $NUNCIO_RABBITMQCTL \"$@\" -p {vhost}"
             );
-            system.program("rabbitmqctl", &script);
+            system.install_script("rabbitmqctl", &script);
         }
         "messages are superseded" => {
             let id = ledger.sending("order/42/packed").await;
@@ -128,9 +129,9 @@ pub async fn prepare(task: &str, system: &mut System) {
         }
         "a strict stream is blocked" => {
             let id = ledger.sending("order/42/packed").await;
-            let waits = "phase = 'queued', attempt = 0, sends = 0, owner = null, due_at = null, waits_since = now(), \
+            let queued = "phase = 'queued', attempt = 0, sends = 0, owner = null, due_at = null, waits_since = now(), \
                          first_request_at = null, last_request_at = null, stream = 'order/42', seq = 2";
-            ledger.set(id, waits).await;
+            ledger.set(id, queued).await;
             system.keys = vec!["order/42/packed"];
         }
         "suppress a recipient" => {
@@ -138,7 +139,7 @@ pub async fn prepare(task: &str, system: &mut System) {
                 "optouts.csv",
                 "Name,Phone\nAnn,020 7946 0019\nBen,+44 20 7946 0020\n",
             );
-            system.codes = vec![("suppress show", 1)];
+            system.exit_codes = vec![("suppress show", 1)];
         }
         "unsuppress a recipient" => {
             system
@@ -161,11 +162,11 @@ pub async fn prepare(task: &str, system: &mut System) {
             ledger.set(id, refused).await;
             system.keys = vec!["order/42"];
         }
-        "receipts are missing" => listening(system).await,
+        "receipts are missing" => start_receipt_listener(system).await,
         "a worker is not ready" => {
             let mut worker = system.world.start(&system.config).await;
             system
-                .fill
+                .substitutions
                 .push(("HOST:8080", worker.address().await.to_string()));
             system.workers.push(worker);
         }
@@ -174,45 +175,45 @@ pub async fn prepare(task: &str, system: &mut System) {
             let old = "phase = 'failed', due_at = null, settled_at = now() - interval '100 days', \
                        accepted_at = now() - interval '100 days'";
             ledger.set(id, old).await;
-            quarantined(system).await;
-            incidents::change(
+            fill_quarantine(system).await;
+            incidents::execute(
                 &system.ledger,
                 "update quarantine set last_at = now() - interval '100 days', first_at = now() - interval '100 days' \
                  where id = 17",
             )
             .await;
         }
-        // Nothing has to be wrong for these.
+        // These tasks need no setup.
         "rotate a key" | "pause a channel" => {}
         "upgrade" | "drain and deploy" => {
             drop(system.world.publisher(&system.config).await); // declares the queues, as the old program did
             let server = "postgres://nuncio@server:5432/nuncio";
             system
-                .fill
+                .substitutions
                 .push((server, system.world.database.url.to_string()));
         }
         _ => panic!(
-            "runbook.md has commands for the task {task:?}, and nothing prepares a system for it: add that to \
+            "runbook.md has commands for the task {task:?}, but it has no setup: add one to \
              tests/it/docs/runbook/tasks.rs"
         ),
     }
 }
 
-/// A backup, and a ledger that has gone on since.
-async fn restored(system: &mut System) {
-    incidents::wait(
+/// Populates the ledger and takes the backup that the task restores.
+async fn take_backup(system: &mut System) {
+    incidents::schedule(
         &system.ledger,
         "sms",
         (1..=12).map(|n| format!("order/{n}")),
     )
     .await;
-    incidents::change(&system.ledger, "update entry set due_at = now()").await;
+    incidents::execute(&system.ledger, "update entry set due_at = now()").await;
     system
         .ledger
         .ledger
         .beat()
         .await
-        .expect("the ledger answers");
+        .expect("the query succeeds");
     system.write("optouts.csv", "+442079460019\n");
     system
         .run("nuncio suppress add +442079460018 --reason asked")
@@ -229,23 +230,25 @@ async fn restored(system: &mut System) {
             "pg_dump --format custom --file nuncio.dump {name}"
         ))
         .await;
-    assert_eq!(dumped.code, 0, "{}", dumped.printed);
-    // The test has sessions of its own.
+    assert_eq!(dumped.code, 0, "{}", dumped.output);
+    // The test's own connections would block `dropdb`.
     system
-        .fill
+        .substitutions
         .push(("dropdb nuncio", format!("dropdb --force {name}")));
     system
-        .fill
+        .substitutions
         .push(("createdb nuncio", format!("createdb {name}")));
-    system.fill.push(("-d nuncio ", format!("-d {name} ")));
-    system.fill.push(("\"04:20\"", "1s".to_owned()));
+    system
+        .substitutions
+        .push(("-d nuncio ", format!("-d {name} ")));
+    system.substitutions.push(("\"04:20\"", "1s".to_owned()));
 }
 
-/// Messages under the numbers that the runbook names.
-async fn quarantined(system: &mut System) {
+/// Quarantines messages with the ids that the runbook uses.
+async fn fill_quarantine(system: &mut System) {
     drop(system.world.publisher(&system.config).await); // declares the queues
-    let numbers = "alter table quarantine alter id restart with 17";
-    incidents::change(&system.ledger, numbers).await;
+    let restart_ids = "alter table quarantine alter id restart with 17";
+    incidents::execute(&system.ledger, restart_ids).await;
     for (key, reason) in [
         ("order/1", "unknown_version"),
         ("order/2", "unknown_version"),
@@ -272,14 +275,14 @@ async fn quarantined(system: &mut System) {
             .ledger
             .quarantine(&[message])
             .await
-            .expect("kept");
+            .expect("the message is quarantined");
     }
     // By then 17 has been released.
-    system.fill.push(("drop 17", "drop 21".to_owned()));
+    system.substitutions.push(("drop 17", "drop 21".to_owned()));
 }
 
-/// A worker that takes Postmark's receipts.
-async fn listening(system: &mut System) {
+/// Starts a worker that receives Postmark's receipts.
+async fn start_receipt_listener(system: &mut System) {
     let mut mail = Channel::new("mail", AtMostOnce, Gives::Nothing);
     mail.kind = "email";
     mail.more = "from = \"shop@example.com\"\n".to_owned();
@@ -295,13 +298,13 @@ async fn listening(system: &mut System) {
     let (_, address) = line
         .split_once("address=")
         .expect("the log has the address");
-    system.fill.push((
+    system.substitutions.push((
         "https://hooks.example.com",
         format!("http://{}", address.trim()),
     ));
-    // The harness names a provider as its channel.
+    // The harness names each provider after its channel.
     system
-        .fill
+        .substitutions
         .push(("receipts/postmark", "receipts/mail".to_owned()));
     system.workers.push(worker);
 }
