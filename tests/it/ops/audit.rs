@@ -1,4 +1,4 @@
-//! The audit log: one entry for each action, whatever operators type.
+//! The audit log has one entry per action, whatever reason the operator gives.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ async fn close_two(h: &Harness) -> [uuid::Uuid; 2] {
     ids
 }
 
-/// A history line as the released programs write it.
+/// Writes a history line as earlier releases do.
 async fn write_line(h: &Harness, key: &str, actor: &str, reason: &str) -> uuid::Uuid {
     let id = h.parked(key, Doubt::WorkerLost).await;
     sqlx::query(
@@ -94,7 +94,7 @@ fn a_reason_that_cites_a_bulk_decision_is_not_part_of_it() {
 }
 
 #[test]
-fn a_replaced_pause_is_no_resume_and_a_resume_is_one_whatever_its_reason() {
+fn only_a_real_resume_is_logged_as_one_whatever_its_reason() {
     on_a_fresh_ledger(async |h| {
         for by in ["anna", "ben"] {
             let paused = h
@@ -113,7 +113,7 @@ fn a_replaced_pause_is_no_resume_and_a_resume_is_one_whatever_its_reason() {
 }
 
 #[test]
-fn a_decision_stays_one_entry_after_its_lines_are_reworded_and_it_is_pruned() {
+fn a_bulk_decision_stays_one_entry_after_erasure_and_pruning() {
     on_a_fresh_ledger(async |h| {
         let ids = close_two(&h).await;
         execute(&h, "update history set detail = 'erased'").await;
@@ -145,7 +145,7 @@ fn a_decision_stays_one_entry_after_its_lines_are_reworded_and_it_is_pruned() {
 }
 
 #[test]
-fn a_line_that_reuses_the_id_of_a_bulk_line_after_a_restore_is_listed() {
+fn a_history_id_reused_after_a_restore_is_still_listed() {
     on_a_fresh_ledger(async |h| {
         close_two(&h).await;
         execute(&h, "truncate history restart identity").await;
@@ -159,10 +159,10 @@ fn a_line_that_reuses_the_id_of_a_bulk_line_after_a_restore_is_listed() {
 }
 
 #[test]
-fn pages_of_any_size_list_every_entry_once_even_with_equal_times() {
+fn paging_lists_every_entry_once_even_with_equal_timestamps() {
     on_a_fresh_ledger(async |h| {
         close_two(&h).await;
-        // As released programs write them. All have the same time.
+        // Rows as earlier releases write them, all with the same timestamp.
         execute(
             &h,
             "insert into history (notification_id, at, attempt, actor, event, detail)

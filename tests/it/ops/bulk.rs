@@ -9,7 +9,7 @@ use nuncio::ops::OpsError;
 use uuid::Uuid;
 
 use super::audit::audit_entries;
-use super::harness::{Harness, nobody_at, on_a_fresh_ledger};
+use super::harness::{Harness, non_interactive, on_a_fresh_ledger};
 use crate::harness::wording::lines_with;
 
 /// More than one page.
@@ -32,18 +32,18 @@ async fn phases(h: &Harness, ids: &[Uuid]) -> Vec<Phase> {
 }
 
 /// An operator who confirms after something has changed.
-struct Slow<F: FnMut()> {
+struct SlowOperator<F: FnMut()> {
     meanwhile: F,
     yes: Cursor<&'static [u8]>,
 }
 
-impl<F: FnMut()> Read for Slow<F> {
+impl<F: FnMut()> Read for SlowOperator<F> {
     fn read(&mut self, to: &mut [u8]) -> std::io::Result<usize> {
         self.yes.read(to)
     }
 }
 
-impl<F: FnMut()> BufRead for Slow<F> {
+impl<F: FnMut()> BufRead for SlowOperator<F> {
     fn fill_buf(&mut self) -> std::io::Result<&[u8]> {
         if self.yes.position() == 0 {
             (self.meanwhile)();
@@ -57,14 +57,14 @@ impl<F: FnMut()> BufRead for Slow<F> {
 }
 
 #[test]
-fn the_rows_shown_are_resent_and_those_that_changed_are_skipped() {
+fn a_bulk_resend_skips_rows_that_changed_after_the_preview() {
     on_a_fresh_ledger(async |h| {
         let ids = parked(&h, MANY, Doubt::Timeout).await;
         let other = h.parked("other", Doubt::WorkerLost).await;
         let moved = ids[7];
         let url = h.url.clone();
         let meanwhile = || {
-            // Somebody else decides about one while the question stands.
+            // Another operator decides one row while the prompt is open.
             let url = url.clone();
             let decided = std::thread::spawn(move || {
                 let runtime = tokio::runtime::Builder::new_current_thread()
@@ -86,7 +86,7 @@ fn the_rows_shown_are_resent_and_those_that_changed_are_skipped() {
             });
             decided.join().unwrap();
         };
-        let mut input = Slow {
+        let mut input = SlowOperator {
             meanwhile,
             yes: Cursor::new(b"y\n"),
         };
@@ -117,7 +117,7 @@ fn the_rows_shown_are_resent_and_those_that_changed_are_skipped() {
         assert_eq!(h.row(other).await.phase, Phase::Parked);
         let (by, _, detail) = h.last_line(ids[0]).await;
         assert_eq!(by, "anna");
-        // Released programs match the end of this line.
+        // Earlier releases match on the end of this line.
         insta::assert_snapshot!(detail, @"sent again while in doubt: a possible duplicate. Reason: ticket 7 (decision 1)");
         assert_eq!(
             audit_entries(&h.url).await,
@@ -138,7 +138,7 @@ fn without_a_terminal_the_count_must_be_confirmed() {
             &["--close", "--attempt", "1"],
         ] {
             let mut out = Vec::new();
-            match h.try_resolve(line, &mut nobody_at(&mut out)).await {
+            match h.try_resolve(line, &mut non_interactive(&mut out)).await {
                 Err(OpsError::Usage(error)) => errors.push(error),
                 other => panic!("{line:?}: {other:?}"),
             }
@@ -179,7 +179,7 @@ fn a_bulk_cancel_leaves_requests_in_flight_alone() {
 }
 
 #[test]
-fn rows_that_were_resent_before_are_skipped_without_again() {
+fn previously_resent_rows_are_skipped_without_the_again_flag() {
     on_a_fresh_ledger(async |h| {
         let ids = parked(&h, 2, Doubt::Timeout).await;
         h.set(ids[0], "possible_duplicates = 1").await;

@@ -1,10 +1,12 @@
+//! `nuncio explain`.
+
 use nuncio::domain::identity::{notification_id, send_key};
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use std::time::Duration;
 
-use super::harness::{SECRET, TO, notification, on_a_fresh_ledger, timeless};
+use super::harness::{SECRET, TO, mask_times, notification, on_a_fresh_ledger};
 use crate::harness::wording::{lines_with, status_section};
 
 #[test]
@@ -14,7 +16,7 @@ fn explain_shows_a_parked_row_with_its_three_actions() {
         let (code, text) = h.explain(&["order/42:shipped"]).await;
         assert_eq!(code, 0);
         let id = notification_id("sms", "order/42:shipped").to_string();
-        insta::assert_snapshot!(timeless(&text).replace(&id, "ID"), @r"
+        insta::assert_snapshot!(mask_times(&text).replace(&id, "ID"), @r"
         order/42:shipped on sms
           to            +4917*****67
           accepted      TIME, SPAN ago
@@ -49,7 +51,7 @@ fn explain_shows_a_sent_row_that_has_no_history() {
         h.sent("k").await;
         let (_, text) = h.explain(&["k", "--channel", "sms"]).await;
         let id = notification_id("sms", "k").to_string();
-        insta::assert_snapshot!(timeless(&text).replace(&id, "ID"), @r"
+        insta::assert_snapshot!(mask_times(&text).replace(&id, "ID"), @r"
         k on sms
           to            +4917*****67
           accepted      TIME, SPAN ago
@@ -122,7 +124,7 @@ fn explain_finds_a_row_by_key_and_by_its_first_send_key() {
         let (by_id, second) = h.explain(&[&id.to_string()]).await;
         let (by_upper, _) = h.explain(&[&id.to_string().to_uppercase()]).await;
         assert_eq!((by_key, by_id, by_upper), (0, 0, 0));
-        assert_eq!(timeless(&first), timeless(&second));
+        assert_eq!(mask_times(&first), mask_times(&second));
 
         h.accept(notification("mail", "k")).await;
         let (_, both) = h.explain(&["k"]).await;
@@ -136,7 +138,7 @@ fn explain_finds_a_row_by_key_and_by_its_first_send_key() {
 }
 
 #[test]
-fn explain_says_where_it_looked_when_there_is_nothing() {
+fn explain_names_the_searched_channels_when_nothing_matches() {
     on_a_fresh_ledger(async |h| {
         let (code, text) = h.explain(&["K\u{1b}[2J"]).await;
         assert_eq!(code, 1);
@@ -149,7 +151,7 @@ fn explain_says_where_it_looked_when_there_is_nothing() {
 }
 
 #[test]
-fn a_hostile_key_is_printed_harmless_and_its_commands_name_the_id() {
+fn a_hostile_key_is_sanitized_and_suggested_commands_use_the_id() {
     on_a_fresh_ledger(async |h| {
         let key = "a'; rm -rf /\r\n\u{1b}]0;x\u{7}";
         let id = h.parked(key, Doubt::Timeout).await;
@@ -173,7 +175,7 @@ fn a_hostile_key_is_printed_harmless_and_its_commands_name_the_id() {
 }
 
 #[test]
-fn content_is_shown_only_on_request_and_leaves_a_line() {
+fn content_is_shown_only_on_request_and_the_access_is_recorded() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
         for line in [&["k"][..], &["k", "--json"]] {

@@ -1,4 +1,4 @@
-//! `explain` knows that a message may not be in the ledger yet.
+//! `nuncio explain` for messages that are not in the ledger yet.
 
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::Value;
@@ -6,15 +6,15 @@ use serde_json::Value;
 use crate::harness::{Channel, Gives, World, wait_until};
 
 #[tokio::test]
-async fn a_message_that_no_worker_has_read_is_not_called_missing() {
+async fn explain_points_to_the_queue_and_the_quarantine_for_unknown_keys() {
     let world = World::new().await;
     let channel = |name| Channel::new(name, AtMostOnce, Gives::Nothing);
     let config = world.config().channel(channel("sms"));
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
-    let wrong = br#"{"version": 1, "channel": "sms", "key": "order/7", "to": 7}"#;
-    publisher.raw("sms", wrong, None).await;
-    wait_until("it is in quarantine", async || {
+    let invalid = br#"{"version": 1, "channel": "sms", "key": "order/7", "to": 7}"#;
+    publisher.raw("sms", invalid, None).await;
+    wait_until("the message is quarantined", async || {
         (world.quarantine().await.len() == 1).then_some(())
     })
     .await;
@@ -22,12 +22,15 @@ async fn a_message_that_no_worker_has_read_is_not_called_missing() {
     publisher.send("sms", "order/8").await;
     let queue = config.queue("sms");
     let explain = async |key| world.nuncio(&config, &["explain", key]).await;
-    let waits = explain("order/8").await;
-    assert_eq!(waits.code, Some(1));
-    let told = format!("still in the queue {queue} (1 waiting)");
-    assert!(waits.stdout.contains(&told), "{waits:?}");
-    let held = explain("order/7").await;
-    assert!(held.stdout.contains("nuncio quarantine show 1"), "{held:?}");
+    let queued = explain("order/8").await;
+    assert_eq!(queued.code, Some(1));
+    let expected = format!("still in the queue {queue} (1 waiting)");
+    assert!(queued.stdout.contains(&expected), "{queued:?}");
+    let quarantined = explain("order/7").await;
+    assert!(
+        quarantined.stdout.contains("nuncio quarantine show 1"),
+        "{quarantined:?}"
+    );
     let json = world.nuncio(&config, &["explain", "x", "--json"]).await;
     assert_eq!(json.code, Some(1));
     let json: Value = serde_json::from_str(&json.stdout).expect("JSON");

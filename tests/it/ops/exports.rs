@@ -7,7 +7,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::Value;
 use sqlx::PgPool;
 
-use super::harness::{Harness, nobody_at, on_a_fresh_ledger};
+use super::harness::{Harness, non_interactive, on_a_fresh_ledger};
 use crate::harness::wording::stable;
 use crate::harness::{Channel, Gives, World};
 
@@ -56,7 +56,7 @@ async fn resolve(h: &Harness, file: impl AsRef<[u8]>, options: &str) -> Result<V
     let (mut out, mut file) = (Vec::new(), file.as_ref());
     let mut terminal = Terminal {
         piped: Some(&mut file),
-        ..nobody_at(&mut out)
+        ..non_interactive(&mut out)
     };
     let line = format!("--proof-file - --json {options}");
     let line: Vec<&str> = line.split_whitespace().collect();
@@ -107,7 +107,7 @@ fn an_export_of_failures_resends_only_what_it_lists() {
 }
 
 #[test]
-fn an_unknown_status_is_asked_about_and_dropped_mail_is_not_sent() {
+fn an_unknown_status_needs_a_mapping_and_dropped_mail_is_not_marked_sent() {
     on_a_fresh_ledger(async |h| {
         stage(&h.pool, EMAIL, "parked", [3, 21, 27, 30]).await;
         for header in [",event,", ",what,"] {
@@ -130,7 +130,7 @@ fn an_unknown_status_is_asked_about_and_dropped_mail_is_not_sent() {
 }
 
 #[test]
-fn a_permanent_failure_is_resent_under_any_header_and_a_temporary_one_is_sent() {
+fn permanent_failures_are_resent_and_temporary_ones_count_as_sent() {
     let permanent = include_str!("exports/mailgun-at-timestamp.csv");
     for (file, sent, queued) in [
         (permanent, &[21][..], &[27][..]),
@@ -181,7 +181,7 @@ fn inbound_lines_are_counted_and_skipped() {
 }
 
 #[test]
-fn an_ambiguous_zone_is_asked_for_and_then_used() {
+fn an_ambiguous_time_zone_must_be_given_explicitly() {
     on_a_fresh_ledger(async |h| {
         stage(&h.pool, PHONE, "parked", [21, 27]).await;
         let file = include_str!("exports/twilio-cst.csv");
@@ -193,7 +193,7 @@ fn an_ambiguous_zone_is_asked_for_and_then_used() {
 }
 
 #[test]
-fn absence_counts_only_if_the_export_lists_what_is_known_to_be_sent() {
+fn absence_counts_only_if_the_export_lists_all_confirmed_sends() {
     on_a_fresh_ledger(async |h| {
         stage(&h.pool, PHONE, "parked", [105, 205, 305]).await;
         stage(&h.pool, PHONE, "sent", (0..900).step_by(10)).await;
@@ -215,7 +215,7 @@ fn absence_counts_only_if_the_export_lists_what_is_known_to_be_sent() {
 }
 
 #[test]
-fn without_controls_the_operator_confirms_also_after_leaving_the_rest() {
+fn resending_without_controls_needs_proof_complete_even_on_a_second_run() {
     on_a_fresh_ledger(async |h| {
         stage(&h.pool, PHONE, "parked", [10, 20, 30, 500]).await;
         let file = export([10, 30, 500].into_iter(), 0).replace("+44", "0");
@@ -241,7 +241,7 @@ fn lines_dated_long_after_their_requests_cause_no_duplicates() {
 }
 
 #[test]
-fn a_line_with_a_masked_recipient_could_be_about_any_notification() {
+fn a_line_with_a_masked_recipient_blocks_resending() {
     on_a_fresh_ledger(async |h| {
         stage(&h.pool, EMAIL, "parked", [200]).await;
         stage(&h.pool, EMAIL, "sent", [0, 800]).await;
@@ -269,7 +269,7 @@ fn an_export_of_several_pages_is_checked_against_every_control() {
 }
 
 #[tokio::test]
-async fn suppress_uses_the_default_region_and_adds_neither_opt_ins_nor_decorated_addresses() {
+async fn suppress_uses_the_default_region_and_skips_opt_ins_and_decorated_addresses() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line("default_region = \"GB\"");
     let config = world.config().channel(channel);
@@ -314,7 +314,7 @@ async fn suppress_uses_the_default_region_and_adds_neither_opt_ins_nor_decorated
 }
 
 #[test]
-fn absence_proves_nothing_about_a_timeout_that_a_gap_affects() {
+fn absence_proves_nothing_for_rows_affected_by_a_restore_gap() {
     on_a_fresh_ledger(async |h| {
         stage(&h.pool, PHONE, "parked", [10, 20, 30, 500]).await;
         let mark = sqlx::query("update entry set doubt_generation = 0 where key = '30'");
@@ -326,7 +326,7 @@ fn absence_proves_nothing_about_a_timeout_that_a_gap_affects() {
 }
 
 #[test]
-fn codes_or_one_unknown_word_under_an_unusual_header_are_asked_about() {
+fn an_unrecognized_status_column_must_be_named_explicitly() {
     on_a_fresh_ledger(async |h| {
         stage(&h.pool, PHONE, "parked", [10, 20]).await;
         let file = export([10, 20].into_iter(), 0).replace("Status", "Fate");

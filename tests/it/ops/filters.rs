@@ -1,4 +1,4 @@
-//! One set of filters for all commands.
+//! The filters that all commands share.
 
 use std::io::Cursor;
 
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::harness::{Harness, args, names, no_broker, notification, on_a_fresh_ledger, try_args};
 
-/// The keys that a list has, in their order, with this on standard input.
+/// Runs `list` with `piped` on stdin, and returns the sorted keys.
 async fn listed(h: &Harness, line: &[&str], piped: &str) -> String {
     let args = args::<list::ListArgs>(&[line, &["--json"]].concat());
     let (mut out, mut piped) = (Vec::new(), Cursor::new(piped.as_bytes()));
@@ -22,7 +22,7 @@ async fn listed(h: &Harness, line: &[&str], piped: &str) -> String {
         input: None,
         piped: Some(&mut piped),
     };
-    let done = list::run(
+    let result = list::run(
         &h.ledger,
         &names(),
         async |_| Ok(Vec::new()),
@@ -30,7 +30,7 @@ async fn listed(h: &Harness, line: &[&str], piped: &str) -> String {
         &mut terminal,
     )
     .await;
-    assert_eq!(done.unwrap(), 0);
+    assert_eq!(result.unwrap(), 0);
     let json: Value = serde_json::from_slice(&out).unwrap();
     let keys = json["rows"].as_array().unwrap().iter();
     let mut keys: Vec<&str> = keys.map(|row| row["key"].as_str().unwrap()).collect();
@@ -38,30 +38,30 @@ async fn listed(h: &Harness, line: &[&str], piped: &str) -> String {
     keys.join(" ")
 }
 
-async fn cancelled(h: &Harness, line: &[&str]) -> (Result<u8, OpsError>, String) {
+async fn cancel(h: &Harness, line: &[&str]) -> (Result<u8, OpsError>, String) {
     let args = args::<resolve::CancelArgs>(&[line, &["--by", "anna"]].concat());
     let mut out = Vec::new();
-    let mut terminal = super::harness::nobody_at(&mut out);
-    let done = resolve::cancel(&h.ledger, &names(), &no_broker, &args, &mut terminal).await;
-    (done, String::from_utf8(out).unwrap())
+    let mut terminal = super::harness::non_interactive(&mut out);
+    let result = resolve::cancel(&h.ledger, &names(), &no_broker, &args, &mut terminal).await;
+    (result, String::from_utf8(out).unwrap())
 }
 
-/// One of a campaign, due in an hour.
-fn of_campaign(key: &str, campaign: &str) -> Notification {
-    let mut one = notification("sms", key);
-    one.send_at = Some(Utc::now() + TimeDelta::hours(1));
-    let notes = [("campaign", campaign), ("run", "7"), ("a\\b%", "50%_")];
-    one.content.metadata = notes
+/// A campaign message that is due in an hour.
+fn campaign_message(key: &str, campaign: &str) -> Notification {
+    let mut message = notification("sms", key);
+    message.send_at = Some(Utc::now() + TimeDelta::hours(1));
+    let metadata = [("campaign", campaign), ("run", "7"), ("a\\b%", "50%_")];
+    message.content.metadata = metadata
         .map(|(name, value)| (name.into(), value.into()))
         .into();
-    one
+    message
 }
 
 #[test]
 fn filters_on_message_fields_match_the_same_rows_in_each_list() {
     on_a_fresh_ledger(async |h| {
-        h.accept(of_campaign("spring/1", "spring")).await;
-        let mut other = of_campaign("spring/2", "autumn");
+        h.accept(campaign_message("spring/1", "spring")).await;
+        let mut other = campaign_message("spring/2", "autumn");
         other.content.text = Some(r#"{"metadata":{"campaign":"spring"}}"#.into());
         h.accept(other).await;
         let mut mail = notification("mail", "news/1");
@@ -94,7 +94,7 @@ fn filters_on_message_fields_match_the_same_rows_in_each_list() {
         ] {
             assert_eq!(listed(&h, line, "").await, found, "{line:?}");
             if !line.contains(&"--stuck") {
-                // The same through the index of what is open.
+                // The index on open rows must give the same result.
                 let open = [line, &["--phase", "queued,sending,parked"]].concat();
                 if !line.contains(&"--phase") {
                     assert_eq!(listed(&h, &open, "").await, found, "{open:?}");
@@ -107,8 +107,8 @@ fn filters_on_message_fields_match_the_same_rows_in_each_list() {
 }
 
 #[test]
-fn metadata_is_found_with_its_index_as_without_it() {
-    const NOTES: [(&str, &str); 14] = [
+fn the_metadata_filter_gives_the_same_rows_with_and_without_its_index() {
+    const METADATA: [(&str, &str); 14] = [
         ("sep", ","),
         ("x", "1"),
         ("list", "a,b"),
@@ -125,39 +125,39 @@ fn metadata_is_found_with_its_index_as_without_it() {
         ("\\\",", "\\\\\","),
     ];
     on_a_fresh_ledger(async |h| {
-        for first in 0..NOTES.len() {
-            let mut one = notification("sms", &format!("k{first}"));
-            let some = (0..3).map(|next| NOTES[(first + next) % NOTES.len()]);
-            one.content.metadata = some
+        for first in 0..METADATA.len() {
+            let mut message = notification("sms", &format!("k{first}"));
+            let pairs = (0..3).map(|next| METADATA[(first + next) % METADATA.len()]);
+            message.content.metadata = pairs
                 .map(|(name, value)| (name.into(), value.into()))
                 .collect();
-            h.accept(one).await;
+            h.accept(message).await;
         }
-        let look = async || {
+        let search_all = async || {
             let mut found = Vec::new();
-            for (name, value) in NOTES {
-                let note = format!("{name}={value}");
-                found.push(listed(&h, &["--metadata", &note], "").await);
+            for (name, value) in METADATA {
+                let pair = format!("{name}={value}");
+                found.push(listed(&h, &["--metadata", &pair], "").await);
             }
             found
         };
-        let without = look().await;
-        for (note, keys) in NOTES.iter().zip(&without) {
-            assert_eq!(keys.split(' ').count(), 3, "{note:?}: {keys}");
+        let without_index = search_all().await;
+        for (pair, keys) in METADATA.iter().zip(&without_index) {
+            assert_eq!(keys.split(' ').count(), 3, "{pair:?}: {keys}");
         }
         let page = include_str!("../../../docs/operations/benchmark.md");
         let statement = page.lines().find(|line| line.contains("entry_metadata on"));
-        let statement = statement.expect("the page has it");
+        let statement = statement.expect("benchmark.md has the index statement");
         sqlx::raw_sql(sqlx::AssertSqlSafe(statement.to_owned()))
             .execute(&h.pool)
             .await
             .unwrap();
-        assert_eq!(look().await, without);
+        assert_eq!(search_all().await, without_index);
     });
 }
 
 #[test]
-fn keys_are_read_from_a_file_as_people_and_spreadsheets_save_them() {
+fn keys_are_read_from_plain_lists_and_spreadsheet_exports() {
     on_a_fresh_ledger(async |h| {
         for key in ["order/1", "order/2", "order,3", "0017", " blank "] {
             h.sending(key).await;
@@ -195,7 +195,7 @@ fn keys_are_read_from_a_file_as_people_and_spreadsheets_save_them() {
                 input: None,
                 piped: Some(&mut piped),
             };
-            let done = list::run(
+            let result = list::run(
                 &h.ledger,
                 &names(),
                 async |_| Ok(Vec::new()),
@@ -203,7 +203,7 @@ fn keys_are_read_from_a_file_as_people_and_spreadsheets_save_them() {
                 &mut terminal,
             )
             .await;
-            errors.push(done.expect_err(file).to_string());
+            errors.push(result.expect_err(file).to_string());
         }
         insta::assert_snapshot!(errors.join("\n"), @r#"
         -: has no keys
@@ -213,48 +213,51 @@ fn keys_are_read_from_a_file_as_people_and_spreadsheets_save_them() {
 }
 
 #[test]
-fn a_campaign_is_cancelled_as_it_was_shown_with_one_command() {
+fn cancel_changes_exactly_the_previewed_rows_of_a_campaign() {
     on_a_fresh_ledger(async |h| {
         let mut ids = Vec::new();
         for n in 0..230 {
             let campaign = if n < 210 { "spring" } else { "autumn" };
-            let mut one = of_campaign(&format!("c/{n}"), campaign);
-            // A stream each, which are all to go on.
-            (one.stream, one.seq) = (Some(format!("to/{n}")), Some(1));
-            ids.push(h.accept(one).await);
+            let mut message = campaign_message(&format!("c/{n}"), campaign);
+            // One stream per message, so that cancelling has to advance many streams.
+            (message.stream, message.seq) = (Some(format!("to/{n}")), Some(1));
+            ids.push(h.accept(message).await);
         }
         // The plan counts by minute, and also has the total.
         let earlier = "update entry set accepted_at = accepted_at - interval '5 minutes' where key like 'c/1_'";
         sqlx::query(earlier).execute(&h.pool).await.unwrap();
         let line = ["--channel", "sms", "--metadata", "campaign=spring"];
-        let (done, told) = cancelled(&h, &[&line[..], &["--dry-run"]].concat()).await;
-        assert_eq!(done.unwrap(), 0, "{told}");
-        assert!(told.contains("210") && !told.contains("918273"), "{told}");
+        let (result, output) = cancel(&h, &[&line[..], &["--dry-run"]].concat()).await;
+        assert_eq!(result.unwrap(), 0, "{output}");
+        assert!(
+            output.contains("210") && !output.contains("918273"),
+            "{output}"
+        );
         assert_eq!(h.row(ids[0]).await.phase, Phase::Queued);
         let wrong = [&line[..], &["--yes", "--expect", "230"]].concat();
-        let refused = cancelled(&h, &wrong).await.0.expect_err("another number");
+        let refused = cancel(&h, &wrong).await.0.expect_err("the count differs");
         assert!(refused.to_string().contains("210"), "{refused}");
         let right = [&line[..], &["--yes", "--expect", "210"]].concat();
-        let (done, told) = cancelled(&h, &right).await;
-        assert_eq!(done.unwrap(), 0, "{told}");
+        let (result, output) = cancel(&h, &right).await;
+        assert_eq!(result.unwrap(), 0, "{output}");
         for (n, id) in ids.iter().enumerate() {
-            let stands = if n < 210 {
+            let expected = if n < 210 {
                 Phase::Cancelled
             } else {
                 Phase::Queued
             };
-            assert_eq!(h.row(*id).await.phase, stands, "{n}");
+            assert_eq!(h.row(*id).await.phase, expected, "{n}");
         }
-        let (done, told) = cancelled(&h, &["c/229", "--channel", "sms", "--yes"]).await;
-        assert_eq!(done.unwrap(), 0, "{told}");
+        let (result, output) = cancel(&h, &["c/229", "--channel", "sms", "--yes"]).await;
+        assert_eq!(result.unwrap(), 0, "{output}");
         assert_eq!(h.row(ids[229]).await.phase, Phase::Cancelled);
-        let all = cancelled(&h, &["--yes", "--expect", "19"]).await.0;
-        insta::assert_snapshot!(all.expect_err("everything"), @"this would cancel every waiting notification on all channels: add a filter, at least --channel NAME");
+        let all = cancel(&h, &["--yes", "--expect", "19"]).await.0;
+        insta::assert_snapshot!(all.expect_err("there is no filter"), @"this would cancel every waiting notification on all channels: add a filter, at least --channel NAME");
     });
 }
 
 #[test]
-fn a_filter_that_a_shell_has_left_empty_is_refused() {
+fn an_empty_or_malformed_filter_is_rejected() {
     for line in [
         &["--to", ""][..],
         &["--key-prefix", ""],

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::audit::audit_entries;
 use super::harness::{
-    Harness, SECRET, TO, args, nobody_at, notification, on_a_fresh_ledger, terms,
+    Harness, SECRET, TO, args, non_interactive, notification, on_a_fresh_ledger, terms,
 };
 use crate::harness::wait_until;
 use crate::harness::wording::{lines_with, stable};
@@ -27,28 +27,28 @@ async fn find(h: &Harness, line: &[&str]) -> (u8, String) {
         &h.ledger,
         &ConfiguredNames::default(),
         &args,
-        &mut nobody_at(&mut out),
+        &mut non_interactive(&mut out),
     )
     .await;
     (code.unwrap(), String::from_utf8(out).unwrap())
 }
 
 async fn forget(h: &Harness, line: &[&str]) -> Result<(u8, String), OpsError> {
-    let always = ["--by", "anna", "--reason", "ticket 7"];
+    let common = ["--by", "anna", "--reason", "ticket 7"];
     let mut out = Vec::new();
-    let args = args::<forget::ForgetArgs>(&[line, &always].concat());
+    let args = args::<forget::ForgetArgs>(&[line, &common].concat());
     let code = forget::run(
         &h.ledger,
         &ConfiguredNames::default(),
         &args,
-        &mut nobody_at(&mut out),
+        &mut non_interactive(&mut out),
     )
     .await?;
     Ok((code, String::from_utf8(out).unwrap()))
 }
 
-/// The parts of a ZIP file, unpacked.
-fn unpacked(file: &[u8]) -> String {
+/// The concatenated contents of a ZIP archive.
+fn unzip(file: &[u8]) -> String {
     let mut archive = zip::ZipArchive::new(std::io::Cursor::new(file)).unwrap();
     let mut parts = String::new();
     for index in 0..archive.len() {
@@ -62,7 +62,7 @@ fn unpacked(file: &[u8]) -> String {
 }
 
 #[test]
-fn three_equal_texts_are_found_from_the_number_alone() {
+fn find_reports_duplicate_texts_given_only_a_phone_number() {
     on_a_fresh_ledger(async |h| {
         for key in ["=1+2", "000017", "order 3"] {
             h.sent(key).await;
@@ -87,7 +87,7 @@ fn three_equal_texts_are_found_from_the_number_alone() {
         let path = file.to_str().unwrap();
         let (_, text) = find(&h, &[TO, "--xlsx", path]).await;
         assert!(text.contains(path), "{text}");
-        let sheet = unpacked(&std::fs::read(&file).unwrap());
+        let sheet = unzip(&std::fs::read(&file).unwrap());
         std::fs::remove_file(&file).unwrap();
         for cell in [TO, "=1+2", "000017", "SM-1", "sent"] {
             assert!(sheet.contains(&format!(">{cell}</t>")), "{cell}: {sheet}");
@@ -106,7 +106,7 @@ async fn dump(h: &Harness) -> String {
     let tables: Vec<String> = sqlx::query_scalar(tables).fetch_all(&h.pool).await.unwrap();
     let mut all = String::new();
     for table in tables {
-        // Bytes are read as text where they are that.
+        // Escape encoding keeps printable bytes readable.
         let rows = format!("select encode(convert_to(t::text, 'UTF8'), 'escape') from {table} t");
         let rows: Vec<String> = sqlx::query_scalar(AssertSqlSafe(rows))
             .fetch_all(&h.pool)
@@ -124,15 +124,15 @@ async fn claim(h: &Harness, notification: Notification) -> Claim {
         notification: notification.into(),
     };
     let terms = terms("sms".into());
-    let answers = h.ledger.claim(&terms, &[claim], Uuid::new_v4()).await;
-    answers.unwrap().remove(0)
+    let claims = h.ledger.claim(&terms, &[claim], Uuid::new_v4()).await;
+    claims.unwrap().remove(0)
 }
 
 #[test]
 fn forget_leaves_only_hashes_that_recognize_a_duplicate() {
     on_a_fresh_ledger(async |h| {
         let sent = h.sent("login/49171234567").await;
-        // A stream may be named after somebody, too.
+        // A stream's name may also identify the recipient.
         h.set(sent, "stream = 'of/49171234567', seq = 7").await;
         sqlx::query("insert into stream (channel, name, seq, taken_by) values ('sms', 'of/49171234567', 7, $1)")
             .bind(sent)
@@ -192,21 +192,21 @@ fn forget_leaves_only_hashes_that_recognize_a_duplicate() {
             audit_entries(&h.url).await,
             [serde_json::json!(["forget", "anna", null])]
         );
-        let phases = [sent, parked, later];
-        let mut now = Vec::new();
-        for id in phases {
-            now.push(h.row(id).await.phase);
+        let ids = [sent, parked, later];
+        let mut phases = Vec::new();
+        for id in ids {
+            phases.push(h.row(id).await.phase);
         }
-        assert_eq!(now, [Phase::Sent, Phase::Unconfirmed, Phase::Cancelled]);
-        let left = dump(&h).await;
-        // Bytes stand there in hexadecimal.
-        for gone in [
+        assert_eq!(phases, [Phase::Sent, Phase::Unconfirmed, Phase::Cancelled]);
+        let after = dump(&h).await;
+        // `bytea` columns are dumped in hexadecimal.
+        for erased in [
             "171234567",
             "918273",
             &hex::encode("171234567"),
             &hex::encode("918273"),
         ] {
-            assert!(!left.contains(gone), "{gone}: {left}");
+            assert!(!after.contains(erased), "{erased}: {after}");
         }
 
         let repeat = notification("sms", "login/49171234567");
@@ -218,7 +218,7 @@ fn forget_leaves_only_hashes_that_recognize_a_duplicate() {
         other.content.text = Some("another text".to_owned());
         assert!(matches!(claim(&h, other).await, Claim::Conflict { .. }));
 
-        // Nobody sends it again, whatever program they have.
+        // Neither the command nor the schema allows a resend.
         h.set(sent, "delivery = 'undelivered', delivery_at = now()")
             .await;
         let (code, text) = h.resolve(&["login/49171234567", "--resend", "--yes"]).await;
@@ -237,7 +237,7 @@ fn forget_leaves_only_hashes_that_recognize_a_duplicate() {
 }
 
 #[test]
-fn a_claim_that_meets_an_uncommitted_erasure_keeps_the_position_of_its_stream() {
+fn a_claim_concurrent_with_an_erasure_keeps_its_stream_position() {
     on_a_fresh_ledger(async |h| {
         let sent = h.sent("newer").await;
         h.set(sent, "stream = 'of/49171234567', seq = 7").await;

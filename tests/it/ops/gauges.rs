@@ -1,11 +1,11 @@
-//! What cannot be read is not shown as it was.
+//! Gauges report no stale values while the ledger is unreachable.
 
 use nuncio::domain::policy::Policy::AtMostOnce;
 
 use crate::harness::{Channel, Flow, Gives, Proxy, World, wait_until};
 
-/// Gauges of what the ledger has.
-const COUNTED: [&str; 6] = [
+/// Gauges that are computed from the ledger.
+const LEDGER_GAUGES: [&str; 6] = [
     "nuncio_open_rows",
     "nuncio_stale_rows",
     "nuncio_streams_waiting",
@@ -15,7 +15,7 @@ const COUNTED: [&str; 6] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn gauges_of_the_ledger_go_with_it_and_come_back() {
+async fn ledger_gauges_disappear_during_an_outage_and_return_after_it() {
     let world = World::new().await;
     let proxy = Proxy::before_postgres(&world.database.url).await;
     let config = world
@@ -23,23 +23,23 @@ async fn gauges_of_the_ledger_go_with_it_and_come_back() {
         .channel(Channel::new("sms", AtMostOnce, Gives::Nothing))
         .database_through(proxy.address);
     let mut worker = world.start(&config).await;
-    let mut shown = async |ready: f64, rows: bool| {
+    let mut wait_for_gauges = async |ready: f64, has_gauges: bool| {
         wait_until("the gauges follow the ledger", async || {
             let metrics = worker.metrics().await;
             let is_ready = metrics.value("nuncio_ledger_ready") == Some(ready);
             let has = |name: &str| metrics.value(name).is_some();
-            (is_ready && has("nuncio_stale_rows") == rows).then_some(metrics)
+            (is_ready && has("nuncio_stale_rows") == has_gauges).then_some(metrics)
         })
         .await
     };
-    shown(1.0, true).await;
+    wait_for_gauges(1.0, true).await;
     proxy.flow(Flow::Refuse);
     proxy.cut();
-    let away = shown(0.0, false).await;
-    for name in COUNTED {
-        assert!(!away.has(name), "{name} has an old value");
+    let during_outage = wait_for_gauges(0.0, false).await;
+    for name in LEDGER_GAUGES {
+        assert!(!during_outage.has(name), "{name} has a stale value");
     }
     proxy.flow(Flow::Pass);
-    shown(1.0, true).await;
+    wait_for_gauges(1.0, true).await;
     worker.stop().await;
 }

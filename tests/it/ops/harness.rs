@@ -1,4 +1,4 @@
-//! A fresh ledger, rows in it, and commands run as their command lines.
+//! A fresh ledger, row fixtures, and commands run in process from their arguments.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
@@ -24,20 +24,20 @@ use uuid::Uuid;
 
 use crate::ledger::first;
 
-/// Marks content: no command may print it unasked.
+/// Message content that no command may print unless asked to.
 pub const SECRET: &str = "code 918273";
 pub const TO: &str = "+49171234567";
 const LEASE: Duration = Duration::from_secs(600);
 
 pub struct Harness {
     pub ledger: Ledger,
-    /// For what no command can do, such as making a row old.
+    /// For changes that no command can make, such as backdating a row.
     pub pool: PgPool,
-    /// Of its database.
+    /// The database URL.
     pub url: String,
 }
 
-/// Runs a test on a database of its own, which is dropped whatever becomes of the test.
+/// Runs a test on its own database, which is dropped even if the test panics.
 pub fn on_a_fresh_ledger(test: impl AsyncFnOnce(Harness)) {
     let server = std::env::var("NUNCIO_DATABASE_URL")
         .expect("NUNCIO_DATABASE_URL names the server; scripts/test sets it");
@@ -46,7 +46,10 @@ pub fn on_a_fresh_ledger(test: impl AsyncFnOnce(Harness)) {
         .build()
         .unwrap();
     let name = format!("nuncio_ops_{}", Uuid::new_v4().simple());
-    runtime.block_on(on_server(&server, format!("create database {name}")));
+    runtime.block_on(execute_on_server(
+        &server,
+        format!("create database {name}"),
+    ));
     let mut url = url::Url::parse(&server).unwrap();
     url.set_path(&name);
     let result = catch_unwind(AssertUnwindSafe(|| {
@@ -58,14 +61,14 @@ pub fn on_a_fresh_ledger(test: impl AsyncFnOnce(Harness)) {
             test(Harness { ledger, pool, url }).await;
         });
     }));
-    runtime.block_on(on_server(
+    runtime.block_on(execute_on_server(
         &server,
         format!("drop database {name} with (force)"),
     ));
     result.unwrap_or_else(|panic| resume_unwind(panic));
 }
 
-async fn on_server(server: &str, statement: String) {
+async fn execute_on_server(server: &str, statement: String) {
     let mut connection = PgConnection::connect(server).await.unwrap();
     sqlx::query(AssertSqlSafe(statement))
         .execute(&mut connection)
@@ -91,7 +94,7 @@ pub fn notification(channel: &str, key: &str) -> Notification {
     }
 }
 
-/// What the claims of a worker have in common.
+/// The terms that all claims of a worker share.
 pub fn terms(channel: Arc<str>) -> ClaimTerms {
     ClaimTerms {
         channel,
@@ -103,7 +106,7 @@ pub fn terms(channel: Arc<str>) -> ClaimTerms {
     }
 }
 
-/// What is due on the same terms, for a try of its own.
+/// A query for due rows on the same terms, with a new token.
 pub fn due(terms: &ClaimTerms) -> DueQuery<'_> {
     DueQuery {
         channel: &terms.channel,
@@ -131,10 +134,10 @@ impl Harness {
             request_hash: [7; 32],
             redelivered: false,
         };
-        let answers = self.ledger.claim(&terms(channel), &[claim], token).await;
-        let answers = answers.unwrap();
+        let claims = self.ledger.claim(&terms(channel), &[claim], token).await;
+        let claims = claims.unwrap();
         assert!(matches!(
-            answers[0],
+            claims[0],
             Claim::Claimed { expires: None } | Claim::Queued | Claim::Expired
         ));
         id
@@ -161,28 +164,28 @@ impl Harness {
         self.apply(change).await;
     }
 
-    /// A row in `sending` whose first request was not answered, and which the resolver looks at in an hour.
+    /// A row in `sending` whose first request timed out. The resolver checks it in an hour.
     pub async fn doubtful(&self, key: &str) -> Uuid {
         let id = self.sending(key).await;
-        self.wait_on(id, 1).await;
+        self.defer_check(id, 1).await;
         id
     }
 
-    /// An attempt that taught nothing: the resolver looks again in an hour.
-    pub async fn wait_on(&self, id: Uuid, attempt: u32) {
-        let waits = Move::new(id, attempt, Phase::Sending, Phase::Sending).unwrap();
-        let waits = waits
+    /// Ends an attempt inconclusively: the resolver checks again in an hour.
+    pub async fn defer_check(&self, id: Uuid, attempt: u32) {
+        let change = Move::new(id, attempt, Phase::Sending, Phase::Sending).unwrap();
+        let change = change
             .doubt(DoubtAfter::Because(Doubt::Timeout))
             .wait(Duration::from_secs(3600));
-        let waits = if attempt == 1 {
-            waits.requested()
+        let change = if attempt == 1 {
+            change.requested()
         } else {
-            waits
+            change
         };
-        self.apply(waits).await;
+        self.apply(change).await;
     }
 
-    /// A look of a resolver at a row in doubt, up to where it decides: its attempt.
+    /// Takes over a row in doubt as the resolver does, and returns the new attempt.
     pub async fn take_over(&self, id: Uuid) -> u32 {
         self.set(id, "due_at = now()").await;
         let channel = [("sms".to_owned(), None)];
@@ -191,16 +194,16 @@ impl Harness {
                 .take_over(&channel, std::slice::from_ref(&id), LEASE, Uuid::new_v4());
         let taken = taken.await.unwrap();
         let row = taken.iter().find(|row| row.notification.id == id);
-        row.expect("it was taken").attempt
+        row.expect("the row is taken over").attempt
     }
 
-    /// A whole look that teaches nothing.
-    pub async fn look(&self, id: Uuid) {
+    /// A complete, inconclusive resolver check.
+    pub async fn check_inconclusively(&self, id: Uuid) {
         let attempt = self.take_over(id).await;
-        self.wait_on(id, attempt).await;
+        self.defer_check(id, attempt).await;
     }
 
-    /// A row that was accepted by the provider at its first try.
+    /// A row that the provider accepted on the first attempt.
     pub async fn sent(&self, key: &str) -> Uuid {
         let token = Uuid::new_v4();
         let id = self.claim(notification("sms", key), token).await;
@@ -211,10 +214,10 @@ impl Harness {
 
     pub async fn apply(&self, change: Move) {
         let moved = self.ledger.apply(&[change]).await.unwrap();
-        assert_eq!(moved.len(), 1, "the move did not take place");
+        assert_eq!(moved.len(), 1, "the transition was not applied");
     }
 
-    /// Changes a row behind the ledger's back.
+    /// Updates a row directly with SQL.
     pub async fn set(&self, id: Uuid, assignment: &str) {
         let statement = format!("update entry set {assignment} where id = $1");
         sqlx::query(AssertSqlSafe(statement))
@@ -234,10 +237,10 @@ impl Harness {
             .await
             .unwrap()
             .pop()
-            .expect("the row is there")
+            .expect("the row exists")
     }
 
-    /// The newest line of a row's history, as actor, event and detail.
+    /// The newest entry of a row's history, as actor, event and detail.
     pub async fn last_line(&self, id: Uuid) -> (String, String, String) {
         let line = self
             .ledger
@@ -257,7 +260,7 @@ impl Harness {
             &names(),
             async |_| Ok(Vec::new()),
             &args,
-            &mut nobody_at(&mut out),
+            &mut non_interactive(&mut out),
         )
         .await
         .unwrap();
@@ -268,22 +271,24 @@ impl Harness {
     pub async fn explain(&self, line: &[&str]) -> (u8, String) {
         let args = args::<explain::ExplainArgs>(line);
         let mut out = Vec::new();
-        let mut terminal = nobody_at(&mut out);
+        let mut terminal = non_interactive(&mut out);
         let code = explain::run(&self.ledger, &names(), &no_broker, &args, &mut terminal).await;
         (code.unwrap(), String::from_utf8(out).unwrap())
     }
 
-    /// As anna, because of ticket 7, with nobody at the terminal.
+    /// Runs `resolve` non-interactively on `sms`, as anna, with the reason "ticket 7".
     pub async fn resolve(&self, line: &[&str]) -> (u8, String) {
         let mut out = Vec::new();
-        let code = self.try_resolve(line, &mut nobody_at(&mut out)).await;
+        let code = self.try_resolve(line, &mut non_interactive(&mut out)).await;
         (code.unwrap(), String::from_utf8(out).unwrap())
     }
 
-    /// The same on another channel than `sms`.
+    /// Like [`Self::resolve`], on any channel.
     pub async fn resolve_on(&self, channel: &str, line: &[&str]) -> (u8, String) {
         let mut out = Vec::new();
-        let code = self.decide(channel, line, &mut nobody_at(&mut out)).await;
+        let code = self
+            .decide(channel, line, &mut non_interactive(&mut out))
+            .await;
         (code.unwrap(), String::from_utf8(out).unwrap())
     }
 
@@ -307,7 +312,7 @@ impl Harness {
     }
 }
 
-/// What the configuration of these tests has.
+/// The channels and providers that these tests treat as configured.
 pub fn names() -> ConfiguredNames {
     ConfiguredNames {
         channels: vec!["mail".into(), "sms".into()],
@@ -316,12 +321,12 @@ pub fn names() -> ConfiguredNames {
     }
 }
 
-/// Commands can do without a broker, and say so.
+/// A configuration without a broker, which commands must tolerate and report.
 pub fn no_broker() -> Result<nuncio::config::Config, nuncio::config::ConfigErrors> {
     nuncio::config::parse("nuncio.toml", "", &|_| None)
 }
 
-pub fn nobody_at(out: &mut Vec<u8>) -> Terminal<'_> {
+pub fn non_interactive(out: &mut Vec<u8>) -> Terminal<'_> {
     Terminal {
         out,
         input: None,
@@ -329,7 +334,7 @@ pub fn nobody_at(out: &mut Vec<u8>) -> Terminal<'_> {
     }
 }
 
-/// Reads a command line, without the name of the command.
+/// Parses a command's arguments.
 pub fn args<A: Args>(line: &[&str]) -> A {
     try_args(line).unwrap()
 }
@@ -339,10 +344,11 @@ pub fn try_args<A: Args>(line: &[&str]) -> Result<A, clap::Error> {
     A::from_arg_matches(&command.try_get_matches_from(line)?)
 }
 
-/// The same text with the times and spans that differ from run to run made equal.
-pub fn timeless(text: &str) -> String {
+/// Masks times and durations, which differ between runs.
+pub fn mask_times(text: &str) -> String {
     let time = regex::Regex::new(r"(\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\d").unwrap();
-    let span = regex::Regex::new(r"\b\d+ (s|min)\b").unwrap();
-    span.replace_all(&time.replace_all(text, "TIME"), "SPAN")
+    let duration = regex::Regex::new(r"\b\d+ (s|min)\b").unwrap();
+    duration
+        .replace_all(&time.replace_all(text, "TIME"), "SPAN")
         .into_owned()
 }

@@ -189,7 +189,7 @@ fn a_later_clean_reconciliation_does_not_hide_a_broken_guarantee() {
 }
 
 #[tokio::test]
-async fn a_queue_that_is_sent_too_slowly_for_its_lifetime_is_critical() {
+async fn a_backlog_that_drains_too_slowly_to_beat_expiry_is_critical() {
     let world = World::new().await;
     let (config, ledger) = (expiring_channel(&world), harness(&world));
     publish(&world, &config, 200).await;
@@ -216,7 +216,7 @@ async fn a_queue_that_is_sent_too_slowly_for_its_lifetime_is_critical() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_paused_queue_that_will_expire_is_in_the_list_and_the_metrics_until_it_is_sent() {
+async fn a_paused_backlog_that_will_expire_is_reported_until_it_is_sent() {
     let world = World::new().await;
     let (config, ledger) = (expiring_channel(&world), harness(&world).ledger);
     let paused = ledger.pause(PauseTarget::Channel, "sms", None, "ann", "maintenance");

@@ -13,7 +13,7 @@ use crate::ledger::first;
 const PROOF: [&str; 3] = ["--sent", "--proof", "seen in the log"];
 
 #[test]
-fn a_decision_about_a_row_with_the_resolver_is_fenced_by_its_sends() {
+fn a_decision_on_a_resolver_row_is_fenced_by_its_send_count() {
     on_a_fresh_ledger(async |h| {
         for (key, decision, phase) in [
             ("a", &["--close"][..], Phase::Unconfirmed),
@@ -21,12 +21,12 @@ fn a_decision_about_a_row_with_the_resolver_is_fenced_by_its_sends() {
             ("c", &PROOF, Phase::Sent),
         ] {
             let id = h.doubtful(key).await;
-            let (_, story) = h.explain(&[key]).await;
+            let (_, explanation) = h.explain(&[key]).await;
             let command = format!("nuncio resolve {key} --channel sms --sends 1 --close");
-            assert!(story.contains(&command), "{story}");
-            // Each look is an attempt.
-            h.look(id).await;
-            h.look(id).await;
+            assert!(explanation.contains(&command), "{explanation}");
+            // Each resolver check increments the attempt.
+            h.check_inconclusively(id).await;
+            h.check_inconclusively(id).await;
             let (code, text) = h
                 .resolve(&[&[key, "--sends", "1"], decision].concat())
                 .await;
@@ -37,7 +37,7 @@ fn a_decision_about_a_row_with_the_resolver_is_fenced_by_its_sends() {
 }
 
 #[test]
-fn a_resolver_that_looks_at_the_same_moment_neither_stops_the_decision_nor_undoes_it() {
+fn a_concurrent_resolver_check_neither_blocks_nor_undoes_a_decision() {
     on_a_fresh_ledger(async |h| {
         for round in 0..10 {
             let key = round.to_string();
@@ -46,15 +46,15 @@ fn a_resolver_that_looks_at_the_same_moment_neither_stops_the_decision_nor_undoe
             h.set(id, "due_at = now()").await;
             let channel = [("sms".to_owned(), None)];
             let lease = std::time::Duration::from_secs(60);
-            let look =
+            let takeover =
                 h.ledger
                     .take_over(&channel, std::slice::from_ref(&id), lease, Uuid::new_v4());
-            let ((code, text), taken) = tokio::join!(h.resolve(&line), look);
+            let ((code, text), taken) = tokio::join!(h.resolve(&line), takeover);
             assert_eq!(code, 0, "{text}");
             for row in taken.unwrap() {
-                // No request leaves for what is closed.
-                let announced = h.ledger.record_replay_start(id, row.attempt).await;
-                assert!(!announced.unwrap());
+                // A closed row must not be replayed.
+                let started = h.ledger.record_replay_start(id, row.attempt).await;
+                assert!(!started.unwrap());
             }
             assert_eq!(h.row(id).await.phase, Phase::Unconfirmed);
         }
@@ -76,7 +76,7 @@ fn no_decision_applies_while_a_request_is_in_flight() {
             insta::assert_snapshot!(stable(&text), @"k on sms: Nothing was changed. A request may be in flight, and may settle it. If not, you can decide in SPAN.");
             }
         }
-        // Also not when it began after the row was read.
+        // Nor if the request started after the row was read.
         assert!(
             h.ledger
                 .take_over_for_operator(&[(id, 1)])
@@ -90,7 +90,7 @@ fn no_decision_applies_while_a_request_is_in_flight() {
 }
 
 #[test]
-fn a_decision_about_fewer_requests_than_were_made_changes_nothing() {
+fn a_decision_with_a_stale_send_count_changes_nothing() {
     on_a_fresh_ledger(async |h| {
         let id = h.doubtful("k").await;
         h.set(id, "sends = 2").await;
@@ -109,7 +109,7 @@ fn a_decision_about_fewer_requests_than_were_made_changes_nothing() {
 }
 
 #[test]
-fn after_a_person_has_closed_a_lost_claim_its_worker_cannot_write_that_it_was_accepted() {
+fn a_late_worker_cannot_overwrite_a_claim_that_an_operator_closed() {
     on_a_fresh_ledger(async |h| {
         let token = Uuid::new_v4();
         let id = h.claim(notification("sms", "k"), token).await;
@@ -135,9 +135,9 @@ fn a_closed_row_accepts_later_proof() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
         h.resolve(&["k", "--attempt", "1", "--close"]).await;
-        let (_, story) = h.explain(&["k"]).await;
+        let (_, explanation) = h.explain(&["k"]).await;
         let command = "nuncio resolve k --channel sms --attempt 1 --sent --proof TEXT";
-        assert!(story.contains(command), "{story}");
+        assert!(explanation.contains(command), "{explanation}");
         for decision in ["--close", "--cancel", "--resend"] {
             let (code, text) = h.resolve(&["k", "--attempt", "1", decision]).await;
             assert_eq!(code, 3);
@@ -154,9 +154,9 @@ fn a_closed_row_accepts_later_proof() {
 }
 
 #[test]
-fn one_message_of_a_provider_proves_one_notification() {
+fn a_provider_id_can_prove_only_one_notification() {
     on_a_fresh_ledger(async |h| {
-        // As a receipt or a look-up by recipient finds it, by the record of a first claim, and on the row.
+        // A provider id can be stored in the look-up index, in the record of a first claim, or on the row.
         h.sent("named").await;
         accepted(&h, "first", "SM-2", false).await;
         accepted(&h, "later", "SM-3", true).await;
@@ -167,31 +167,31 @@ fn one_message_of_a_provider_proves_one_notification() {
         };
         let id = h.parked("k", Doubt::Timeout).await;
         assert_eq!(sent("proved", "SM-4").await.0, 0);
-        for (theirs, whose) in [
+        for (provider_id, owner) in [
             ("SM-1", "named"),
             ("SM-2", "first"),
             ("SM-3", "later"),
             ("SM-4", "proved"),
         ] {
-            let (code, text) = sent("k", theirs).await;
+            let (code, text) = sent("k", provider_id).await;
             assert_eq!(code, 3, "{text}");
             insta::allow_duplicates! {
-            insta::assert_snapshot!(text.replace(theirs, "THEIR-ID").replace(&format!(" {whose} "), " THEIR-KEY "), @"k on sms: Nothing was changed. The id THEIR-ID of gateway already belongs to another notification: THEIR-KEY on sms, which is sent. Find out which of the two it is for. If both were sent, omit the provider id.");
+            insta::assert_snapshot!(text.replace(provider_id, "THEIR-ID").replace(&format!(" {owner} "), " THEIR-KEY "), @"k on sms: Nothing was changed. The id THEIR-ID of gateway already belongs to another notification: THEIR-KEY on sms, which is sent. Find out which of the two it is for. If both were sent, omit the provider id.");
             }
         }
         assert_eq!(h.row(id).await.phase, Phase::Parked);
-        // Another account may well use the same ids.
+        // Another provider may use the same ids.
         h.set(proved, "provider = 'other'").await;
         assert_eq!(sent("k", "SM-4").await.0, 0);
     });
 }
 
-/// A row whose provider always names our key, so that its own id is in no index.
-async fn accepted(h: &Harness, key: &str, provider_id: &str, at_the_second_try: bool) {
+/// A sent row whose provider echoes the send key, so that its provider id is not indexed.
+async fn accepted(h: &Harness, key: &str, provider_id: &str, on_retry: bool) {
     let token = Uuid::new_v4();
     let id = h.claim(notification("sms", key), token).await;
     let provider_id = Some(provider_id.to_owned());
-    let sent = match at_the_second_try {
+    let sent = match on_retry {
         true => Move::new(id, 1, Phase::Sending, Phase::Sent)
             .map(|sent| sent.proof(Source::Response, provider_id)),
         false => Move::accepted(first(token, id), provider_id),

@@ -1,3 +1,5 @@
+//! `nuncio list`.
+
 use std::time::Duration;
 
 use nuncio::cli::list::ListArgs;
@@ -5,19 +7,19 @@ use nuncio::domain::breaker::TripCause;
 use nuncio::domain::outcome::Doubt;
 use serde_json::Value;
 
-use super::harness::{SECRET, TO, notification, on_a_fresh_ledger, timeless, try_args};
+use super::harness::{SECRET, TO, mask_times, notification, on_a_fresh_ledger, try_args};
 use crate::harness::wording::lines_with;
 
 /// Removes times, table rules and column padding, whose widths depend on the times.
-fn squeezed(text: &str) -> String {
-    let text = timeless(text);
+fn normalize(text: &str) -> String {
+    let text = mask_times(text);
     let lines = text.lines().filter(|line| !line.contains('─'));
-    let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
-    lines.map(words).collect::<Vec<_>>().join("\n")
+    let collapse_spaces = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    lines.map(collapse_spaces).collect::<Vec<_>>().join("\n")
 }
 
 #[test]
-fn the_stuck_list_counts_by_cause_and_begins_with_the_oldest() {
+fn the_stuck_list_counts_by_cause_and_sorts_oldest_first() {
     on_a_fresh_ledger(async |h| {
         let young = h.parked("young", Doubt::Timeout).await;
         let old = h.parked("old", Doubt::Timeout).await;
@@ -27,7 +29,7 @@ fn the_stuck_list_counts_by_cause_and_begins_with_the_oldest() {
         h.set(stale, "due_at = now() - interval '10 min'").await;
         h.sending("under-way").await;
         h.sent("sent").await;
-        insta::assert_snapshot!(squeezed(&h.list(&["--stuck"]).await), @r"
+        insta::assert_snapshot!(normalize(&h.list(&["--stuck"]).await), @r"
         CHANNEL PROVIDER CAUSE PARKED RESOLVING OLDEST (UTC)
         sms gateway timeout 2 0 TIME (SPAN)
         sms gateway worker_lost 0 1 TIME (SPAN)
@@ -54,19 +56,17 @@ fn the_stuck_list_counts_by_cause_and_begins_with_the_oldest() {
 #[test]
 fn unavailable_providers_are_listed_first_with_cause_and_next_step() {
     on_a_fresh_ledger(async |h| {
-        let close = async |provider, trouble, detail, seconds| {
+        let mark_unavailable = async |provider, cause, detail, seconds| {
             let pause = Duration::from_secs(seconds);
-            let closed = h
-                .ledger
-                .mark_unavailable(provider, trouble, detail, pause, 1);
-            assert!(closed.await.unwrap());
+            let marked = h.ledger.mark_unavailable(provider, cause, detail, pause, 1);
+            assert!(marked.await.unwrap());
         };
-        close("gateway", TripCause::Account, "HTTP 401", 3599).await;
-        close("late", TripCause::Failing, "timeout", 0).await;
-        close("over", TripCause::Throttled, "throttled", 0).await;
+        mark_unavailable("gateway", TripCause::Account, "HTTP 401", 3599).await;
+        mark_unavailable("late", TripCause::Failing, "timeout", 0).await;
+        mark_unavailable("over", TripCause::Throttled, "throttled", 0).await;
         h.accept(notification("sms", "waits")).await;
         // `over` is not listed, because its Retry-After has passed.
-        insta::assert_snapshot!(squeezed(&h.list(&["--stuck"]).await), @r"
+        insta::assert_snapshot!(normalize(&h.list(&["--stuck"]).await), @r"
         UNAVAILABLE PROVIDER SINCE (UTC) WHY NEXT
         gateway TIME (SPAN) it refuses the account (HTTP 401); check credentials, account and URL test with one message in SPAN
         late TIME (SPAN) requests keep failing (last: timeout) test with the next message
@@ -77,8 +77,8 @@ fn unavailable_providers_are_listed_first_with_cause_and_next_step() {
         ");
         let json: Value = serde_json::from_str(&h.list(&["--json"]).await).unwrap();
         assert_eq!(json["closed_providers"][0]["cause"], "account_refused");
-        let (_, story) = h.explain(&["waits"]).await;
-        insta::assert_snapshot!(lines_with(&story, "Provider gateway"), @"Provider gateway has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL. Next: test with one message in SPAN.");
+        let (_, explanation) = h.explain(&["waits"]).await;
+        insta::assert_snapshot!(lines_with(&explanation, "Provider gateway"), @"Provider gateway has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL. Next: test with one message in SPAN.");
     });
 }
 
@@ -115,9 +115,9 @@ fn a_list_shows_no_content_no_recipient_and_no_control_characters() {
 fn a_list_shows_the_last_response_of_a_queued_row() {
     on_a_fresh_ledger(async |h| {
         let tried = h.accept(notification("sms", "tried")).await;
-        let said = format!("HTTP 503: busy with {TO}");
-        let said = format!("phase = 'queued', due_at = now(), last_text = '{said}'");
-        h.set(tried, &said).await;
+        let response = format!("HTTP 503: busy with {TO}");
+        let assignment = format!("phase = 'queued', due_at = now(), last_text = '{response}'");
+        h.set(tried, &assignment).await;
         let list = h.list(&["--phase", "queued"]).await;
         assert!(list.contains("HTTP 503: busy with"), "{list}");
         assert!(!list.contains(TO), "{list}");
@@ -133,7 +133,7 @@ fn filters_and_the_limit_narrow_the_list() {
         let old = h.sent("yesterday").await;
         h.set(old, "accepted_at = now() - interval '1 day'").await;
         h.sending("open").await;
-        let ids = async |line: &[&str]| {
+        let list_keys = async |line: &[&str]| {
             let text = h.list(&[line, &["--json"]].concat()).await;
             let json: Value = serde_json::from_str(&text).unwrap();
             let rows = json["rows"].as_array().unwrap().clone();
@@ -143,23 +143,26 @@ fn filters_and_the_limit_narrow_the_list() {
                 .collect();
             (keys.join(" "), json["more"].as_bool().unwrap())
         };
-        assert_eq!(ids(&["--phase", "sent"]).await, ("c b a".to_owned(), false));
         assert_eq!(
-            ids(&["--phase", "sent", "--limit", "2"]).await,
+            list_keys(&["--phase", "sent"]).await,
+            ("c b a".to_owned(), false)
+        );
+        assert_eq!(
+            list_keys(&["--phase", "sent", "--limit", "2"]).await,
             ("c b".to_owned(), true)
         );
         assert_eq!(
-            ids(&["--phase", "sent", "--since", "2d"]).await.0,
+            list_keys(&["--phase", "sent", "--since", "2d"]).await.0,
             "c b a yesterday"
         );
         assert_eq!(
-            ids(&["--since", "2d", "--until", "2h"]).await.0,
+            list_keys(&["--since", "2d", "--until", "2h"]).await.0,
             "yesterday"
         );
-        assert_eq!(ids(&["--phase", "sending,queued"]).await.0, "open");
+        assert_eq!(list_keys(&["--phase", "sending,queued"]).await.0, "open");
         h.set(old, "provider = 'spare'").await;
-        let through = ids(&["--provider", "spare", "--since", "2d"]).await;
-        assert_eq!(through.0, "yesterday");
+        let by_provider = list_keys(&["--provider", "spare", "--since", "2d"]).await;
+        assert_eq!(by_provider.0, "yesterday");
         insta::assert_snapshot!(lines_with(&h.list(&[]).await, "--since"), @"4 notifications. Accepted within the last hour; use --since to go further back.");
     });
 }

@@ -1,11 +1,10 @@
 //! Operator commands, on a real Postgres.
 //!
-//! Every test has a database of its own on the server that NUNCIO_DATABASE_URL names; without one
-//! the tests fail.
+//! Each test creates its own database on the server at NUNCIO_DATABASE_URL, and fails if that is unset.
 #![expect(
     clippy::unwrap_used,
     clippy::expect_used,
-    reason = "a test that cannot go on should stop at that line"
+    reason = "a test should panic where it fails"
 )]
 
 pub mod audit;

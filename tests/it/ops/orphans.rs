@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::harness::{Harness, notification, on_a_fresh_ledger};
 use crate::harness::wording::{lines_with, stable};
 
-/// One notification in each state in which it can be left, on a channel that is not configured.
-async fn left_behind(h: &Harness) {
+/// Creates one notification in each open state, on a channel that is not configured.
+async fn create_orphans(h: &Harness) {
     let later = Notification {
         send_at: Some(Utc::now() + TimeDelta::days(1)),
         ..notification("old", "later")
@@ -25,8 +25,8 @@ async fn left_behind(h: &Harness) {
     )
     .await;
     let asked = h.accept(notification("old", "asked")).await;
-    h.wait_on(asked, 1).await;
-    // This one somebody sends.
+    h.defer_check(asked, 1).await;
+    // Not an orphan: its channel is configured.
     let later = Notification {
         send_at: Some(Utc::now() + TimeDelta::days(1)),
         ..notification("sms", "ours")
@@ -37,7 +37,7 @@ async fn left_behind(h: &Harness) {
 #[test]
 fn orphaned_rows_are_in_the_stuck_list_with_their_cause() {
     on_a_fresh_ledger(async |h| {
-        left_behind(&h).await;
+        create_orphans(&h).await;
         let text = h.list(&["--stuck"]).await;
         insta::assert_snapshot!(lines_with(&text, "1 queued"), @r"
         old gateway not_configured (1 queued) 0 0 TIME (SPAN)
@@ -67,14 +67,14 @@ fn orphaned_rows_are_in_the_stuck_list_with_their_cause() {
 #[test]
 fn orphaned_rows_can_be_closed_or_cancelled_but_not_resent() {
     on_a_fresh_ledger(async |h| {
-        left_behind(&h).await;
+        create_orphans(&h).await;
         let old = async |line: &[&str]| h.resolve_on("old", line).await;
         let (code, text) = old(&["parked", "--yes", "--resend"]).await;
         assert_eq!(code, 3);
         insta::assert_snapshot!(stable(&text), @"parked on old: Nothing was changed. Channel old is not configured here, so it cannot be sent again. Use a configuration that has this channel. To close it, use --close. If you have proof that it was sent, use --sent.");
-        let (_, story) = h.explain(&["parked"]).await;
-        insta::assert_snapshot!(lines_with(&story, "Channel old"), @"Channel old is not configured here. Unless another process serves it, this notification is neither sent nor settled.");
-        assert!(!story.contains("--resend"), "{story}");
+        let (_, explanation) = h.explain(&["parked"]).await;
+        insta::assert_snapshot!(lines_with(&explanation, "Channel old"), @"Channel old is not configured here. Unless another process serves it, this notification is neither sent nor settled.");
+        assert!(!explanation.contains("--resend"), "{explanation}");
         for (key, decision, phase) in [
             ("parked", "--close", Phase::Unconfirmed),
             ("lost", "--cancel", Phase::Unconfirmed),
@@ -99,9 +99,9 @@ fn a_parked_row_of_a_removed_provider_is_reported() {
         h.set(id, "provider = 'gone'").await;
         let text = h.list(&["--stuck"]).await;
         insta::assert_snapshot!(lines_with(&text, "Provider gone"), @"Provider gone is not configured here, so nuncio cannot ask it about notifications that are in doubt on channel sms: 1 parked. Resolve them manually: nuncio list --stuck --provider gone");
-        let (_, story) = h.explain(&["k"]).await;
-        insta::assert_snapshot!(lines_with(&story, "Provider gone"), @"Provider gone is not configured here, so nuncio cannot ask it whether this was sent.");
+        let (_, explanation) = h.explain(&["k"]).await;
+        insta::assert_snapshot!(lines_with(&explanation, "Provider gone"), @"Provider gone is not configured here, so nuncio cannot ask it whether this was sent.");
         // The channel's own providers can send it.
-        assert!(story.contains("--resend"), "{story}");
+        assert!(explanation.contains("--resend"), "{explanation}");
     });
 }

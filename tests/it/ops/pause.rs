@@ -1,4 +1,4 @@
-//! A channel or a provider is paused for all workers at once.
+//! `nuncio pause` and `nuncio resume`, which apply to all workers.
 
 use std::time::Duration;
 
@@ -14,32 +14,32 @@ use crate::harness::{
 
 async fn pause(world: &World, config: &Config, more: &[&str]) -> Ended {
     let line = ["pause", "--reason", "wrong texts", "--by", "ann", "--yes"];
-    let ended = world.nuncio(config, &[&line[..], more].concat()).await;
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    ended
+    let result = world.nuncio(config, &[&line[..], more].concat()).await;
+    assert_eq!(result.code, Some(0), "{result:?}");
+    result
 }
 
 async fn resume(world: &World, config: &Config, more: &[&str]) {
     let line = ["resume", "--by", "ben"];
-    let ended = world.nuncio(config, &[&line[..], more].concat()).await;
-    assert_eq!(ended.code, Some(0), "{ended:?}");
+    let result = world.nuncio(config, &[&line[..], more].concat()).await;
+    assert_eq!(result.code, Some(0), "{result:?}");
 }
 
-/// Waits until a worker knows what is paused, and makes sure that nobody is woken for it.
-async fn knows(worker: &mut Worker, gauge: &str) {
-    wait_until("the worker knows of the pause", async || {
+/// Waits until a worker has seen the pause, and asserts that it raises no alert.
+async fn wait_for_pause(worker: &mut Worker, gauge: &str) {
+    wait_until("the worker sees the pause", async || {
         (worker.metrics().await.sum(gauge, "") == 1.0).then_some(())
     })
     .await;
     let metrics = worker.metrics().await;
-    for alarm in ["nuncio_channel_paused", "nuncio_provider_closed"] {
-        assert_eq!(metrics.sum(alarm, ""), 0.0, "{alarm}");
+    for alert_gauge in ["nuncio_channel_paused", "nuncio_provider_closed"] {
+        assert_eq!(metrics.sum(alert_gauge, ""), 0.0, "{alert_gauge}");
     }
     assert_eq!(worker.readiness().await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_paused_channel_sends_nothing_by_any_worker_until_it_is_resumed() {
+async fn no_worker_sends_on_a_paused_channel_until_it_is_resumed() {
     let world = World::new().await;
     let channel = |name| Channel::new(name, AtMostOnce, Gives::Nothing).concurrency(4);
     let config = world
@@ -48,22 +48,22 @@ async fn a_paused_channel_sends_nothing_by_any_worker_until_it_is_resumed() {
         .channel(channel("otp"));
     let publisher = world.publisher(&config).await;
     let mut workers = [world.start(&config).await, world.start(&config).await];
-    // One is under way, and one is due later.
-    let under_way = World::reference("sms", "under way");
-    world.sandbox.script([(under_way, vec![Fault::Hang])]).await;
+    // One message is in flight, and one is scheduled.
+    let in_flight = World::reference("sms", "under way");
+    world.sandbox.script([(in_flight, vec![Fault::Hang])]).await;
     publisher.send("sms", "under way").await;
     let mut later = body("sms", "later");
     later["send_at"] = "9999-12-31T23:59:59Z".into();
     publisher.json("sms", &later).await;
     let is_queued = |row: &Row| row.phase == Queued;
-    world.row_when("is kept", "sms", "later", is_queued).await;
-    world.sandbox.sent(under_way, 1).await;
+    world.row_when("is queued", "sms", "later", is_queued).await;
+    world.sandbox.sent(in_flight, 1).await;
 
-    let said = pause(&world, &config, &["--channel", "sms", "--for", "2h"]).await;
-    insta::assert_snapshot!(lines_with(&said.stdout, "sms: "), @"sms: nothing waiting in the ledger.");
+    let output = pause(&world, &config, &["--channel", "sms", "--for", "2h"]).await;
+    insta::assert_snapshot!(lines_with(&output.stdout, "sms: "), @"sms: nothing waiting in the ledger.");
     for worker in &mut workers {
-        knows(worker, "nuncio_channel_paused_by_hand").await;
-        wait_until("its readiness names the channel", async || {
+        wait_for_pause(worker, "nuncio_channel_paused_by_hand").await;
+        wait_until("readiness lists the paused channel", async || {
             let ready = worker.readiness().await.json();
             (ready["paused_by_hand"] == json!(["sms"])).then_some(())
         })
@@ -71,33 +71,31 @@ async fn a_paused_channel_sends_nothing_by_any_worker_until_it_is_resumed() {
     }
     let queue = config.queue("sms");
     let depth = async || world.broker.queues().await[&queue];
-    wait_until("the queue is left alone", async || {
+    wait_until("the queue has no consumers", async || {
         (depth().await.1 == 0).then_some(())
     })
     .await;
     sqlx::query("update entry set due_at = now() where key = 'later'")
         .execute(&world.database.pool)
         .await
-        .expect("it is due");
+        .expect("the update succeeds");
     for key in 0..20 {
         publisher.send("sms", &format!("held {key}")).await;
         publisher.send("otp", &format!("{key}")).await;
     }
-    // What is under way is finished, and another channel goes on.
+    // The request in flight completes, and the other channel keeps sending.
     world.sandbox.release().await;
     let is_sent = |row: &Row| row.phase == Sent;
-    world
-        .row_when("is finished", "sms", "under way", is_sent)
-        .await;
+    world.row_when("is sent", "sms", "under way", is_sent).await;
     for key in 0..20 {
         let key = key.to_string();
-        world.row_when("goes out", "otp", &key, is_sent).await;
+        world.row_when("is sent", "otp", &key, is_sent).await;
     }
     assert_eq!(world.sandbox.summary().await["sent"], 21);
     assert_eq!(world.row("sms", "later").await.attempt, 0);
-    assert_eq!(depth().await, (20, 0), "the queue keeps what came");
+    assert_eq!(depth().await, (20, 0), "new messages stay in the queue");
 
-    // Everybody sees it.
+    // Every status command shows the pause.
     let listed = world.nuncio(&config, &["list", "--json"]).await;
     let listed: Value = serde_json::from_str(&listed.stdout).expect("JSON");
     assert_eq!(listed["paused"][0]["by"], "ann");
@@ -108,8 +106,8 @@ async fn a_paused_channel_sends_nothing_by_any_worker_until_it_is_resumed() {
         &["explain", "later", "--channel", "sms"],
         &["check"],
     ] {
-        let said = world.nuncio(&config, line).await.stdout;
-        assert!(said.contains("wrong texts"), "{line:?}: {said}");
+        let output = world.nuncio(&config, line).await.stdout;
+        assert!(output.contains("wrong texts"), "{line:?}: {output}");
     }
 
     resume(&world, &config, &[]).await;
@@ -122,25 +120,25 @@ async fn a_paused_channel_sends_nothing_by_any_worker_until_it_is_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn while_a_provider_is_paused_the_next_one_gets_all_and_then_none() {
+async fn a_paused_provider_fails_over_until_it_is_resumed() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).then("spare", spare.address);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
-    let said = pause(&world, &config, &["--provider", "sms"]).await;
-    insta::assert_snapshot!(stable(&said.stdout), @r"
+    let output = pause(&world, &config, &["--provider", "sms"]).await;
+    insta::assert_snapshot!(stable(&output.stdout), @r"
     Provider sms will receive no requests until it is resumed. No channel stops: none depends on it alone.
     Paused by ann. Workers stop within 2 seconds and complete requests in flight.
     To resume: nuncio resume --provider sms
     ");
-    knows(&mut worker, "nuncio_provider_paused_by_hand").await;
+    wait_for_pause(&mut worker, "nuncio_provider_paused_by_hand").await;
     publisher.send("sms", "a").await;
     world.rest(1).await;
     assert_eq!(world.row("sms", "a").await.provider, "spare");
     resume(&world, &config, &["--provider", "sms"]).await;
-    wait_until("the worker knows", async || {
+    wait_until("the worker sees the resume", async || {
         let metrics = worker.metrics().await;
         let paused = metrics.sum("nuncio_provider_paused_by_hand", "");
         (paused == 0.0).then_some(())
@@ -180,12 +178,12 @@ async fn rows_in_doubt_on_a_paused_channel_are_looked_up_but_not_replayed() {
         pause(&world, &config, &["--channel", name]).await;
     }
     world.let_pass(Duration::from_secs(120)).await;
-    let ended = world.reconcile(&config, &[]).await;
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    let looked = world.row("looks", "a").await;
-    assert_eq!(looked.phase, Sent, "the log has it");
-    let waits = world.row("repeats", "a").await;
-    assert_eq!((waits.phase, waits.sends), (Sending, 1));
+    let result = world.reconcile(&config, &[]).await;
+    assert_eq!(result.code, Some(0), "{result:?}");
+    let looked_up = world.row("looks", "a").await;
+    assert_eq!(looked_up.phase, Sent, "the log has it");
+    let held = world.row("repeats", "a").await;
+    assert_eq!((held.phase, held.sends), (Sending, 1));
     assert_eq!(world.sandbox.so_far(references[0]).await.requests.len(), 1);
     resume(&world, &config, &["--channel", "repeats"]).await;
     world.let_pass(Duration::from_secs(120)).await;
@@ -211,7 +209,7 @@ async fn a_pause_warns_of_expiring_messages_and_rejects_invalid_arguments() {
         message["send_at"] = "9999-12-30T23:59:59Z".into();
         publisher.json("sms", &message).await;
         let is_queued = |row: &Row| row.phase == Queued;
-        world.row_when("is kept", "sms", key, is_queued).await;
+        world.row_when("is queued", "sms", key, is_queued).await;
         sqlx::query(
             "update entry set due_at = now(), expires_at = now() + $2::interval where key = $1",
         )
@@ -219,7 +217,7 @@ async fn a_pause_warns_of_expiring_messages_and_rejects_invalid_arguments() {
         .bind(expires)
         .execute(&world.database.pool)
         .await
-        .expect("the ledger takes it");
+        .expect("the statement succeeds");
     }
     worker.stop().await;
     let reason = ["pause", "--reason", "a test", "--by", "ann"];
@@ -239,10 +237,10 @@ async fn a_pause_warns_of_expiring_messages_and_rejects_invalid_arguments() {
         (&["--channel", "sms", "--until", "tomorrow"], 2),
         (&[], 2),
     ] {
-        let ended = run(line).await;
-        assert_eq!(ended.code, Some(code), "{ended:?}");
+        let result = run(line).await;
+        assert_eq!(result.code, Some(code), "{result:?}");
         // Without clap's usage and hint, which follow a blank line.
-        errors.extend(ended.stderr.split("\n\n").next().map(stable));
+        errors.extend(result.stderr.split("\n\n").next().map(stable));
     }
     insta::assert_snapshot!(errors.join("\n"), @r#"
     nuncio: there is no channel "smss": did you mean sms? There is only sms
@@ -252,9 +250,9 @@ async fn a_pause_warns_of_expiring_messages_and_rejects_invalid_arguments() {
     error: the following required arguments were not provided:
       <--channel <NAME>|--provider <NAME>>
     "#);
-    let ended = world.nuncio(&config, &["resume", "--by", "ann"]).await;
+    let result = world.nuncio(&config, &["resume", "--by", "ann"]).await;
     assert_eq!(
-        (ended.code, &*ended.stdout),
+        (result.code, &*result.stdout),
         (Some(3), "Nothing is paused.\n")
     );
 }

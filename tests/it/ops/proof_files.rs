@@ -17,32 +17,32 @@ use super::harness::{notification, terms};
 use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Config, Ended, Gives, Row, World, wait_until};
 
-/// In doubt since the same few minutes.
-const MANY: usize = 799;
+/// Notifications that are in doubt because of the outage.
+const IN_DOUBT: usize = 799;
 
-/// What the provider has of them.
+/// Whether the provider received notification `n`.
 fn arrived(n: usize) -> bool {
     n % 5 != 2
 }
 
-struct Night {
+struct Outage {
     world: World,
     config: Config,
     /// When the first request was made.
-    began: DateTime<Utc>,
+    start: DateTime<Utc>,
 }
 
 fn key(n: usize) -> String {
     format!("order-{n:03}")
 }
 
-impl Night {
-    /// An hour ago the provider stopped answering, for eight minutes. One more request was lost ten minutes ago.
+impl Outage {
+    /// An hour ago the provider did not respond for eight minutes. One more request was lost ten minutes ago.
     async fn new() -> Self {
         let world = World::new().await;
         let ledger = Ledger::open(&world.database.url.as_str().into(), 2, false).unwrap();
         ledger.migrate().await.unwrap();
-        let claims = (0..=MANY).map(|n| {
+        let claims = (0..=IN_DOUBT).map(|n| {
             let mut notification = notification("sms", &key(n));
             notification.to = format!("+447700{n:06}");
             NewClaim {
@@ -55,7 +55,7 @@ impl Night {
         let claimed = ledger
             .claim(&terms("sms".into()), &claims, Uuid::new_v4())
             .await;
-        assert_eq!(claimed.unwrap().len(), MANY + 1);
+        assert_eq!(claimed.unwrap().len(), IN_DOUBT + 1);
         let park = |claim: &NewClaim| {
             let id = claim.notification.id;
             let parked = Move::new(id, 1, Phase::Sending, Phase::Parked).unwrap();
@@ -64,8 +64,8 @@ impl Night {
                 .requested()
         };
         let moves: Vec<Move> = claims.iter().map(park).collect();
-        assert_eq!(ledger.apply(&moves).await.unwrap().len(), MANY + 1);
-        let began = ledger.now().await.unwrap() - TimeDelta::hours(1);
+        assert_eq!(ledger.apply(&moves).await.unwrap().len(), IN_DOUBT + 1);
+        let start = ledger.now().await.unwrap() - TimeDelta::hours(1);
         sqlx::query(
             "update entry set accepted_at = at, first_request_at = at, last_request_at = at + interval '100 ms',
                 doubt_since = at + interval '100 ms', parked_at = at + interval '5 min'
@@ -73,8 +73,8 @@ impl Night {
                 from (select id, right(key, 3)::int as n from entry) each) times
              where times.id = entry.id",
         )
-        .bind(began)
-        .bind(i32::try_from(MANY).unwrap())
+        .bind(start)
+        .bind(i32::try_from(IN_DOUBT).unwrap())
         .execute(&world.database.pool)
         .await
         .unwrap();
@@ -84,19 +84,19 @@ impl Night {
         Self {
             world,
             config,
-            began,
+            start,
         }
     }
 
-    /// As a spreadsheet in Germany saves it, without the last so many lines.
-    fn file(&self, without: usize) -> PathBuf {
-        let made = (self.began + TimeDelta::minutes(30)).format("%d.%m.%Y %H:%M:%S");
+    /// Writes the provider's export as a German spreadsheet saves it, minus the last `truncated_lines`.
+    fn file(&self, truncated_lines: usize) -> PathBuf {
+        let exported_at = (self.start + TimeDelta::minutes(30)).format("%d.%m.%Y %H:%M:%S");
         let mut text = format!(
-            "\u{feff}Bericht vom {made} (UTC);;;;\r\n;;;;\r\nReferenz;An;Status;Gesendet;Preis\r\n"
+            "\u{feff}Bericht vom {exported_at} (UTC);;;;\r\n;;;;\r\nReferenz;An;Status;Gesendet;Preis\r\n"
         );
-        let lines: Vec<usize> = (0..MANY).filter(|n| arrived(*n)).collect();
-        for n in &lines[..lines.len() - without] {
-            let at = self.began + TimeDelta::milliseconds(*n as i64 * 600 + 50);
+        let lines: Vec<usize> = (0..IN_DOUBT).filter(|n| arrived(*n)).collect();
+        for n in &lines[..lines.len() - truncated_lines] {
+            let at = self.start + TimeDelta::milliseconds(*n as i64 * 600 + 50);
             let (id, at) = (
                 World::reference("sms", &key(*n)),
                 at.format("%d.%m.%Y %H:%M:%S%.3f"),
@@ -133,8 +133,8 @@ impl Night {
         ]
     }
 
-    /// Makes sure that nobody gets a second message of whom the provider has one, or may have one.
-    async fn nobody_gets_two(&self, again: usize) {
+    /// Asserts that `resent` rows are queued, and that the provider cannot have received any of them.
+    async fn assert_only_missing_are_resent(&self, resent: usize) {
         let rows = self.world.rows().await;
         let queued: Vec<&Row> = rows
             .iter()
@@ -142,10 +142,10 @@ impl Night {
             .collect();
         for row in &queued {
             let n: usize = row.key[6..].parse().unwrap();
-            assert!(!arrived(n) && n < MANY, "{} goes out again", row.key);
+            assert!(!arrived(n) && n < IN_DOUBT, "{} is resent", row.key);
             assert_eq!(row.possible_duplicates, 1, "{}", row.key);
         }
-        assert_eq!(queued.len(), again);
+        assert_eq!(queued.len(), resent);
     }
 }
 
@@ -157,62 +157,62 @@ fn output_on(ended: &Ended, code: i32, subject: &str) -> String {
 }
 
 #[tokio::test]
-async fn listed_rows_are_marked_as_sent_and_only_the_rest_of_the_period_is_resent() {
-    let night = Night::new().await;
-    let file = night.file(0);
-    let shown = night.resolve(&file, &["--dry-run"]).await;
-    insta::assert_snapshot!(output_on(&shown, 0, "160"), @r"
+async fn listed_rows_are_marked_sent_and_missing_rows_are_resent() {
+    let outage = Outage::new().await;
+    let file = outage.file(0);
+    let preview = outage.resolve(&file, &["--dry-run"]).await;
+    insta::assert_snapshot!(output_on(&preview, 0, "160"), @r"
     639 sent, 160 to resend, 1 newer than the file: untouched, 0 unmatched
     160 of these are missing from the file, although it covers their period: if it is wrong, up to 160 recipients get a duplicate.
     ");
-    night.nobody_gets_two(0).await;
+    outage.assert_only_missing_are_resent(0).await;
 
-    let done = night.resolve(&file, &["--yes", "--expect", "799"]).await;
+    let done = outage.resolve(&file, &["--yes", "--expect", "799"]).await;
     insta::assert_snapshot!(output_on(&done, 0, "639"), @r#"
     The file has 639 message records, from TIME to TIME (UTC). Read: column 1, "Referenz" as the send key; column 2, "An" as the recipient; column 3, "Status" as the status; column 4, "Gesendet" as the time.
     639 sent, 160 to resend, 1 newer than the file: untouched, 0 unmatched
     "#);
     insta::assert_snapshot!(output_on(&done, 0, "by ann"), @"799 notifications changed by ann.");
-    night.nobody_gets_two(160).await;
-    let rows = night.world.rows().await;
+    outage.assert_only_missing_are_resent(160).await;
+    let rows = outage.world.rows().await;
     let sent = rows.iter().filter(|row| row.phase == Phase::Sent);
     assert_eq!(sent.count(), 639);
     assert_eq!(
-        night.world.row("sms", &key(MANY)).await.phase,
+        outage.world.row("sms", &key(IN_DOUBT)).await.phase,
         Phase::Parked
     );
-    let proof = night.world.history("sms", &key(0)).await.pop().unwrap();
+    let proof = outage.world.history("sms", &key(0)).await.pop().unwrap();
     insta::assert_snapshot!(regex::Regex::new(r"\S+\.csv").unwrap().replace(&proof.detail, "FILE"), @"marked as sent. Proof: FILE, line 4: delivered. Reason: page 4711 (decision 1)");
 
-    let audit = night.world.nuncio(&night.config, &["decisions"]).await;
+    let audit = outage.world.nuncio(&outage.config, &["decisions"]).await;
     insta::assert_snapshot!(output_on(&audit, 0, "799"), @"1: TIME by ann, 799 of 799 changed");
     insta::assert_snapshot!(output_on(&audit, 0, "page 4711"), @"Reason: page 4711");
-    // Once more, nothing is left to do.
-    let again = night.resolve(&file, &["--yes", "--expect", "0"]).await;
-    insta::assert_snapshot!(output_on(&again, 3, "0 sent"), @"0 sent, 0 to resend, 1 newer than the file: untouched, 0 unmatched");
+    // A second run has nothing left to do.
+    let repeated = outage.resolve(&file, &["--yes", "--expect", "0"]).await;
+    insta::assert_snapshot!(output_on(&repeated, 3, "0 sent"), @"0 sent, 0 to resend, 1 newer than the file: untouched, 0 unmatched");
 }
 
 #[tokio::test]
-async fn half_a_file_does_not_send_the_other_half_again() {
-    let night = Night::new().await;
-    let file = night.file(320);
-    let shown = night.resolve(&file, &["--dry-run", "--json"]).await;
-    let plan: serde_json::Value = serde_json::from_str(&shown.stdout).unwrap();
-    // The last line that is left is of the 398th request.
+async fn a_truncated_file_does_not_resend_the_rows_that_were_cut_off() {
+    let outage = Outage::new().await;
+    let file = outage.file(320);
+    let preview = outage.resolve(&file, &["--dry-run", "--json"]).await;
+    let plan: serde_json::Value = serde_json::from_str(&preview.stdout).unwrap();
+    // The last remaining line is for the 398th request.
     assert_eq!(
         (&plan["sent"], &plan["again"]),
         (&319.into(), &80.into()),
         "{plan}"
     );
     let expected = plan["fit"].to_string();
-    let done = night
+    let done = outage
         .resolve(&file, &["--yes", "--expect", &expected])
         .await;
     insta::assert_snapshot!(output_on(&done, 0, "319 sent"), @"319 sent, 80 to resend, 401 newer than the file: untouched, 0 unmatched");
-    night.nobody_gets_two(80).await;
+    outage.assert_only_missing_are_resent(80).await;
 
-    // The provider says how many it has sent.
-    let refused = night.resolve(&file, &["--proof-lines", "639"]).await;
+    // The provider's own message count exposes the truncation.
+    let refused = outage.resolve(&file, &["--proof-lines", "639"]).await;
     insta::assert_snapshot!(output_on(&refused, 64, "319"), @r#"
     The file has 319 message records, from TIME to TIME (UTC). Read: column 1, "Referenz" as the send key; column 2, "An" as the recipient; column 3, "Status" as the status; column 4, "Gesendet" as the time.
     It also lists notifications outside this decision: 319 sent.
@@ -221,42 +221,42 @@ async fn half_a_file_does_not_send_the_other_half_again() {
 }
 
 #[tokio::test]
-async fn a_decision_whose_process_was_killed_is_continued_and_does_nothing_twice() {
-    let night = Night::new().await;
-    let file = night.file(0);
-    // In the second page, so that the first is done and the second on its way.
-    let held = World::reference("sms", &key(10));
-    let mut session = night.world.database.session().await;
+async fn a_killed_bulk_decision_resumes_without_repeating_changes() {
+    let outage = Outage::new().await;
+    let file = outage.file(0);
+    // Lock a row of the second page, so that the first is committed and the second is blocked.
+    let locked = World::reference("sms", &key(10));
+    let mut session = outage.world.database.session().await;
     sqlx::query("begin").execute(&mut session).await.unwrap();
     sqlx::query("select from entry where id = $1 for update")
-        .bind(held)
+        .bind(locked)
         .execute(&mut session)
         .await
         .unwrap();
-    let line = [&night.line(&file)[..], &["--yes", "--expect", "799"]].concat();
-    let mut process = night.world.begin(&night.config, &line);
+    let line = [&outage.line(&file)[..], &["--yes", "--expect", "799"]].concat();
+    let mut process = outage.world.begin(&outage.config, &line);
     process.says("nuncio decisions --continue 1").await;
-    night.world.database.waiter("update entry").await;
+    outage.world.database.waiter("update entry").await;
     process.kill().await;
-    // Its statement is still in the database, and takes place when nobody is there to note it.
+    // The killed process's statement is still running, and commits without its progress being recorded.
     sqlx::query("commit").execute(&mut session).await.unwrap();
     wait_until("the row is changed", async || {
-        let row = night.world.row("sms", &key(10)).await;
+        let row = outage.world.row("sms", &key(10)).await;
         (row.phase == Phase::Sent).then_some(())
     })
     .await;
 
-    let left = night.world.nuncio(&night.config, &["decisions"]).await;
-    insta::assert_snapshot!(output_on(&left, 0, "--continue").rsplit_once(" pending").expect("a count").1, @". Resume with: nuncio decisions --continue 1");
-    let done = night
+    let unfinished = outage.world.nuncio(&outage.config, &["decisions"]).await;
+    insta::assert_snapshot!(output_on(&unfinished, 0, "--continue").rsplit_once(" pending").expect("a count").1, @". Resume with: nuncio decisions --continue 1");
+    let done = outage
         .world
-        .nuncio(&night.config, &["decisions", "--continue", "1"])
+        .nuncio(&outage.config, &["decisions", "--continue", "1"])
         .await;
     insta::assert_snapshot!(output_on(&done, 0, "799 of"), @"1: TIME by ann, 799 of 799 changed");
-    let entries = audit_entries(&night.world.database.url).await;
+    let entries = audit_entries(&outage.world.database.url).await;
     assert_eq!(entries, [serde_json::json!(["decision", "ann", 799])]);
-    night.nobody_gets_two(160).await;
-    let lines = night.world.history("sms", &key(10)).await;
+    outage.assert_only_missing_are_resent(160).await;
+    let lines = outage.world.history("sms", &key(10)).await;
     assert_eq!(
         lines.iter().filter(|line| line.event == "person").count(),
         1,
@@ -265,12 +265,12 @@ async fn a_decision_whose_process_was_killed_is_continued_and_does_nothing_twice
 }
 
 #[tokio::test]
-async fn a_file_without_ids_can_be_given_again_and_says_what_it_lacks() {
-    let night = Night::new().await;
-    // As one dials it abroad, and with the times of the provider's office.
+async fn a_file_without_ids_needs_a_time_zone_and_is_idempotent() {
+    let outage = Outage::new().await;
+    // International numbers without a plus sign, and times without a zone.
     let mut text = "Empfänger;Gesendet;Status\r\n".to_owned();
-    for n in (0..MANY).filter(|n| arrived(*n)) {
-        let at = night.began + TimeDelta::milliseconds(n as i64 * 600 + 50);
+    for n in (0..IN_DOUBT).filter(|n| arrived(*n)) {
+        let at = outage.start + TimeDelta::milliseconds(n as i64 * 600 + 50);
         let at = at.format("%d.%m.%Y %H:%M:%S%.3f");
         text += &format!("447700{n:06};{at};Zugestellt\r\n");
     }
@@ -278,24 +278,24 @@ async fn a_file_without_ids_can_be_given_again_and_says_what_it_lacks() {
         PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("people-{}.csv", Uuid::new_v4()));
     std::fs::write(&path, text).unwrap();
 
-    let refused = night.resolve(&path, &["--dry-run"]).await;
+    let refused = outage.resolve(&path, &["--dry-run"]).await;
     insta::assert_snapshot!(output_on(&refused, 64, "--proof-zone"), @r#"
     639 are unclear: a line may be about them, or about another message to the same recipient. If the file's times are off, use --proof-zone or --proof-tolerance; to ignore its text, subject or sender, use an option such as --proof-column text=none.
     Some lines can only be matched by recipient and time, which is not possible: column 2, "Gesendet" has times with a missing or ambiguous zone: give --proof-zone, such as UTC, +01:00 or Europe/Berlin.
     nuncio: nothing was changed, because the file is not sufficient evidence for the rest: 639 lines can only be matched by recipient and time (lines 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, …): column 2, "Gesendet" has times with a missing or ambiguous zone: give --proof-zone, such as UTC, +01:00 or Europe/Berlin
     "#);
     let line = ["--proof-zone", "UTC", "--proof-made", "30m", "--yes"];
-    let done = night
+    let done = outage
         .resolve(&path, &[&line[..], &["--expect", "799"]].concat())
         .await;
     insta::assert_snapshot!(output_on(&done, 0, "newer"), @r"
     Requests after TIME (UTC) count as newer: the provider may not have logged them yet when the file was created.
     639 sent, 160 to resend, 1 newer than the file: untouched, 0 unmatched
     ");
-    // The lines are about what was decided before.
-    let again = night
+    // The lines now match rows that are already decided.
+    let repeated = outage
         .resolve(&path, &[&line[..], &["--expect", "0"]].concat())
         .await;
-    insta::assert_snapshot!(output_on(&again, 3, "0 sent"), @"0 sent, 0 to resend, 1 newer than the file: untouched, 0 unmatched");
-    night.nobody_gets_two(160).await;
+    insta::assert_snapshot!(output_on(&repeated, 3, "0 sent"), @"0 sent, 0 to resend, 1 newer than the file: untouched, 0 unmatched");
+    outage.assert_only_missing_are_resent(160).await;
 }

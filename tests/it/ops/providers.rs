@@ -14,27 +14,27 @@ async fn providers_try_probes_at_once_and_reports_the_result() {
         .config()
         .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
     let publisher = world.publisher(&config).await;
-    let refuses = FaultPlan {
+    let unauthorized = FaultPlan {
         rates: [(Fault::Unauthorized, 1.0)].into(),
         ..FaultPlan::default()
     };
-    world.sandbox.plan(refuses).await;
+    world.sandbox.plan(unauthorized).await;
     let worker = world.start(&config).await;
     let messages = (0..10).map(|n| ("sms".to_owned(), n.to_string()));
     publisher.send_all(messages).await;
-    // The next test by itself would be in an hour.
-    let put_off = async || {
+    // Postpone the next automatic probe by an hour.
+    let postpone_probe = async || {
         let done = sqlx::query("update closed_provider set opens_at = now() + interval '1 hour'");
         let done = done.execute(&world.database.pool).await;
-        done.expect("the ledger can be written").rows_affected()
+        done.expect("the update succeeds").rows_affected()
     };
-    wait_until("it is closed", async || {
-        (put_off().await == 1).then_some(())
+    wait_until("the provider is unavailable", async || {
+        (postpone_probe().await == 1).then_some(())
     })
     .await;
     let run = async |line: &[&str]| world.nuncio(&config, line).await;
 
-    let listed = wait_until("all wait", async || {
+    let listed = wait_until("all messages are waiting", async || {
         let listed = run(&["list", "--json"]).await.stdout;
         let listed: Value = serde_json::from_str(&listed).expect("JSON");
         let waiting = &listed["waiting"][0];
@@ -49,10 +49,10 @@ async fn providers_try_probes_at_once_and_reports_the_result() {
     // The next step depends on how much of the pause is left.
     let result = last_line(&failed.stdout);
     insta::assert_snapshot!(result.split(" Next:").next().expect("a result"), @"The test failed. Provider sms has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL.");
-    put_off().await;
+    postpone_probe().await;
     world.sandbox.plan(FaultPlan::default()).await;
-    let opened = run(&["providers", "try", "sms"]).await;
-    assert_eq!(opened.code, Some(0), "{opened:?}");
+    let recovered = run(&["providers", "try", "sms"]).await;
+    assert_eq!(recovered.code, Some(0), "{recovered:?}");
     world.rest(10).await;
     assert_eq!(run(&["providers", "try", "smss"]).await.code, Some(64));
     assert_eq!(run(&["providers", "--json"]).await.code, Some(0));

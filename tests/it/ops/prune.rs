@@ -1,3 +1,5 @@
+//! `nuncio prune`.
+
 use nuncio::cli::jobs::prune::PruneArgs;
 use nuncio::config::Retention;
 use nuncio::domain::outcome::Doubt;
@@ -12,8 +14,8 @@ use uuid::Uuid;
 
 use super::harness::{Harness, args, on_a_fresh_ledger};
 
-/// A row that was accepted, and settled if it rests, this many days ago.
-async fn age(h: &Harness, id: Uuid, days: u32) {
+/// Backdates a row's acceptance, and its settlement if it is final.
+async fn backdate(h: &Harness, id: Uuid, days: u32) {
     h.set(
         id,
         &format!(
@@ -22,13 +24,13 @@ async fn age(h: &Harness, id: Uuid, days: u32) {
         ),
     )
     .await;
-    for (table, about) in [
+    for (table, condition) in [
         ("acceptance", "$1 = any(ids)"),
         ("provider_message", "notification_id = $1"),
     ] {
-        let then =
-            format!("update {table} set at = now() - make_interval(days => $2) where {about}");
-        sqlx::query(AssertSqlSafe(then))
+        let update =
+            format!("update {table} set at = now() - make_interval(days => $2) where {condition}");
+        sqlx::query(AssertSqlSafe(update))
             .bind(id)
             .bind(i32::try_from(days).unwrap())
             .execute(&h.pool)
@@ -51,7 +53,7 @@ pub async fn run(h: &Harness, line: &[&str]) -> PruneReport {
     done.await.expect("the ledger can be pruned")
 }
 
-async fn left(h: &Harness) -> Vec<String> {
+async fn remaining_keys(h: &Harness) -> Vec<String> {
     sqlx::query_scalar("select key from notification order by key")
         .fetch_all(&h.pool)
         .await
@@ -63,8 +65,8 @@ fn pruning_never_touches_an_open_or_a_parked_row() {
     on_a_fresh_ledger(async |h| {
         let sending = h.sending("sending").await;
         let queued = h.sending("queued").await;
-        let back = Move::new(queued, 1, Phase::Sending, Phase::Queued).unwrap();
-        h.apply(back.wait(std::time::Duration::ZERO)).await;
+        let requeue = Move::new(queued, 1, Phase::Sending, Phase::Queued).unwrap();
+        h.apply(requeue.wait(std::time::Duration::ZERO)).await;
         let parked = h.parked("parked", Doubt::Timeout).await;
         let closed = h.parked("closed", Doubt::Timeout).await;
         h.resolve(&["closed", "--attempt", "1", "--close"]).await;
@@ -76,18 +78,18 @@ fn pruning_never_touches_an_open_or_a_parked_row() {
             old.push(h.sent(key).await);
         }
         for id in old {
-            age(&h, id, 100).await;
+            backdate(&h, id, 100).await;
         }
-        age(&h, young_closed, 50).await;
-        // accepted long ago, settled only now
+        backdate(&h, young_closed, 50).await;
+        // Accepted long ago, but settled only now.
         let late = h.sent("late").await;
         h.set(late, "accepted_at = now() - interval '100 d'").await;
 
         let dry = run(&h, &["--dry-run"]).await;
-        assert_eq!(left(&h).await.len(), 11);
+        assert_eq!(remaining_keys(&h).await.len(), 11);
         let report = run(&h, &["--batch", "2"]).await;
         assert_eq!(
-            left(&h).await,
+            remaining_keys(&h).await,
             ["late", "parked", "queued", "sending", "young-closed"]
         );
         assert_eq!(report.notifications, dry.notifications);
@@ -102,18 +104,18 @@ fn pruning_never_touches_an_open_or_a_parked_row() {
                 .await
                 .unwrap();
         assert_eq!(orphans, 0);
-        let apart: (i64, i64) = sqlx::query_as(
+        let side_rows: (i64, i64) = sqlx::query_as(
             "select (select count(*) from acceptance), (select count(*) from provider_message)",
         )
         .fetch_one(&h.pool)
         .await
         .unwrap();
-        assert_eq!(apart, (1, 1), "what was known of the late one");
+        assert_eq!(side_rows, (1, 1), "only the late row's records remain");
     });
 }
 
 #[test]
-fn quarantined_messages_are_forgotten_only_when_asked_for() {
+fn quarantined_messages_are_pruned_only_on_request() {
     on_a_fresh_ledger(async |h| {
         let messages: Vec<_> = (0..5)
             .map(|n| Quarantined {
@@ -148,10 +150,10 @@ fn quarantined_messages_are_forgotten_only_when_asked_for() {
 }
 
 #[test]
-fn a_stream_is_forgotten_when_nothing_of_it_is_open_and_no_key_of_its_time_is_known() {
+fn a_stream_is_pruned_once_it_is_old_and_has_no_open_rows() {
     on_a_fresh_ledger(async |h| {
-        let waits = h.sending("waits").await;
-        h.set(waits, "stream = 'has an open one', seq = 1").await;
+        let open = h.sending("waits").await;
+        h.set(open, "stream = 'has an open one', seq = 1").await;
         sqlx::query(
             "insert into stream (channel, name, seq, taken_by, taken_at)
              select 'sms', name, 2, gen_random_uuid(), now() - age from (values
@@ -163,40 +165,40 @@ fn a_stream_is_forgotten_when_nothing_of_it_is_open_and_no_key_of_its_time_is_kn
         .unwrap();
         let report = run(&h, &[]).await;
         assert_eq!(report.streams, 1);
-        let left: Vec<String> = sqlx::query_scalar("select name from stream order by name")
+        let remaining: Vec<String> = sqlx::query_scalar("select name from stream order by name")
             .fetch_all(&h.pool)
             .await
             .unwrap();
-        assert_eq!(left, ["has an open one", "young"]);
+        assert_eq!(remaining, ["has an open one", "young"]);
     });
 }
 
 #[test]
-fn how_requests_were_made_is_kept_for_as_long_as_the_notifications() {
+fn request_templates_are_kept_as_long_as_notifications() {
     on_a_fresh_ledger(async |h| {
-        let form = |form: &str| StoredTemplate {
+        let template = |form: &str| StoredTemplate {
             channel: "sms".to_owned(),
             provider: "gateway".to_owned(),
             hash: [form.len() as u8; 32],
             form: form.to_owned(),
             scope: "unknown".to_owned(),
         };
-        let forms = [form("old"), form("in use"), form("younger")];
-        h.ledger.record_templates(&forms).await.unwrap();
+        let templates = [template("old"), template("in use"), template("younger")];
+        h.ledger.record_templates(&templates).await.unwrap();
         sqlx::query(
             "update request_form set last_used = now() - interval '91 d' where form <> 'younger'",
         )
         .execute(&h.pool)
         .await
         .unwrap();
-        h.ledger.record_templates(&forms[1..2]).await.unwrap();
+        h.ledger.record_templates(&templates[1..2]).await.unwrap();
         run(&h, &[]).await;
-        let left = h
+        let remaining = h
             .ledger
             .stored_templates("sms", "gateway", 10)
             .await
             .unwrap();
-        assert_eq!(left, ["in use", "younger"]);
+        assert_eq!(remaining, ["in use", "younger"]);
         assert_eq!(
             h.ledger
                 .stored_templates("sms", "gateway", 1)

@@ -1,3 +1,5 @@
+//! `nuncio resolve` on a single notification.
+
 use chrono::{TimeDelta, Utc};
 use nuncio::cli::resolve;
 use nuncio::cli::terminal::Terminal;
@@ -7,7 +9,9 @@ use nuncio::ledger::transition::{DoubtAfter, Move};
 use nuncio::ops::OpsError;
 use std::time::Duration;
 
-use super::harness::{Harness, due, nobody_at, notification, on_a_fresh_ledger, terms, try_args};
+use super::harness::{
+    Harness, due, non_interactive, notification, on_a_fresh_ledger, terms, try_args,
+};
 use crate::harness::wording::{lines_with, stable};
 
 #[test]
@@ -116,7 +120,7 @@ fn cancelling_a_queued_row_is_certain_only_without_doubt() {
 }
 
 #[test]
-fn a_decision_about_an_attempt_that_is_past_changes_nothing() {
+fn a_decision_on_a_stale_attempt_changes_nothing() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
         h.resolve(&["k", "--attempt", "1", "--resend"]).await;
@@ -153,23 +157,23 @@ fn of_two_concurrent_decisions_one_applies_and_the_other_is_declined() {
 }
 
 #[test]
-fn a_row_that_has_expired_is_not_sent_again() {
+fn an_expired_row_is_not_resent() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
         h.set(id, "expires_at = now() - interval '1 s'").await;
         let (code, text) = h.resolve(&["k", "--attempt", "1", "--resend"]).await;
         assert_eq!(code, 3);
         insta::assert_snapshot!(stable(&text), @"k on sms: Nothing was changed. It expired at TIME, SPAN ago, so it cannot be sent again. To close it, use --close. If you have proof that it was sent, use --sent.");
-        let (_, story) = h.explain(&["k"]).await;
-        insta::assert_snapshot!(lines_with(&story, "expired"), @"It expired at TIME, SPAN ago, so it cannot be sent again.");
-        assert!(!story.contains("--resend"), "{story}");
+        let (_, explanation) = h.explain(&["k"]).await;
+        insta::assert_snapshot!(lines_with(&explanation, "expired"), @"It expired at TIME, SPAN ago, so it cannot be sent again.");
+        assert!(!explanation.contains("--resend"), "{explanation}");
         let (code, _) = h.resolve(&["k", "--attempt", "1", "--close"]).await;
         assert_eq!(code, 0);
     });
 }
 
 #[test]
-fn a_row_that_expires_between_the_look_and_the_decision_is_not_sent_again() {
+fn a_row_that_expires_just_before_the_decision_is_not_resent() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
         let resend = Move::new(id, 1, Phase::Parked, Phase::Queued).unwrap();
@@ -220,7 +224,7 @@ fn without_an_attempt_the_row_is_shown_for_confirmation() {
         let id = h.parked("k", Doubt::Timeout).await;
         let mut out = Vec::new();
         let refused = h
-            .try_resolve(&["k", "--close"], &mut nobody_at(&mut out))
+            .try_resolve(&["k", "--close"], &mut non_interactive(&mut out))
             .await;
         assert!(matches!(refused, Err(OpsError::Usage(_))));
 
@@ -248,7 +252,7 @@ fn without_an_attempt_the_row_is_shown_for_confirmation() {
 }
 
 #[test]
-fn a_decision_needs_a_reason_a_person_and_exactly_one_kind() {
+fn a_decision_needs_a_reason_an_operator_and_exactly_one_action() {
     let base = ["k", "--channel", "sms", "--reason", "r", "--by", "anna"];
     let parse = |more: &[&str]| try_args::<resolve::ResolveArgs>(&[&base, more].concat()).is_ok();
     assert!(parse(&["--close"]));
@@ -265,7 +269,7 @@ fn a_decision_needs_a_reason_a_person_and_exactly_one_kind() {
     }
 }
 
-/// Claims what is due on the channel `sms`, as a worker would; says whether there was something.
+/// Claims the due rows of `sms` as a worker would. Returns whether there were any.
 async fn claim_due(h: &Harness) -> bool {
     let page = h.ledger.claim_due(&due(&terms("sms".into()))).await;
     !page.unwrap().claimed.is_empty()

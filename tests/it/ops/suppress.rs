@@ -1,3 +1,5 @@
+//! `nuncio suppress`.
+
 use nuncio::cli::suppress::{self, SuppressArgs};
 use nuncio::cli::terminal::Terminal;
 use nuncio::domain::notification::Kind;
@@ -9,16 +11,16 @@ use nuncio::ops::OpsError;
 use serde_json::{Value, json};
 
 use super::audit::audit_entries;
-use super::harness::{Harness, TO, args, due, nobody_at, on_a_fresh_ledger, terms};
+use super::harness::{Harness, TO, args, due, non_interactive, on_a_fresh_ledger, terms};
 use crate::harness::wording::{last_line, lines_with, stable};
 
-const WHY: [&str; 4] = ["--by", "anna", "--reason", "ticket 7"];
+const AUDIT_ARGS: [&str; 4] = ["--by", "anna", "--reason", "ticket 7"];
 
 async fn run(h: &Harness, line: &[&str], piped: &[u8]) -> (u8, String) {
     let (mut out, mut piped) = (Vec::new(), piped);
     let mut terminal = Terminal {
         piped: Some(&mut piped),
-        ..nobody_at(&mut out)
+        ..non_interactive(&mut out)
     };
     let args = args::<SuppressArgs>(line);
     let code = suppress::run(&h.ledger, &ConfiguredNames::default(), &args, &mut terminal).await;
@@ -26,10 +28,10 @@ async fn run(h: &Harness, line: &[&str], piped: &[u8]) -> (u8, String) {
 }
 
 #[test]
-fn a_list_from_stdin_is_imported_except_for_invalid_lines_and_can_be_repeated() {
+fn an_import_from_stdin_skips_invalid_lines_and_is_idempotent() {
     on_a_fresh_ledger(async |h| {
         let list = "phone\n020 7946 0018\n+44 20 7946 0018\nann@example.org\n112\n".as_bytes();
-        let line = [&["add", "--file", "-", "--region", "GB"], &WHY[..]].concat();
+        let line = [&["add", "--file", "-", "--region", "GB"], &AUDIT_ARGS[..]].concat();
         let (code, text) = run(&h, &line, list).await;
         assert_eq!(code, 3);
         insta::assert_snapshot!(text, @r#"
@@ -47,7 +49,11 @@ fn a_list_from_stdin_is_imported_except_for_invalid_lines_and_can_be_repeated() 
         assert_eq!(report["refused"][0]["line"], 5);
         assert_eq!(report["columns"][0]["name"], "phone");
 
-        let line = [&["remove", "--file", "-", "--region", "GB"], &WHY[..]].concat();
+        let line = [
+            &["remove", "--file", "-", "--region", "GB"],
+            &AUDIT_ARGS[..],
+        ]
+        .concat();
         let (_, text) = run(&h, &line, list).await;
         insta::assert_snapshot!(last_line(&text), @"Removed 2 recipients; 0 not on the list.");
         let (_, text) = run(&h, &[&line[..], &["--json"]].concat(), list).await;
@@ -63,7 +69,7 @@ fn a_list_from_stdin_is_imported_except_for_invalid_lines_and_can_be_repeated() 
 fn an_import_of_several_batches_is_complete_and_one_audit_entry() {
     on_a_fresh_ledger(async |h| {
         let list: String = (0..2500).map(|n| format!("+4420{n:08}\n")).collect();
-        let line = [&["add", "--file", "-"], &WHY[..]].concat();
+        let line = [&["add", "--file", "-"], &AUDIT_ARGS[..]].concat();
         let (code, text) = run(&h, &line, list.as_bytes()).await;
         assert_eq!(code, 0);
         let last = text.lines().last();
@@ -75,7 +81,7 @@ fn an_import_of_several_batches_is_complete_and_one_audit_entry() {
             (&report[0]["kind"], &report[0]["told_by"]),
             (&json!("sms"), &json!("anna"))
         );
-        let line = [&["remove", "--file", "-"], &WHY[..]].concat();
+        let line = [&["remove", "--file", "-"], &AUDIT_ARGS[..]].concat();
         assert_eq!(run(&h, &line, list.as_bytes()).await.0, 0);
         assert_eq!(
             audit_entries(&h.url).await,
@@ -95,13 +101,13 @@ fn a_csv_import_adds_every_recipient_and_a_dry_run_only_counts_them() {
             'bob@example.org;(+44) 20 7946 0018;11.02.2026\r\n\
             cleo@example.org;;11.02.2026\r\n"
             .as_bytes();
-        let line = [&["add", "--file", "-", "--region", "DE"], &WHY[..]].concat();
+        let line = [&["add", "--file", "-", "--region", "DE"], &AUDIT_ARGS[..]].concat();
         let dry = [&line[..], &["--dry-run"]].concat();
         let (code, text) = run(&h, &dry, table).await;
         let report = "Read column 1, \"E-Mail\": a***@example.org, b***@example.org, c***@example.org.\n\
             Read column 2, \"Telefon\": +4917******67, +4420******18.\n";
-        let would = "Would add 5 recipients; 0 already on the list.\n";
-        assert_eq!((code, text), (0, format!("{report}{would}")));
+        let summary = "Would add 5 recipients; 0 already on the list.\n";
+        assert_eq!((code, text), (0, format!("{report}{summary}")));
         assert_eq!(h.ledger.suppressions().await.unwrap(), []);
 
         let (code, text) = run(&h, &line, table).await;
@@ -126,14 +132,14 @@ fn a_csv_import_adds_every_recipient_and_a_dry_run_only_counts_them() {
 }
 
 #[test]
-fn a_file_with_several_candidate_columns_changes_nothing_until_one_is_named() {
+fn an_ambiguous_column_must_be_named_before_anything_is_imported() {
     on_a_fresh_ledger(async |h| {
         let table = "from,to\nann@example.org,bob@example.org\n".as_bytes();
-        let line = [&["add", "--file", "-"], &WHY[..]].concat();
+        let line = [&["add", "--file", "-"], &AUDIT_ARGS[..]].concat();
         let (mut out, mut piped) = (Vec::new(), table);
         let mut terminal = Terminal {
             piped: Some(&mut piped),
-            ..nobody_at(&mut out)
+            ..non_interactive(&mut out)
         };
         let refused = suppress::run(
             &h.ledger,
@@ -157,17 +163,17 @@ fn a_file_with_several_candidate_columns_changes_nothing_until_one_is_named() {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_and_an_input_that_is_not_there_change_nothing() {
+fn an_unreadable_file_or_missing_stdin_is_a_usage_error() {
     on_a_fresh_ledger(async |h| {
         for file in ["/nowhere/list", "-"] {
-            let line = [&["add", "--file", file], &WHY[..]].concat();
+            let line = [&["add", "--file", file], &AUDIT_ARGS[..]].concat();
             let mut out = Vec::new();
             let args = args::<SuppressArgs>(&line);
             let refused = suppress::run(
                 &h.ledger,
                 &ConfiguredNames::default(),
                 &args,
-                &mut nobody_at(&mut out),
+                &mut non_interactive(&mut out),
             )
             .await;
             assert!(matches!(refused, Err(OpsError::Usage(_))), "{file}");
@@ -192,10 +198,10 @@ fn show_prints_current_and_past_entries_but_never_the_address() {
         };
         let to = [TO.to_owned()];
         assert_eq!(h.ledger.suppress(Kind::Sms, &to, cause).await.unwrap(), 1);
-        run(&h, &[&["remove", TO], &WHY[..]].concat(), b"").await;
-        // Who is on the list already keeps the first reason.
+        run(&h, &[&["remove", TO], &AUDIT_ARGS[..]].concat(), b"").await;
+        // A recipient who is already listed keeps the first reason.
         h.ledger.suppress(Kind::Sms, &to, cause).await.unwrap();
-        run(&h, &[&["add", TO], &WHY[..]].concat(), b"").await;
+        run(&h, &[&["add", TO], &AUDIT_ARGS[..]].concat(), b"").await;
 
         let (code, text) = run(&h, &["show", "+49 171 234567"], b"").await;
         assert_eq!(code, 0);
@@ -215,7 +221,7 @@ fn show_prints_current_and_past_entries_but_never_the_address() {
 fn a_resend_to_a_suppressed_recipient_is_not_sent_and_stays_in_doubt() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
-        run(&h, &[&["add", TO], &WHY[..]].concat(), b"").await;
+        run(&h, &[&["add", TO], &AUDIT_ARGS[..]].concat(), b"").await;
         let (code, text) = h.resolve(&["k", "--attempt", "1", "--resend"]).await;
         assert_eq!(code, 0);
         insta::assert_snapshot!(stable(&text), @"k on sms: changed from parked to queued by anna. The next free worker will send it. The recipient is on the suppression list (see `nuncio suppress show`), so nothing is sent to them unless the channel has `ignores_suppression`.");

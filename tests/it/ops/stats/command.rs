@@ -7,7 +7,7 @@ use super::execute;
 use crate::harness::{Channel, Config, Gives, World, body, wait_until};
 use crate::providers::fake::{Fake, Reply};
 
-/// A Twilio that responds to a numeric text with that error code.
+/// A fake Twilio that responds to a numeric text with that error code.
 async fn twilio() -> Fake {
     Fake::serve(|book, seen| {
         let form = seen.form().into_iter();
@@ -34,10 +34,10 @@ fn config(world: &World, twilio: &Fake) -> Config {
 }
 
 async fn run(world: &World, config: &Config, line: &str) -> (Option<i32>, Value) {
-    let words: Vec<&str> = line.split(' ').chain(["--json"]).collect();
-    let ended = world.nuncio(config, &words).await;
-    let json = serde_json::from_str(&ended.stdout);
-    (ended.code, json.unwrap_or_else(|_| panic!("{ended:?}")))
+    let arguments: Vec<&str> = line.split(' ').chain(["--json"]).collect();
+    let output = world.nuncio(config, &arguments).await;
+    let json = serde_json::from_str(&output.stdout);
+    (output.code, json.unwrap_or_else(|_| panic!("{output:?}")))
 }
 
 #[tokio::test(flavor = "multi_thread")]

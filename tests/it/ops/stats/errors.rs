@@ -30,7 +30,7 @@ async fn listed(h: &Harness, filter: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn the_code_follows_the_winning_delivery_status_and_each_event_keeps_its_own() {
+fn the_error_code_follows_the_final_status_and_events_keep_their_own() {
     on_a_fresh_ledger(async |h| {
         assert!(h.ledger.enable_events(Exchange, 1).await.unwrap());
         let id = h.sent("order").await;
@@ -64,7 +64,7 @@ fn the_code_follows_the_winning_delivery_status_and_each_event_keeps_its_own() {
         assert_eq!(explained(&h, "order").await, erased);
         assert_eq!(events().await[3], erased);
 
-        // A released worker knows nothing of codes.
+        // Workers of earlier releases store no error codes.
         h.set(id, "delivery = 'complained', delivery_at = now()")
             .await;
         assert_eq!(
@@ -99,7 +99,7 @@ fn a_receipt_that_arrives_before_its_notification_keeps_its_code() {
 }
 
 #[test]
-fn the_error_filter_finds_codes_also_in_what_released_workers_wrote() {
+fn the_error_filter_also_matches_rows_written_by_earlier_releases() {
     on_a_fresh_ledger(async |h| {
         for (key, code) in [
             ("new", Some("30005")),
@@ -143,7 +143,7 @@ fn the_error_filter_finds_codes_also_in_what_released_workers_wrote() {
 }
 
 #[test]
-fn the_country_filter_tells_regions_with_one_calling_code_apart() {
+fn the_country_filter_distinguishes_regions_that_share_a_calling_code() {
     on_a_fresh_ledger(async |h| {
         let recipients = [
             ("GB", "+447400123456"),

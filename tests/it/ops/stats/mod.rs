@@ -16,7 +16,7 @@ use nuncio::receipts::record::ReceiptRecorder;
 use sqlx::{AssertSqlSafe, PgPool};
 use uuid::Uuid;
 
-use crate::ops::harness::{Harness, args, names, nobody_at};
+use crate::ops::harness::{Harness, args, names, non_interactive};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -66,7 +66,8 @@ fn recorder(ledger: &Ledger) -> ReceiptRecorder {
 async fn forget(h: &Harness, recipient: &str) {
     let line = args(&[recipient, "--by", "anna", "--reason", "asked", "--yes"]);
     let (names, mut out) = (names(), Vec::new());
-    let code = nuncio::cli::forget::run(&h.ledger, &names, &line, &mut nobody_at(&mut out)).await;
+    let code =
+        nuncio::cli::forget::run(&h.ledger, &names, &line, &mut non_interactive(&mut out)).await;
     assert_eq!(code.unwrap(), 0);
 }
 

@@ -19,7 +19,7 @@ async fn count(h: &Harness, rows: &str) -> i64 {
 }
 
 #[test]
-fn statistics_outlive_pruned_notifications_and_a_recount_until_their_own_retention() {
+fn statistics_survive_pruning_and_recounts_until_their_own_retention_ends() {
     on_a_fresh_ledger(async |h| {
         insert_sent(&h.pool, "old", 120, "0", "1 day").await;
         let oldest = "select md5('old120')::uuid";
@@ -65,7 +65,7 @@ fn statistics_outlive_pruned_notifications_and_a_recount_until_their_own_retenti
 }
 
 #[test]
-fn after_a_week_without_a_collector_nothing_is_logged_and_everything_is_counted_again() {
+fn a_week_without_a_collector_stops_the_change_log_and_forces_a_recount() {
     on_a_fresh_ledger(async |h| {
         insert_sent(&h.pool, "old", 10, "9 days", "1 minute").await;
         h.ledger.catch_up_stats().await.unwrap();
@@ -79,7 +79,7 @@ fn after_a_week_without_a_collector_nothing_is_logged_and_everything_is_counted_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn statistics_follow_the_ledger_through_restores() {
-    let (world, beside) = tokio::join!(World::new(), World::new());
+    let (world, other_world) = tokio::join!(World::new(), World::new());
     let (ledger, pool) = (open(&world, 1), &world.database.pool);
     insert_sent(pool, "kept", 30, "1 hour", "1 hour").await;
     ledger.catch_up_stats().await.unwrap();
@@ -96,13 +96,13 @@ async fn statistics_follow_the_ledger_through_restores() {
     assert_matches_direct_count(&ledger, &pool).await;
     assert_eq!(report(&ledger, 10, &[]).await.total().undelivered, 15);
 
-    // Into a ledger in which a process has begun to count.
-    let (ledger, pool) = (open(&beside, 1), &beside.database.pool);
+    // Restore into a ledger that is already collecting statistics.
+    let (ledger, pool) = (open(&other_world, 1), &other_world.database.pool);
     ledger.catch_up_stats().await.unwrap();
     let tables = ["entry", "stats_state", "stats_rollup", "stats_change"];
     let mut options = vec!["--data-only"];
     options.extend(tables.iter().flat_map(|table| ["--table", table]));
-    let restored = beside.database.restore_with(&backup, &options).await;
+    let restored = other_world.database.restore_with(&backup, &options).await;
     assert!(restored.status.success(), "{restored:?}");
     assert!(report(&ledger, 10, &[]).await.coverage.as_of.is_none());
     assert_matches_direct_count(&ledger, pool).await;

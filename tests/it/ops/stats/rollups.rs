@@ -1,4 +1,4 @@
-//! The rollups equal a direct count, whatever happens to notifications and whoever collects.
+//! The rollups equal a direct count under any transitions and concurrent collectors.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -74,13 +74,13 @@ async fn random_change(h: &Harness, random: &mut fastrand::Rng, claims: &mut Vec
 }
 
 #[test]
-fn rollups_match_a_mixed_ledger_that_changes_while_two_processes_collect() {
+fn rollups_match_a_changing_ledger_with_two_concurrent_collectors() {
     on_a_fresh_ledger(async |h| {
         insert_sent(&h.pool, "old", 2940, "3 days", "2 seconds").await;
         insert_sent(&h.pool, "old-recent", 28, "1 minute", "5 minutes").await;
         assert!(h.ledger.enable_stats(1).await.unwrap());
         let (mut random, mut claims) = (fastrand::Rng::with_seed(28), Vec::new());
-        // As a released worker writes them, up to three days late.
+        // Receipts as an earlier release writes them, up to three days late.
         for late in ["undelivered", "delivered", "complained"] {
             let is_done = AtomicBool::new(false);
             let collect = async || {
@@ -114,7 +114,7 @@ fn rollups_match_a_mixed_ledger_that_changes_while_two_processes_collect() {
 }
 
 #[test]
-fn a_first_claim_that_was_counted_in_flight_is_counted_as_sent_once() {
+fn a_claim_counted_in_flight_is_later_counted_as_sent_once() {
     on_a_fresh_ledger(async |h| {
         let token = Uuid::new_v4();
         let id = h.claim(notification("sms", "slow"), token).await;
@@ -158,7 +158,7 @@ fn a_notification_is_counted_however_late_its_transaction_commits() {
 }
 
 #[test]
-fn the_time_to_send_runs_from_when_it_was_due_to_its_request() {
+fn time_to_send_is_measured_from_due_time_to_request() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("scheduled", Doubt::Timeout).await;
         let times = "accepted_at = now() - interval '3 days', send_at = now() - interval '2 hours 10 seconds',
@@ -192,7 +192,7 @@ fn erasure_removes_the_country_and_keeps_the_totals() {
 }
 
 #[test]
-fn a_backfill_begins_with_the_newest_and_says_what_is_missing() {
+fn a_backfill_starts_with_the_newest_rows_and_reports_its_coverage() {
     on_a_fresh_ledger(async |h| {
         insert_sent(&h.pool, "old", 2400, "0", "2 minutes").await;
         assert!(report(&h.ledger, 10, &[]).await.coverage.as_of.is_none());
