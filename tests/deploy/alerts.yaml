@@ -14,11 +14,11 @@ tests:
       - { series: 'nuncio_ledger_ready{job="n",instance="b"}', values: "1x9 0x2 _x2 0 1x45" }
       - { series: 'nuncio_start_timestamp_seconds{job="n",instance="a"}', values: "100x60" }
       - { series: 'nuncio_start_timestamp_seconds{job="n",instance="b"}', values: "100x11 _x2 900x46" }
-      # The provider asks for a pause of half an hour, and once it fails for two minutes.
+      # The provider sends a Retry-After of half an hour, and later fails for two minutes.
       - { series: 'nuncio_provider_closed{job="n",instance="a",provider="gateway",cause="throttled"}', values: "_x20 1x30 _x10" }
       - { series: 'nuncio_provider_closed{job="n",instance="a",provider="gateway",cause="failing"}', values: "_x55 1x2 _x2" }
       - { series: 'nuncio_channel_paused{job="n",instance="a",channel="sms"}', values: "0x19 1x30 0x5 1x2 0x2" }
-      # 3 of 6,000 messages were sent again, one was in doubt until its receipt came, and 19 numbers were wrong.
+      # Of 6,000 messages, 3 were resent, one was in doubt until its receipt arrived, and 19 had invalid numbers.
       - { series: 'nuncio_outcomes_total{job="n",instance="a",channel="sms",result="accepted"}', values: "0+100x60" }
       - { series: 'nuncio_outcomes_total{job="n",instance="a",channel="sms",result="refused"}', values: "0x5 0+1x19 19x36" }
       - { series: 'nuncio_possible_duplicates_total{job="n",instance="a",channel="sms"}', values: "0x10 0+1x3 3x47" }
@@ -31,7 +31,7 @@ tests:
       - { series: 'nuncio_receipts_refused_total{job="n",instance="a",provider="gateway",reason="forged"}', values: "0x5 4x55" }
       - { series: 'nuncio_dead_letters{job="n",instance="a",channel="sms"}', values: "0x60" }
       - { series: 'nuncio_oldest_event_seconds{job="n",instance="a",destination="exchange"}', values: "0x20 90 0x39" }
-      # Another process has this channel.
+      # Another process serves this channel.
       - { series: 'nuncio_orphaned_rows{job="n",instance="a",channel="mail",phase="queued"}', values: "5x60" }
       - { series: 'nuncio_consumer_attached{job="n",instance="c",channel="mail"}', values: "1x60" }
     promql_expr_test:
@@ -328,7 +328,7 @@ tests:
       - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="outbox_unreadable",level="critical",outbox="shop"}', values: "1x9 stale" }
       - { series: 'nuncio_health_finding{job="n",instance="b",code="outbox_unreadable",level="critical",outbox="shop"}', values: "1x9 stale" }
-      # It is repaired, and its backlog takes a while.
+      # The outbox is repaired, and its backlog takes a while to drain.
       - { series: 'nuncio_health_finding{job="n",instance="a",code="outbox_delayed",level="critical",outbox="shop"}', values: "_x10 1x3 stale" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="outbox_unreadable",level="warning",outbox="billing"}', values: "1x20" }
     promql_expr_test:

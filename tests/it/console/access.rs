@@ -1,13 +1,13 @@
-//! Who may look, who may decide, and who is turned away.
+//! Authentication, roles, CSRF protection and security headers.
 
 use reqwest::Method;
 
 use super::rows::{Parked, park};
-use super::{Asker, address, config, person};
+use super::{ConsoleClient, address, config, token_config};
 use crate::harness::World;
 
-/// Everything that changes something, or shows content.
-const CHANGES: [&str; 12] = [
+/// Every route that changes state or reveals content.
+const PRIVILEGED_ROUTES: [&str; 12] = [
     "/quarantine/release",
     "/decisions",
     "/decisions/1",
@@ -30,18 +30,18 @@ const DECISION: [(&str, &str); 5] = [
     ("channel", "sms"),
 ];
 
-/// The decision, from a form that has this.
-fn with_form(form: &str) -> Vec<(&str, &str)> {
-    [&DECISION[..], &[("form", form)]].concat()
+/// The decision's fields, with this CSRF token.
+fn with_csrf_token(csrf_token: &str) -> Vec<(&str, &str)> {
+    [&DECISION[..], &[("form", csrf_token)]].concat()
 }
 
 #[tokio::test]
-async fn nobody_decides_without_the_role_and_a_form_of_our_own() {
+async fn changes_require_the_act_role_and_a_valid_csrf_token() {
     let world = World::new().await;
-    let people = person("ann", "act") + &person("bob", "read");
-    let config = config(&world, &people);
+    let users = token_config("ann", "act") + &token_config("bob", "read");
+    let config = config(&world, &users);
     let mut worker = world.start_as(&config, "console").await;
-    let console = Asker::new(address(&mut worker).await);
+    let console = ConsoleClient::new(address(&mut worker).await);
     let id = park(&world, "timeout", &[Parked::new("order-1")]).await[0];
     let before = world.snapshot().await;
 
@@ -50,27 +50,31 @@ async fn nobody_decides_without_the_role_and_a_form_of_our_own() {
         console.log_in("bobbob").await,
     );
     let (ann, bob) = (("cookie", &*ann), ("cookie", &*bob));
-    let form = console.get("/", &[bob]).await.form().to_owned();
-    for path in CHANGES {
+    let csrf_token = console.get("/", &[bob]).await.csrf_token().to_owned();
+    for path in PRIVILEGED_ROUTES {
         let path = path.replace("ID", &id.to_string());
-        let unknown = console.post(&path, &[], &DECISION).await;
-        assert_eq!(unknown.status, 401, "{path}");
-        let reader = console.post(&path, &[bob], &with_form(&form)).await;
+        let anonymous = console.post(&path, &[], &DECISION).await;
+        assert_eq!(anonymous.status, 401, "{path}");
+        let reader = console
+            .post(&path, &[bob], &with_csrf_token(&csrf_token))
+            .await;
         assert_eq!(reader.status, 403, "{path}");
         let by_token = [("authorization", "Bearer bobbob")];
         assert_eq!(console.post(&path, &by_token, &DECISION).await.status, 403);
-        for wrong in ["", "00", &*form] {
-            let forged = console.post(&path, &[ann], &with_form(wrong)).await;
+        for wrong in ["", "00", &*csrf_token] {
+            let forged = console.post(&path, &[ann], &with_csrf_token(wrong)).await;
             assert_eq!(forged.status, 403, "{path}: {}", forged.text);
         }
-        let own = console.get("/", &[ann]).await.form().to_owned();
-        let elsewhere = [ann, ("sec-fetch-site", "cross-site")];
-        let elsewhere = console.post(&path, &elsewhere, &with_form(&own)).await;
-        assert_eq!(elsewhere.status, 403, "{path}");
+        let own_token = console.get("/", &[ann]).await.csrf_token().to_owned();
+        let cross_site = [ann, ("sec-fetch-site", "cross-site")];
+        let cross_site = console
+            .post(&path, &cross_site, &with_csrf_token(&own_token))
+            .await;
+        assert_eq!(cross_site.status, 403, "{path}");
     }
     assert_eq!(world.snapshot().await, before);
 
-    // And with all that, it is done; by a program without a form.
+    // An authorized request succeeds. With a bearer token it needs no CSRF token.
     let headers = [
         ("authorization", "Bearer annann"),
         ("accept", "application/json"),
@@ -84,28 +88,32 @@ async fn nobody_decides_without_the_role_and_a_form_of_our_own() {
         (again.status, &again.json()["changed"]),
         (409, &false.into())
     );
-    let last = world.history("sms", "order-1").await.pop().expect("a line");
+    let last = world
+        .history("sms", "order-1")
+        .await
+        .pop()
+        .expect("a history entry");
     assert_eq!(last.actor, "ann");
     worker.stop().await;
 }
 
 #[tokio::test]
-async fn each_page_is_for_those_who_are_known_and_may_be_framed_or_kept_by_nobody() {
+async fn pages_require_login_and_forbid_framing_and_caching() {
     let world = World::new().await;
-    let config = config(&world, &person("bob", "read"));
+    let config = config(&world, &token_config("bob", "read"));
     let mut worker = world.start_as(&config, "console").await;
-    let console = Asker::new(address(&mut worker).await);
+    let console = ConsoleClient::new(address(&mut worker).await);
     let id = park(&world, "timeout", &[Parked::new("order-1")]).await[0];
     let bob = console.log_in("bobbob").await;
     let bob = ("cookie", &*bob);
-    let story = format!("/notifications/{id}");
+    let detail_page = format!("/notifications/{id}");
     let pages = [
         "/",
         "/channels/sms",
         "/list",
         "/list?phase=queued",
         "/find?q=order-2",
-        &*story,
+        &*detail_page,
         "/quarantine",
         "/suppression",
         "/decisions",
@@ -115,14 +123,14 @@ async fn each_page_is_for_those_who_are_known_and_may_be_framed_or_kept_by_nobod
         "/list?phase=any",
     ];
     for path in pages {
-        let unknown = console.get(path, &[]).await;
-        assert_eq!(unknown.status, 303, "{path}");
-        assert!(unknown.header("location").starts_with("/login?then="));
-        assert!(!unknown.text.contains("order-1"));
-        let known = console.get(path, &[bob]).await;
-        assert_eq!(known.status, 200, "{path}: {}", known.text);
-        assert!(known.text.contains("</html>"), "{path}");
-        let policy = known.header("content-security-policy");
+        let anonymous = console.get(path, &[]).await;
+        assert_eq!(anonymous.status, 303, "{path}");
+        assert!(anonymous.header("location").starts_with("/login?then="));
+        assert!(!anonymous.text.contains("order-1"));
+        let authenticated = console.get(path, &[bob]).await;
+        assert_eq!(authenticated.status, 200, "{path}: {}", authenticated.text);
+        assert!(authenticated.text.contains("</html>"), "{path}");
+        let policy = authenticated.header("content-security-policy");
         for part in [
             "default-src 'none'",
             "script-src 'self'",
@@ -131,53 +139,61 @@ async fn each_page_is_for_those_who_are_known_and_may_be_framed_or_kept_by_nobod
             assert!(policy.contains(part), "{policy}");
         }
         assert!(!policy.contains("unsafe"), "{policy}");
-        assert_eq!(known.header("cache-control"), "no-store");
-        assert_eq!(known.header("x-frame-options"), "DENY");
-        assert_eq!(known.header("referrer-policy"), "same-origin");
+        assert_eq!(authenticated.header("cache-control"), "no-store");
+        assert_eq!(authenticated.header("x-frame-options"), "DENY");
+        assert_eq!(authenticated.header("referrer-policy"), "same-origin");
         for secret in ["+442079460018", "918273"] {
-            assert!(!known.text.contains(secret), "{path} shows {secret}");
+            assert!(
+                !authenticated.text.contains(secret),
+                "{path} shows {secret}"
+            );
         }
-        // The same for programs.
+        // The same page as JSON.
         let (page, query) = path.split_once('?').unwrap_or((path, ""));
         let page = if page == "/" { "/start" } else { page };
         let json = console.get(&format!("{page}.json?{query}"), &[bob]).await;
         assert_eq!(json.header("content-type"), "application/json", "{path}");
         assert!(json.json().is_object());
-        let unknown = console.get(path, &[("accept", "application/json")]).await;
-        assert_eq!(unknown.status, 401, "{path}");
+        let anonymous = console.get(path, &[("accept", "application/json")]).await;
+        assert_eq!(anonymous.status, 401, "{path}");
     }
     for path in ["/decisions/x.json", "/nothing.json"] {
-        let none = console.get(path, &[bob]).await;
-        assert_eq!(none.status, 404, "{path}");
-        assert_eq!(none.json()["detail"], "There is no such page.", "{path}");
+        let missing = console.get(path, &[bob]).await;
+        assert_eq!(missing.status, 404, "{path}");
+        assert_eq!(missing.json()["detail"], "There is no such page.", "{path}");
     }
     worker.stop().await;
 }
 
 #[tokio::test]
-async fn a_session_holds_at_every_process_until_its_token_is_removed() {
+async fn a_session_is_valid_on_every_process_until_its_token_is_removed() {
     let world = World::new().await;
-    let with_ann = config(&world, &(person("ann", "act") + &person("bob", "read")));
+    let with_ann = config(
+        &world,
+        &(token_config("ann", "act") + &token_config("bob", "read")),
+    );
     let mut one = world.start_as(&with_ann, "console").await;
     let mut other = world.start_as(&with_ann, "console").await;
-    let ann = Asker::new(address(&mut one).await).log_in("annann").await;
+    let ann = ConsoleClient::new(address(&mut one).await)
+        .log_in("annann")
+        .await;
     let ann = [("cookie", &*ann)];
-    let console = Asker::new(address(&mut other).await);
+    let console = ConsoleClient::new(address(&mut other).await);
     assert_eq!(console.get("/", &ann).await.status, 200);
     let wrong = console.post("/login", &[], &[("who", "annbob")]).await;
     assert_eq!(wrong.status, 401);
     assert!(wrong.text.contains("Invalid token"), "{}", wrong.text);
     other.stop().await;
-    let without_ann = config(&world, &person("bob", "read"));
+    let without_ann = config(&world, &token_config("bob", "read"));
     let mut other = world.start_as(&without_ann, "console").await;
-    let console = Asker::new(address(&mut other).await);
+    let console = ConsoleClient::new(address(&mut other).await);
     assert_eq!(console.get("/", &ann).await.status, 303);
     one.stop().await;
     other.stop().await;
 }
 
 #[tokio::test]
-async fn a_proxy_says_who_asks_and_nobody_else_can() {
+async fn only_a_trusted_proxy_can_set_the_user_header() {
     let world = World::new().await;
     let proxy = |from: &str| {
         let lines = "header = \"X-Forwarded-User\"\nact = [\"ann@example.org\"]\n";
@@ -186,8 +202,8 @@ async fn a_proxy_says_who_asks_and_nobody_else_can() {
             &format!("[console.proxy]\nfrom = \"{from}\"\n{lines}"),
         )
     };
-    let mut behind = world.start_as(&proxy("127.0.0.0/8"), "console").await;
-    let console = Asker::new(address(&mut behind).await);
+    let mut trusting = world.start_as(&proxy("127.0.0.0/8"), "console").await;
+    let console = ConsoleClient::new(address(&mut trusting).await);
     let id = park(&world, "timeout", &[Parked::new("order-1")]).await[0];
     let path = format!("/notifications/{id}");
     let ann = [("x-forwarded-user", "ann@example.org")];
@@ -195,35 +211,39 @@ async fn a_proxy_says_who_asks_and_nobody_else_can() {
     assert_eq!(console.get("/", &[]).await.status, 303);
     let as_bob = console.get(&path, &bob).await;
     assert!(as_bob.text.contains("read-only"), "{}", as_bob.text);
-    let own = console.get(&path, &ann).await.form().to_owned();
-    let form = [("form", &*own)];
+    let own_token = console.get(&path, &ann).await.csrf_token().to_owned();
+    let form = [("form", &*own_token)];
     let reveal = format!("{path}/content");
     assert_eq!(console.post(&reveal, &bob, &form).await.status, 403);
     let shown = console.post(&reveal, &ann, &form).await;
     assert!(shown.text.contains("918273") && shown.text.contains("+442079460018"));
-    let last = world.history("sms", "order-1").await.pop().expect("a line");
+    let last = world
+        .history("sms", "order-1")
+        .await
+        .pop()
+        .expect("a history entry");
     assert_eq!(last.actor, "ann@example.org");
-    behind.stop().await;
+    trusting.stop().await;
 
-    let mut apart = world.start_as(&proxy("192.0.2.7"), "console").await;
-    let console = Asker::new(address(&mut apart).await);
+    let mut distrusting = world.start_as(&proxy("192.0.2.7"), "console").await;
+    let console = ConsoleClient::new(address(&mut distrusting).await);
     assert_eq!(console.get("/", &ann).await.status, 303);
-    apart.stop().await;
+    distrusting.stop().await;
 }
 
 #[tokio::test]
-async fn without_tokens_this_machine_may_look_and_decides_under_a_name() {
+async fn without_tokens_localhost_can_read_and_needs_a_name_to_act() {
     let world = World::new().await;
     let mut worker = world.start_as(&config(&world, ""), "console").await;
-    let console = Asker::new(address(&mut worker).await);
+    let console = ConsoleClient::new(address(&mut worker).await);
     let id = park(&world, "timeout", &[Parked::new("order-1")]).await[0];
-    // The name of another site that leads to this machine.
+    // DNS rebinding: another site's name that resolves to this machine.
     let rebound = console.get("/", &[("host", "shop.example")]).await;
     assert_eq!(rebound.status, 403);
     let page = console.get("/", &[]).await;
     assert_eq!(page.status, 200);
     let path = format!("/notifications/{id}/decide");
-    let nameless = [&DECISION[..], &[("form", page.form())]].concat();
+    let nameless = [&DECISION[..], &[("form", page.csrf_token())]].concat();
     let nameless = console.post(&path, &[], &nameless).await;
     assert_eq!(nameless.status, 403);
     assert!(
@@ -235,11 +255,15 @@ async fn without_tokens_this_machine_may_look_and_decides_under_a_name() {
     assert_eq!(reserved.status, 401);
     let cookie = console.log_in("Ann B.").await;
     let ann = [("cookie", &*cookie)];
-    let own = console.get("/", &ann).await.form().to_owned();
-    let decision = [&DECISION[..], &[("form", &*own)]].concat();
-    let done = console.ask(Method::POST, &path, &ann, &decision).await;
+    let own_token = console.get("/", &ann).await.csrf_token().to_owned();
+    let decision = [&DECISION[..], &[("form", &*own_token)]].concat();
+    let done = console.request(Method::POST, &path, &ann, &decision).await;
     assert_eq!(done.status, 303, "{}", done.text);
-    let last = world.history("sms", "order-1").await.pop().expect("a line");
+    let last = world
+        .history("sms", "order-1")
+        .await
+        .pop()
+        .expect("a history entry");
     assert_eq!(last.actor, "Ann B.");
     worker.stop().await;
 }

@@ -1,12 +1,12 @@
-// What somebody does on the console, in a real browser. tests/it/console/browser.rs prepares the ledger, starts this with
-// what it has prepared, and looks at the ledger afterwards.
+// Console scenarios in a real browser. tests/it/console/browser.rs prepares the ledger, passes the fixture in
+// CONSOLE_TEST, and checks the ledger afterwards.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { createServer } from "node:http";
 import { chromium } from "playwright-core";
 
-const given = JSON.parse(process.env.CONSOLE_TEST);
-const console_ = given.address;
+const fixture = JSON.parse(process.env.CONSOLE_TEST);
+const consoleUrl = fixture.address;
 const root = process.getuid?.() === 0;
 const browser = await chromium.launch({
   executablePath: execFileSync("sh", ["-c", "command -v chromium"], { encoding: "utf8" }).trim(),
@@ -19,9 +19,9 @@ const browser = await chromium.launch({
 
 const sessions = {};
 
-/** A person with a browser of their own, logged in. Nobody needs scripts for what they do here. */
-async function person(token, options = {}) {
-  const context = await browser.newContext({ baseURL: console_, javaScriptEnabled: false, ...options });
+/** Opens a logged-in page in a new browser context. JavaScript is off by default: the console must work without it. */
+async function logIn(token, options = {}) {
+  const context = await browser.newContext({ baseURL: consoleUrl, javaScriptEnabled: false, ...options });
   context.setDefaultTimeout(60_000);
   if (sessions[token]) await context.addCookies(sessions[token]);
   const page = await context.newPage();
@@ -35,21 +35,21 @@ async function person(token, options = {}) {
   return page;
 }
 
-async function find(page, what) {
-  await page.getByRole("searchbox").fill(what);
+async function find(page, query) {
+  await page.getByRole("searchbox").fill(query);
   await page.keyboard.press("Enter");
 }
 
-async function decide(page, way, button, reason) {
-  await page.getByText(way).click();
+async function decide(page, action, button, reason) {
+  await page.getByText(action).click();
   const form = page.locator("details[open]");
   await form.getByLabel("Reason").fill(reason);
   await form.getByRole("button", { name: button }).click();
 }
 
 const scenarios = {
-  async "find one, read it, and settle it"() {
-    const page = await person(given.ann);
+  async "a notification is found, inspected and closed"() {
+    const page = await logIn(fixture.ann);
     await find(page, "order-1");
     await page.getByRole("heading", { name: "order-1" }).waitFor();
     assert.match(await page.textContent("main"), /nuncio cannot find out whether it was sent/);
@@ -63,8 +63,8 @@ const scenarios = {
     assert.match(await page.textContent("main"), /the code was valid for ten minutes/);
   },
 
-  async "the second of two who decide at once changes nothing, and is told"() {
-    const [first, second] = [await person(given.ann), await person(given.ann)];
+  async "the second of two concurrent decisions is declined with a notice"() {
+    const [first, second] = [await logIn(fixture.ann), await logIn(fixture.ann)];
     for (const page of [first, second]) await find(page, "order-2");
     await decide(first, "To close it without sending it again", "Close it", "first");
     await first.getByText("It is closed").waitFor();
@@ -73,12 +73,12 @@ const scenarios = {
     assert.match(await second.textContent(".notice"), /It is closed as unconfirmed. .*“Mark as sent”/);
   },
 
-  async "eight hundred are settled with one yes, and the one that changed meanwhile is named"() {
-    const page = await person(given.ann);
+  async "a bulk resend of 800 skips and lists the row that changed"() {
+    const page = await logIn(fixture.ann);
     await page.getByRole("link", { name: "Overview", exact: true }).click();
-    const trouble = page.getByRole("listitem").filter({ hasText: "800 notifications parked" });
-    await trouble.getByRole("heading", { name: "800 parked on sms" }).waitFor();
-    await trouble.getByRole("link", { name: "Decide" }).click();
+    const problem = page.getByRole("listitem").filter({ hasText: "800 notifications parked" });
+    await problem.getByRole("heading", { name: "800 parked on sms" }).waitFor();
+    await problem.getByRole("link", { name: "Decide" }).click();
     await page.getByRole("heading", { name: "Decide about all 800" }).waitFor();
     await page.getByText("Send them again, even if that makes duplicates").click();
     const form = page.locator("details[open]").filter({ hasText: "Send them again" });
@@ -87,8 +87,8 @@ const scenarios = {
     await page.getByRole("heading", { name: "Send 800 notifications again?" }).waitFor();
     assert.match(await page.textContent("main"), /up to 800 recipients get a duplicate/);
 
-    // Somebody else closes one of them while the question stands.
-    const other = await person(given.ann);
+    // Another operator closes one of them while the confirmation is open.
+    const other = await logIn(fixture.ann);
     await find(other, "many-17");
     await decide(other, "To close it without sending it again", "Close it", "they have called");
     await other.getByText("It is closed").waitFor();
@@ -101,12 +101,12 @@ const scenarios = {
     assert.equal(await line.count(), 1);
   },
 
-  async "a provider's file says which were sent"() {
-    const page = await person(given.ann);
+  async "a provider export marks notifications as sent"() {
+    const page = await logIn(fixture.ann);
     await page.goto("/list?cause=in_progress");
     await page.getByText("Decide from a provider export").click();
     const form = page.locator("details[open]");
-    const lines = given.proved.map((key) => `${key},delivered`);
+    const lines = fixture.proved.map((key) => `${key},delivered`);
     const buffer = Buffer.from(["reference,status", ...lines].join("\r\n"));
     await form.getByLabel(/^The file/).setInputFiles({ name: "support.csv", mimeType: "text/csv", buffer });
     await form.getByLabel("Reason").fill("ticket 7");
@@ -116,15 +116,15 @@ const scenarios = {
     await page.getByRole("heading", { name: "2 notifications changed" }).waitFor();
   },
 
-  async "a number leads to all that the person was sent"() {
-    const page = await person(given.ann);
+  async "a phone number finds all of the recipient's notifications"() {
+    const page = await logIn(fixture.ann);
     await find(page, "+44 20 7946 0999");
     await page.getByRole("heading", { name: "2 notifications" }).waitFor();
     assert.match(await page.textContent("main"), /it was published 2 times/);
   },
 
-  async "a channel is paused and goes on again"() {
-    const page = await person(given.ann);
+  async "a channel is paused and resumed"() {
+    const page = await logIn(fixture.ann);
     await page.goto("/channels/sms");
     await page.getByText("Pause channel sms").click();
     const form = page.locator("details[open]");
@@ -137,8 +137,8 @@ const scenarios = {
     assert.equal(await paused.count(), 0);
   },
 
-  async "who may only look sees the story and no form that decides"() {
-    const page = await person(given.bob);
+  async "a read-only user sees details but no action forms"() {
+    const page = await logIn(fixture.bob);
     assert.match(await page.textContent("header"), /bob read-only/);
     await find(page, "order-3");
     await page.getByRole("heading", { name: "order-3" }).waitFor();
@@ -150,37 +150,37 @@ const scenarios = {
   },
 
   async "markup in every field is shown as text"() {
-    const page = await person(given.ann, { javaScriptEnabled: true });
-    const wrong = [];
-    page.on("dialog", (dialog) => (wrong.push(dialog.message()), dialog.dismiss()));
-    page.on("pageerror", (error) => wrong.push(String(error)));
-    page.on("console", (message) => message.type() === "error" && wrong.push(message.text()));
-    const story = `/notifications/${given.marked}`;
-    for (const path of [story, "/list", "/decisions", "/quarantine", "/quarantine/1", "/workers", "/stats", "/"]) {
+    const page = await logIn(fixture.ann, { javaScriptEnabled: true });
+    const errors = [];
+    page.on("dialog", (dialog) => (errors.push(dialog.message()), dialog.dismiss()));
+    page.on("pageerror", (error) => errors.push(String(error)));
+    page.on("console", (message) => message.type() === "error" && errors.push(message.text()));
+    const detailPage = `/notifications/${fixture.withMarkup}`;
+    for (const path of [detailPage, "/list", "/decisions", "/quarantine", "/quarantine/1", "/workers", "/stats", "/"]) {
       await page.goto(path);
       assert.equal(await page.locator("main script, main img, main b, main iframe").count(), 0, path);
     }
-    await page.goto(story);
+    await page.goto(detailPage);
     await page.getByRole("button", { name: "Show recipient and content" }).click();
     assert.match(await page.textContent("pre"), /<img src=x onerror=alert\(2\)>/);
     assert.match(await page.textContent("h1"), /<script>alert\(1\)<\/script>/);
     assert.match(await page.textContent("main"), /<b>refused<\/b>/);
-    assert.deepEqual(wrong, []);
+    assert.deepEqual(errors, []);
   },
 
-  async "times are the viewer's, with UTC beside"() {
-    const page = await person(given.ann, { javaScriptEnabled: true, timezoneId: "Asia/Kolkata" });
+  async "times are shown in the viewer's zone and in UTC"() {
+    const page = await logIn(fixture.ann, { javaScriptEnabled: true, timezoneId: "Asia/Kolkata" });
     await page.goto("/list");
     await page.getByText("Times are in Asia/").waitFor();
     const time = page.locator("td time").first();
     const utc = new Date(await time.getAttribute("datetime"));
-    const own = new Date(utc.getTime() + 5.5 * 3600_000).toISOString().slice(11, 19);
-    assert.ok((await time.textContent()).includes(own));
+    const local = new Date(utc.getTime() + 5.5 * 3600_000).toISOString().slice(11, 19);
+    assert.ok((await time.textContent()).includes(local));
     assert.ok((await time.textContent()).includes(`${utc.toISOString().slice(11, 19)} UTC`));
   },
 
   async "an error comes with the form that corrects it"() {
-    const page = await person(given.ann);
+    const page = await logIn(fixture.ann);
     await page.goto("/list?cause=server_error");
     await page.getByText("Close them, and never send them again").click();
     const form = page.locator("details.decide[open]");
@@ -201,15 +201,15 @@ const scenarios = {
   },
 
   async "the next page of a recipient is requested without the recipient in the URL"() {
-    const page = await person(given.ann);
+    const page = await logIn(fixture.ann);
     await find(page, "+442079460018");
     await page.getByRole("button", { name: "Next page" }).click();
     await page.getByRole("button", { name: "First page" }).waitFor();
-    assert.equal(page.url(), `${console_}/find`);
+    assert.equal(page.url(), `${consoleUrl}/find`);
   },
 
-  async "auto-refresh keeps details and focus, and holds while paused, idle or in use"() {
-    const page = await person(given.ann, { javaScriptEnabled: true });
+  async "auto-refresh keeps details and focus, and stops while paused, idle or in use"() {
+    const page = await logIn(fixture.ann, { javaScriptEnabled: true });
     await page.clock.install();
     await page.addInitScript(() => {
       const original = fetch;
@@ -218,32 +218,32 @@ const scenarios = {
     });
     await page.goto("/channels/sms");
     const control = page.locator("#refresh");
-    const updates = async () => {
+    const assertRefreshes = async () => {
       await page.locator("h1").evaluate((heading) => heading.classList.add("old"));
       await page.clock.fastForward("01:00");
       await page.locator("h1:not(.old)").waitFor();
     };
-    const holds = async (state, time = "01:00") => {
+    const assertSuspended = async (state, time = "01:00") => {
       const before = await page.evaluate("requests");
       await page.clock.fastForward(time);
       await control.getByText(state).waitFor();
       assert.equal(await page.evaluate("requests"), before, state);
     };
     await page.getByText("Backlog as a table").press("Enter");
-    await updates();
+    await assertRefreshes();
     assert.equal(await page.textContent("details[open] > summary:focus"), "Backlog as a table");
     await page.locator("h1").selectText();
-    await holds("In use");
+    await assertSuspended("In use");
     await page.evaluate("getSelection().removeAllRanges()");
     await control.getByRole("button", { name: "Pause updates" }).click();
-    await holds("Paused");
+    await assertSuspended("Paused");
     await control.getByRole("button", { name: "Resume updates" }).click();
-    await updates();
-    await holds("Idle", "31:00");
+    await assertRefreshes();
+    await assertSuspended("Idle", "31:00");
     await page.getByText("Pause channel sms").click();
     await page.locator("details[open]").getByLabel("Reason").fill("half a sentence");
     await page.getByText("Pause channel sms").click();
-    await holds("In use");
+    await assertSuspended("In use");
 
     await page.reload();
     await page.context().clearCookies();
@@ -252,16 +252,16 @@ const scenarios = {
   },
 
   async "a form on another site is refused"() {
-    const page = await person(given.ann);
+    const page = await logIn(fixture.ann);
     const fields = { decision: "close", attempt: 2, reason: "not mine" };
     const inputs = Object.entries(fields).map(([name, value]) => `<input name="${name}" value="${value}">`);
-    const action = `${console_}/notifications/${given.wanted}/decide`;
-    const site = createServer((_, answer) => {
-      answer.setHeader("content-type", "text/html");
-      answer.end(`<form method="post" action="${action}">${inputs.join("")}<button>Win</button></form>`);
+    const action = `${consoleUrl}/notifications/${fixture.csrfTarget}/decide`;
+    const site = createServer((_, response) => {
+      response.setHeader("content-type", "text/html");
+      response.end(`<form method="post" action="${action}">${inputs.join("")}<button>Win</button></form>`);
     });
     await new Promise((listening) => site.listen(0, "127.0.0.1", listening));
-    // The same site to a browser, since ports do not count there: the cookie comes along.
+    // Browsers ignore ports when comparing sites, so the cookie is sent.
     await page.goto(`http://127.0.0.1:${site.address().port}/`);
     await page.getByRole("button", { name: "Win" }).click();
     await page.getByText("Cross-site request rejected (CSRF protection); nothing was changed.").waitFor();
@@ -271,10 +271,10 @@ const scenarios = {
 
 let failed = 0;
 for (const [name, scenario] of Object.entries(scenarios)) {
-  const began = Date.now();
+  const start = Date.now();
   try {
     await scenario();
-    console.log(`ok ${name} (${Date.now() - began} ms)`);
+    console.log(`ok ${name} (${Date.now() - start} ms)`);
   } catch (error) {
     failed += 1;
     console.log(`FAILED ${name}: ${error.stack}`);

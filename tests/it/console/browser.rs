@@ -1,33 +1,36 @@
-//! What somebody who was woken does, in a real browser.
+//! An on-call operator's tasks, in a real browser. The scenarios are in browser.mjs.
 
 use std::path::Path;
 
-use nuncio::domain::phase::Phase::{Parked as Waits, Queued, Sent, Unconfirmed};
+use nuncio::domain::phase::Phase::{self, Queued, Sent, Unconfirmed};
 use serde_json::json;
 
 use super::rows::{Parked, park};
-use super::{address, config, person};
+use super::{address, config, token_config};
 use crate::harness::World;
 use crate::harness::tools;
 
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/console/browser.mjs");
 
 #[tokio::test]
-async fn the_person_on_call_finds_reads_and_settles_in_a_browser() {
+async fn an_operator_finds_inspects_and_settles_notifications_in_a_browser() {
     tools::require("chromium").await;
     let mut node = tools::node(Path::new(SCENARIOS)).await;
     let world = World::new().await;
-    let config = config(&world, &(person("ann", "act") + &person("bob", "read")));
+    let config = config(
+        &world,
+        &(token_config("ann", "act") + &token_config("bob", "read")),
+    );
     let mut worker = world.start_as(&config, "console").await;
     let address = address(&mut worker).await;
     let plain = ["order-1", "order-2", "order-3", "order-4"].map(Parked::new);
     let ids = park(&world, "timeout", &plain).await;
-    let marked = Parked {
+    let with_markup = Parked {
         key: "<script>alert(1)</script>".into(),
         to: "+442079460018".into(),
         text: "<img src=x onerror=alert(2)>".into(),
     };
-    let marked = park(&world, "server_error", &[marked]).await[0];
+    let with_markup = park(&world, "server_error", &[with_markup]).await[0];
     let many: Vec<Parked> = (0..800).map(|n| Parked::new(format!("many-{n}"))).collect();
     park(&world, "connection_lost", &many).await;
     let same = ["same-1", "same-2"].map(|key| Parked {
@@ -45,36 +48,36 @@ async fn the_person_on_call_finds_reads_and_settles_in_a_browser() {
          values ('<b>q</b>', '<b>r</b>', '<img src=x>', '<b>', 3, sha256('<b>'), '<b>id</b>', sha256('<b>'))",
     ] {
         let done = sqlx::query(statement).execute(&world.database.pool).await;
-        done.expect("the ledger takes it");
+        done.expect("the statement succeeds");
     }
 
-    let given = json!({
+    let fixture = json!({
         "address": format!("http://{address}"),
         "ann": "annann",
         "bob": "bobbob",
-        "marked": marked,
-        "wanted": ids[3],
+        "withMarkup": with_markup,
+        "csrfTarget": ids[3],
         "proved": proved[..2],
     });
-    node.env("CONSOLE_TEST", given.to_string());
-    let ended = node.output().await.expect("Node.js");
-    let (said, wrong) = (
-        String::from_utf8_lossy(&ended.stdout),
-        String::from_utf8_lossy(&ended.stderr),
+    node.env("CONSOLE_TEST", fixture.to_string());
+    let output = node.output().await.expect("Node.js");
+    let (stdout, stderr) = (
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr),
     );
-    assert!(ended.status.success(), "{said}{wrong}");
+    assert!(output.status.success(), "{stdout}{stderr}");
 
     for (key, phase) in [
         ("file-2", Sent),
-        ("file-3", Waits),
+        ("file-3", Phase::Parked),
         ("many-16", Queued),
         ("many-17", Unconfirmed),
         ("order-1", Unconfirmed),
         ("order-2", Unconfirmed),
-        ("order-3", Waits),
-        ("order-4", Waits),
+        ("order-3", Phase::Parked),
+        ("order-4", Phase::Parked),
     ] {
-        assert_eq!(world.row("sms", key).await.phase, phase, "{key}\n{said}");
+        assert_eq!(world.row("sms", key).await.phase, phase, "{key}\n{stdout}");
     }
     worker.stop().await;
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Asker, address, config};
+use super::{ConsoleClient, address, config};
 use crate::harness::{World, wait_until};
 
 /// 90 undelivered texts to France, and 60 delivered ones to Germany.
@@ -32,10 +32,10 @@ fn link_after(html: &str, marker: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_failing_country_is_reported_and_its_figures_lead_to_its_notifications() {
+async fn a_failing_country_is_reported_with_links_to_its_notifications() {
     let world = World::new().await;
     let mut process = world.start_as(&config(&world, ""), "console").await;
-    let console = Asker::new(address(&mut process).await);
+    let console = ConsoleClient::new(address(&mut process).await);
     let json = async |path: &str| {
         let page = console.get(path, &[("accept", "application/json")]).await;
         assert_eq!(page.status, 200, "{path}: {}", page.text);
@@ -85,7 +85,7 @@ async fn a_failing_country_is_reported_and_its_figures_lead_to_its_notifications
 async fn an_incomplete_reconciliation_says_why_and_is_not_green() {
     let world = World::new().await;
     let mut process = world.start_as(&config(&world, ""), "console").await;
-    let console = Asker::new(address(&mut process).await);
+    let console = ConsoleClient::new(address(&mut process).await);
     let summary = console.get("/reconciliation.json", &[]).await.json();
     assert_eq!(summary["not_reconciled"], json!(["sms"]));
     let limit =

@@ -1,17 +1,17 @@
 //! Proof files and suppressions in the console.
 
-use super::{Asker, address, config, person};
+use super::{ConsoleClient, address, config, token_config};
 use crate::harness::World;
 use crate::ops::exports::{EMAIL, SENDGRID, stage};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_forms_take_answers_about_a_proof_file_and_national_numbers() {
+async fn the_forms_accept_proof_file_options_and_national_numbers() {
     let world = World::new().await;
-    let mut config = config(&world, &person("ann", "act"));
+    let mut config = config(&world, &token_config("ann", "act"));
     config.channels[0].more += "default_region = \"GB\"\n";
     let mut worker = world.start_as(&config, "console").await;
     stage(&world.database.pool, EMAIL, "parked", [3, 10, 21, 27, 30]).await;
-    let console = Asker::new(address(&mut worker).await);
+    let console = ConsoleClient::new(address(&mut worker).await);
     let cookie = console.log_in("annann").await;
     let ann = [("cookie", &*cookie)];
     let page = console.get("/list?channel=sms", &ann).await;
@@ -21,14 +21,14 @@ async fn the_forms_take_answers_about_a_proof_file_and_national_numbers() {
     // Ten minutes later, so that the provider's log had settled.
     let file = SENDGRID.replace("01:58:12", "02:08:12");
     let fields = [
-        ("form", page.form()),
+        ("form", page.csrf_token()),
         ("decision", "proof_file"),
         ("channel", "sms"),
         ("reason", "export"),
         ("file\"; filename=\"a.csv", &file),
     ];
     let mut body = fields.map(part).concat();
-    for (answer, response) in [
+    for (field, response) in [
         (("rest", "resend"), "--proof-status"),
         (
             ("proof_status", "spamreport=sent\r\nother=failed"),
@@ -37,8 +37,8 @@ async fn the_forms_take_answers_about_a_proof_file_and_national_numbers() {
         (("proof_zone", "UTC"), "--proof-complete"),
         (("proof_complete", "yes"), "3 sent, 2 to resend"),
     ] {
-        assert!(page.text.contains(&format!("name=\"{}\"", answer.0)));
-        body += &part(answer);
+        assert!(page.text.contains(&format!("name=\"{}\"", field.0)));
+        body += &part(field);
         let request = console
             .client
             .post(format!("http://{}/decisions", console.address))
@@ -55,7 +55,7 @@ async fn the_forms_take_answers_about_a_proof_file_and_national_numbers() {
         assert!(text.contains(response), "{text}");
     }
     let cancel = [
-        ("form", page.form()),
+        ("form", page.csrf_token()),
         ("decision", "cancel"),
         ("channel", "sms"),
         ("reason", "wrong"),
@@ -66,7 +66,11 @@ async fn the_forms_take_answers_about_a_proof_file_and_national_numbers() {
         ("07700 900001", "gets no more messages"),
         ("-ann@example.org", "a bullet"),
     ] {
-        let form = [("form", page.form()), ("to", to), ("reason", "called")];
+        let form = [
+            ("form", page.csrf_token()),
+            ("to", to),
+            ("reason", "called"),
+        ];
         let added = console.post("/suppression/add", &ann, &form).await;
         assert!(added.text.contains(response), "{}", added.text);
     }

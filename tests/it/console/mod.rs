@@ -1,4 +1,4 @@
-//! The console, as a browser and as programs see it.
+//! The web console, through a browser and through its JSON API.
 
 mod access;
 mod browser;
@@ -21,7 +21,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::harness::{Channel, Config, Gives, Worker, World};
 
-/// One channel, and a console with these lines in its section.
+/// A configuration with one channel, and `lines` in the `[console]` section.
 fn config(world: &World, lines: &str) -> Config {
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     let mut config = world.config().channel(channel);
@@ -29,8 +29,8 @@ fn config(world: &World, lines: &str) -> Config {
     config
 }
 
-/// Somebody with a token that is their name twice.
-fn person(name: &str, role: &str) -> String {
+/// The configuration of a user whose token is their name repeated twice.
+fn token_config(name: &str, role: &str) -> String {
     let hash = hex::encode(Sha256::digest(name.repeat(2)));
     format!("[console.tokens.{name}]\nsha256 = \"{hash}\"\nrole = \"{role}\"\n")
 }
@@ -43,30 +43,30 @@ pub async fn address(worker: &mut Worker) -> SocketAddr {
     address.trim().parse().expect("an address")
 }
 
-/// Asks a console, and follows no redirect.
-struct Asker {
+/// An HTTP client that does not follow redirects.
+struct ConsoleClient {
     client: Client,
     address: SocketAddr,
 }
 
-struct Answer {
+struct Response {
     status: u16,
     headers: HeaderMap,
     text: String,
 }
 
-impl Answer {
+impl Response {
     fn header(&self, name: &str) -> &str {
         let value = self.headers.get(name);
-        value.map_or("", |value| value.to_str().expect("a text"))
+        value.map_or("", |value| value.to_str().expect("a string"))
     }
 
     fn json(&self) -> Value {
-        serde_json::from_str(&self.text).unwrap_or_else(|_| panic!("no JSON: {}", self.text))
+        serde_json::from_str(&self.text).unwrap_or_else(|_| panic!("not JSON: {}", self.text))
     }
 
-    /// What the page's forms have.
-    fn form(&self) -> &str {
+    /// The CSRF token in the page's forms.
+    fn csrf_token(&self) -> &str {
         let (_, rest) = self
             .text
             .split_once("name=\"form\" value=\"")
@@ -75,23 +75,23 @@ impl Answer {
     }
 }
 
-impl Asker {
+impl ConsoleClient {
     fn new(address: SocketAddr) -> Self {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = Client::builder().redirect(Policy::none()).build();
         Self {
-            client: client.expect("an HTTP client can be made"),
+            client: client.expect("an HTTP client"),
             address,
         }
     }
 
-    async fn ask(
+    async fn request(
         &self,
         method: Method,
         path: &str,
         headers: &[(&str, &str)],
         form: &[(&str, &str)],
-    ) -> Answer {
+    ) -> Response {
         let url = format!("http://{}{path}", self.address);
         let mut request = self.client.request(method.clone(), url);
         for (name, value) in headers {
@@ -103,27 +103,27 @@ impl Asker {
                 .header("content-type", "application/x-www-form-urlencoded")
                 .body(body.extend_pairs(form).finish());
         }
-        let answer = request.send().await.expect("an answer");
-        Answer {
-            status: answer.status().as_u16(),
-            headers: answer.headers().clone(),
-            text: answer.text().await.expect("a whole answer"),
+        let response = request.send().await.expect("a response");
+        Response {
+            status: response.status().as_u16(),
+            headers: response.headers().clone(),
+            text: response.text().await.expect("a response body"),
         }
     }
 
-    async fn get(&self, path: &str, headers: &[(&str, &str)]) -> Answer {
-        self.ask(Method::GET, path, headers, &[]).await
+    async fn get(&self, path: &str, headers: &[(&str, &str)]) -> Response {
+        self.request(Method::GET, path, headers, &[]).await
     }
 
-    async fn post(&self, path: &str, headers: &[(&str, &str)], form: &[(&str, &str)]) -> Answer {
-        self.ask(Method::POST, path, headers, form).await
+    async fn post(&self, path: &str, headers: &[(&str, &str)], form: &[(&str, &str)]) -> Response {
+        self.request(Method::POST, path, headers, form).await
     }
 
-    /// The cookie of who logs in with this.
-    async fn log_in(&self, who: &str) -> String {
-        let answer = self.post("/login", &[], &[("who", who)]).await;
-        assert_eq!(answer.status, 303, "{}", answer.text);
-        let cookie = answer.header("set-cookie");
+    /// Logs in with a token or name, and returns the session cookie.
+    async fn log_in(&self, credential: &str) -> String {
+        let response = self.post("/login", &[], &[("who", credential)]).await;
+        assert_eq!(response.status, 303, "{}", response.text);
+        let cookie = response.header("set-cookie");
         for expected in ["HttpOnly", "SameSite=Lax", "Path=/"] {
             assert!(cookie.contains(expected), "{cookie}");
         }

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 
 use super::rows::{Parked, park};
-use super::{Asker, address, config};
+use super::{ConsoleClient, address, config};
 use crate::harness::World;
 
 /// Every list has this many rows, with equal timestamps.
@@ -35,10 +35,10 @@ const FIXTURES: [&str; 6] = [
 ];
 
 #[tokio::test]
-async fn the_pages_of_every_list_have_each_row_once() {
+async fn paging_returns_each_row_of_every_list_once() {
     let world = World::new().await;
     let mut process = world.start_as(&config(&world, ""), "console").await;
-    let console = Asker::new(address(&mut process).await);
+    let console = ConsoleClient::new(address(&mut process).await);
     let rows: Vec<Parked> = (0..ROWS).map(|n| Parked::new(format!("k-{n}"))).collect();
     park(&world, "timeout", &rows).await;
     // The first look-up creates the suppression list's key, which must exist before its entries.

@@ -1,8 +1,8 @@
-//! What the start page says is wrong, and what can be done there at once.
+//! The problems on the overview page, and the actions that it offers.
 
 use serde_json::Value;
 
-use super::{Answer, Asker, address, config, person};
+use super::{ConsoleClient, Response, address, config, token_config};
 use crate::harness::World;
 
 const ANN: [(&str, &str); 2] = [
@@ -10,20 +10,20 @@ const ANN: [(&str, &str); 2] = [
     ("accept", "application/json"),
 ];
 
-fn told(page: &Answer) -> Vec<String> {
+fn problem_messages(page: &Response) -> Vec<String> {
     let page = page.json();
-    let troubles = page["troubles"].as_array().expect("a list");
-    let told = |one: &Value| one["told"].as_str().expect("a text").to_owned();
-    troubles.iter().map(told).collect()
+    let problems = page["troubles"].as_array().expect("a list");
+    let message = |problem: &Value| problem["told"].as_str().expect("a string").to_owned();
+    problems.iter().map(message).collect()
 }
 
 #[tokio::test]
-async fn closed_and_paused_providers_and_dying_workers_are_told_with_what_to_do() {
+async fn the_overview_reports_provider_and_worker_problems_with_their_actions() {
     let world = World::new().await;
-    let config = config(&world, &person("ann", "act"));
+    let config = config(&world, &token_config("ann", "act"));
     let mut process = world.start_as(&config, "console").await;
-    let console = Asker::new(address(&mut process).await);
-    assert_eq!(told(&console.get("/", &ANN).await), [""; 0]);
+    let console = ConsoleClient::new(address(&mut process).await);
+    assert_eq!(problem_messages(&console.get("/", &ANN).await), [""; 0]);
     for statement in [
         "insert into closed_provider (provider, cause, detail, opens_at, times)
          values ('sms', 'account_refused', 'http 401', now() + interval '1 hour', 1)",
@@ -32,14 +32,20 @@ async fn closed_and_paused_providers_and_dying_workers_are_told_with_what_to_do(
             now() - n * interval '50 seconds' from generate_series(1, 3) n",
     ] {
         let done = sqlx::query(statement).execute(&world.database.pool).await;
-        done.expect("the ledger takes it");
+        done.expect("the statement succeeds");
     }
     let page = console.get("/", &ANN).await;
-    let [closed, dying] = &told(&page)[..] else {
-        panic!("two things are wrong: {}", page.text)
+    let [unavailable, crash_looping] = &problem_messages(&page)[..] else {
+        panic!("expected two problems: {}", page.text)
     };
-    assert!(closed.contains("it refuses the account"), "{closed}");
-    assert!(dying.contains("web-2 is crash-looping"), "{dying}");
+    assert!(
+        unavailable.contains("it refuses the account"),
+        "{unavailable}"
+    );
+    assert!(
+        crash_looping.contains("web-2 is crash-looping"),
+        "{crash_looping}"
+    );
     let headline = &page.json()["troubles"][0]["headline"];
     assert_eq!(headline, "Provider sms is unavailable");
     assert_eq!(page.json()["troubles"][0]["act"]["path"], "/test");
@@ -49,11 +55,11 @@ async fn closed_and_paused_providers_and_dying_workers_are_told_with_what_to_do(
     assert_eq!(typo.status, 400);
     assert!(typo.text.contains("did you mean sms"), "{}", typo.text);
     let sms = ("provider", "sms");
-    let no_time = [sms, ("reason", "ticket 7"), ("end", "soon")];
-    assert_eq!(console.post("/pause", &ANN, &no_time).await.status, 400);
+    let invalid_end = [sms, ("reason", "ticket 7"), ("end", "soon")];
+    assert_eq!(console.post("/pause", &ANN, &invalid_end).await.status, 400);
     let pause = [sms, ("reason", "ticket 7"), ("end", "2h")];
     let paused = console.post("/pause", &ANN, &pause).await;
-    let last = told(&paused).pop().expect("a sentence");
+    let last = problem_messages(&paused).pop().expect("a problem");
     assert!(last.contains("by ann: ticket 7. It resumes at"), "{last}");
     let html = console.get("/", &ANN[..1]).await.text;
     assert!(html.contains("It resumes at <time datetime="), "{html}");
@@ -65,18 +71,18 @@ async fn closed_and_paused_providers_and_dying_workers_are_told_with_what_to_do(
     assert!(notice.contains("has been paused"), "{notice}");
     let resumed = console.post("/resume", &ANN, &[sms]).await;
     assert!(!resumed.text.contains("ticket 7"), "{}", resumed.text);
-    let deeds = console.get("/decisions", &ANN).await.json();
-    assert_eq!(deeds["deeds"][0]["detail"], "resumed the provider sms");
+    let audit_log = console.get("/decisions", &ANN).await.json();
+    assert_eq!(audit_log["deeds"][0]["detail"], "resumed the provider sms");
     process.stop().await;
 }
 
 #[tokio::test]
-async fn a_backlog_in_progress_is_shown_with_the_time_left_and_is_not_urgent() {
+async fn a_shrinking_resolver_backlog_shows_an_estimate_and_is_not_urgent() {
     let world = World::new().await;
-    let config = config(&world, &person("ann", "act"));
+    let config = config(&world, &token_config("ann", "act"));
     crate::resolver::backlog::seed(&world, "sms", 600).await;
     let mut process = world.start_as(&config, "console").await;
-    let console = Asker::new(address(&mut process).await);
+    let console = ConsoleClient::new(address(&mut process).await);
     assert_eq!(console.get("/", &ANN).await.json()["urgent"], 1);
     let progress = sqlx::query("insert into resolver_progress values ('sms', 60, 30)");
     progress
@@ -86,7 +92,7 @@ async fn a_backlog_in_progress_is_shown_with_the_time_left_and_is_not_urgent() {
     let page = console.get("/", &ANN).await;
     assert_eq!(page.json()["urgent"], 0);
     assert_eq!(
-        told(&page)[1],
+        problem_messages(&page)[1],
         "Resolver backlog at sms: 600 to check. About 5 min left at 120 a minute."
     );
     process.stop().await;

@@ -1,20 +1,20 @@
-//! What the console knows of RabbitMQ, and what it puts back there.
+//! Queue depths in the console, and releasing quarantined messages to RabbitMQ.
 
 use nuncio::ledger::Ledger;
 use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
 
-use super::{Asker, address, config, person};
+use super::{ConsoleClient, address, config, token_config};
 use crate::harness::{World, body, wait_until};
 
 #[tokio::test]
 async fn a_quarantined_message_goes_back_to_its_queue_and_is_sent() {
     let world = World::new().await;
-    let config = config(&world, &person("ann", "act"));
+    let config = config(&world, &token_config("ann", "act"));
     let mut worker = world.start_as(&config, "worker,console").await;
-    let console = Asker::new(address(&mut worker).await);
+    let console = ConsoleClient::new(address(&mut worker).await);
     let ledger = Ledger::open(&world.database.url.to_string().into(), 1, false).expect("opened");
-    // As an older worker has kept it, which knew less than this one.
-    let held = Quarantined {
+    // Quarantined by an older worker that did not support this message version.
+    let quarantined = Quarantined {
         queue: config.queue("sms"),
         reason: "unknown_version",
         detail: "version 1; this program knows up to 0".to_owned(),
@@ -23,7 +23,10 @@ async fn a_quarantined_message_goes_back_to_its_queue_and_is_sent() {
             ..StoredMessage::default()
         },
     };
-    ledger.quarantine(&[held]).await.expect("kept");
+    ledger
+        .quarantine(&[quarantined])
+        .await
+        .expect("the message is quarantined");
     ledger.close().await;
 
     let ann = [
@@ -31,8 +34,8 @@ async fn a_quarantined_message_goes_back_to_its_queue_and_is_sent() {
         ("accept", "application/json"),
     ];
     let path = "/quarantine/release";
-    let nobody = console.post(path, &ann, &[("id", "--all")]).await;
-    assert_eq!(nobody.status, 400, "{}", nobody.text);
+    let invalid = console.post(path, &ann, &[("id", "--all")]).await;
+    assert_eq!(invalid.status, 400, "{}", invalid.text);
     let done = console.post(path, &ann, &[("id", "1"), ("id", "9")]).await;
     assert_eq!(
         done.json()["notice"],
@@ -45,25 +48,25 @@ async fn a_quarantined_message_goes_back_to_its_queue_and_is_sent() {
 }
 
 #[tokio::test]
-async fn the_start_page_says_that_messages_wait_and_no_worker_runs() {
+async fn the_overview_reports_waiting_messages_when_no_worker_runs() {
     let world = World::new().await;
-    let config = config(&world, &person("bob", "read"));
+    let config = config(&world, &token_config("bob", "read"));
     let publisher = world.publisher(&config).await;
     for key in ["order-1", "order-2"] {
         publisher.send("sms", key).await;
     }
     let mut process = world.start_as(&config, "console").await;
-    let console = Asker::new(address(&mut process).await);
+    let console = ConsoleClient::new(address(&mut process).await);
     let bob = [("authorization", "Bearer bobbob")];
-    let told = wait_until("the console has seen the queue", async || {
+    let message = wait_until("the console has seen the queue", async || {
         let page = console.get("/start.json", &bob).await.json();
-        let told = page["troubles"][0]["told"].as_str()?;
-        (page["channels"][0]["in_queue"] == 2).then(|| told.to_owned())
+        let message = page["troubles"][0]["told"].as_str()?;
+        (page["channels"][0]["in_queue"] == 2).then(|| message.to_owned())
     });
-    let told = told.await;
+    let message = message.await;
     assert!(
-        told.contains("No worker is running") && told.contains("2 for sms"),
-        "{told}"
+        message.contains("No worker is running") && message.contains("2 for sms"),
+        "{message}"
     );
     process.stop().await;
 }

@@ -3,13 +3,13 @@
 use nuncio::domain::phase::Phase;
 use nuncio::simulation::sandbox::Fault;
 
-use super::{Asker, address, config, person};
+use super::{ConsoleClient, address, config, token_config};
 use crate::harness::{World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_notifications_are_resent_singly_and_in_bulk_after_a_warning() {
     let world = World::new().await;
-    let mut config = config(&world, &person("ann", "act"));
+    let mut config = config(&world, &token_config("ann", "act"));
     config.channels[0].max_sends = 1;
     let publisher = world.publisher(&config).await;
     let keys = ["a", "b", "c", "expired"];
@@ -23,8 +23,8 @@ async fn failed_notifications_are_resent_singly_and_in_bulk_after_a_warning() {
     sqlx::query("update entry set expires_at = now() where key = 'expired'")
         .execute(&world.database.pool)
         .await
-        .expect("it expires");
-    let console = Asker::new(address(&mut worker).await);
+        .expect("the update succeeds");
+    let console = ConsoleClient::new(address(&mut worker).await);
     let cookie = console.log_in("annann").await;
     let ann = [("cookie", &*cookie)];
 
@@ -32,7 +32,7 @@ async fn failed_notifications_are_resent_singly_and_in_bulk_after_a_warning() {
     let page = console.get(&path, &ann).await;
     assert!(page.text.contains("may have resent"), "{}", page.text);
     let resend = [
-        ("form", page.form()),
+        ("form", page.csrf_token()),
         ("decision", "resend"),
         ("reason", "fixed"),
     ];
@@ -50,7 +50,7 @@ async fn failed_notifications_are_resent_singly_and_in_bulk_after_a_warning() {
     let all = [&resend[..], &[("channel", "sms"), ("phase", "failed")]].concat();
     let plan = console.post("/decisions", &ann, &all).await;
     assert!(plan.text.contains("may have resent"), "{}", plan.text);
-    let confirmation = [("form", page.form()), ("expect", "2")];
+    let confirmation = [("form", page.csrf_token()), ("expect", "2")];
     let confirmed = console.post("/decisions/1", &ann, &confirmation).await;
     assert_eq!(confirmed.status, 303, "{}", confirmed.text);
     wait_until("all three are sent", async || {

@@ -1,11 +1,11 @@
-//! Notifications that wait for a person, without the hours in which they come to that.
+//! Fixtures: parked notifications, inserted directly into the ledger.
 
 use nuncio::domain::identity::notification_id;
 use uuid::Uuid;
 
 use crate::harness::World;
 
-/// One that is parked since a minute.
+/// A parked notification that has been in doubt for a minute.
 #[derive(Clone, Debug)]
 pub struct Parked {
     pub key: String,
@@ -23,10 +23,10 @@ impl Parked {
     }
 }
 
-/// Puts them on the channel `sms`, in doubt for a cause.
+/// Inserts the rows on channel `sms`, in doubt for `cause`.
 pub async fn park(world: &World, cause: &str, rows: &[Parked]) -> Vec<Uuid> {
-    let column = |of: fn(&Parked) -> &str| -> Vec<String> {
-        rows.iter().map(|row| of(row).to_owned()).collect()
+    let column = |field: fn(&Parked) -> &str| -> Vec<String> {
+        rows.iter().map(|row| field(row).to_owned()).collect()
     };
     let ids: Vec<Uuid> = rows
         .iter()
@@ -54,6 +54,6 @@ pub async fn park(world: &World, cause: &str, rows: &[Parked]) -> Vec<Uuid> {
     .bind(cause)
     .execute(&world.database.pool)
     .await
-    .expect("the ledger takes them");
+    .expect("the rows are inserted");
     ids
 }

@@ -1,4 +1,4 @@
-//! Its ledger, taken over by the present program.
+//! The current program takes over a released ledger.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub async fn entries(world: &World) -> Vec<PgRow> {
         .expect("the ledger can be read")
 }
 
-/// The message that an entry was made of.
+/// Reconstructs the message that created an entry.
 pub fn message(entry: &PgRow) -> Value {
     let mut message: Value = serde_json::from_slice(entry.get("content")).expect("content is JSON");
     message["key"] = json!(entry.get::<String, _>("key"));
@@ -40,13 +40,13 @@ pub fn message(entry: &PgRow) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_key_is_known_and_who_had_opted_out_is_not_written_to() {
+async fn released_keys_are_deduplicated_and_opt_outs_stay_suppressed() {
     let world = World::new().await;
     FIRST.restore(&world).await;
     let config = FIRST.config(&world);
     let entries = entries(&world).await;
     let quarantined = world.quarantine().await.len();
-    // No resolver: whatever the provider gets is a mistake.
+    // Without a resolver, any request to the provider is a bug.
     let mut worker = world.start_as(&config, "worker").await;
     let publisher = world.publisher(&config).await;
     for entry in &entries {
@@ -73,25 +73,26 @@ async fn every_key_is_known_and_who_had_opted_out_is_not_written_to() {
         ("alo", "refused as opted out", "+15550000002"),
         ("mail", "bounced", bounced),
     ] {
-        let new = json!({ "key": key, "to": to, "subject": "s", "text": "new" });
-        let mut new = new;
+        let mut new = json!({ "key": key, "to": to, "subject": "s", "text": "new" });
         if channel != "mail" {
             new.as_object_mut().expect("an object").remove("subject");
         }
         publisher.json(channel, &new).await;
-        let stands = |row: &crate::harness::Row| row.phase == Suppressed;
-        world.row_when("suppressed", channel, key, stands).await;
+        let is_suppressed = |row: &crate::harness::Row| row.phase == Suppressed;
+        world
+            .row_when("suppressed", channel, key, is_suppressed)
+            .await;
     }
     worker.stop().await;
     assert_eq!(
         world.sandbox.counts().await.len(),
         0,
-        "somebody was written to"
+        "the provider received a message"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_it_left_open_is_settled_sent_in_time_or_decided() {
+async fn open_rows_of_a_release_are_settled_sent_or_resolved() {
     let world = World::new().await;
     FIRST.restore(&world).await;
     let config = FIRST.config(&world);
@@ -120,7 +121,7 @@ async fn what_it_left_open_is_settled_sent_in_time_or_decided() {
     sqlx::query("update entry set due_at = now() where key = 'later/1'")
         .execute(&world.database.pool)
         .await
-        .expect("its time has come");
+        .expect("the update succeeds");
     world
         .row_when("sent", "amo", "later/1", |row| row.phase == Sent)
         .await;
@@ -156,7 +157,7 @@ async fn what_it_left_open_is_settled_sent_in_time_or_decided() {
 }
 
 #[tokio::test]
-async fn every_request_that_it_made_is_rendered_to_the_same_bytes() {
+async fn every_released_request_renders_to_the_same_bytes() {
     for (release, at_least) in [(FIRST, 101), (SECOND, 28), (THIRD, 4)] {
         let world = World::new().await;
         release.restore(&world).await;
@@ -173,10 +174,11 @@ async fn every_request_that_it_made_is_rendered_to_the_same_bytes() {
         let mut file = release.read("nuncio.toml");
         let is_third = release.commit == THIRD.commit;
         if is_third {
-            // The port that it ran with, as its stored templates show.
+            // The port that the release used, as its stored templates show.
             file = file.replace(":20025", ":24714");
         }
-        let config = nuncio::config::parse("nuncio.toml", &file, &url).expect("it is accepted");
+        let config =
+            nuncio::config::parse("nuncio.toml", &file, &url).expect("a valid configuration");
         let ledger = crate::ledger::open(&world, 1);
         let mut compared = 0;
         for entry in entries(&world).await {
@@ -208,8 +210,8 @@ async fn every_request_that_it_made_is_rendered_to_the_same_bytes() {
                 content.headers = serde_json::from_str(&headers).expect("headers are JSON");
             }
             if !content.attachments.is_empty() {
-                let is_whole = ledger.load_attachments(&mut content.attachments).await;
-                assert!(is_whole.expect("the files can be read"));
+                let is_complete = ledger.load_attachments(&mut content.attachments).await;
+                assert!(is_complete.expect("the files can be read"));
             }
             let generation = u32::try_from(entry.get::<i32, _>("generation")).expect("above zero");
             let message = Message::new(channel, &notification, generation);
@@ -218,7 +220,7 @@ async fn every_request_that_it_made_is_rendered_to_the_same_bytes() {
                 true => provider.request(&message),
                 false => provider.of_first_release().request(&message),
             };
-            let hash = request.expect("it has a form").hash();
+            let hash = request.expect("the request can be built").hash();
             let key = &notification.key;
             assert_eq!(
                 entry.get::<&[u8], _>("request_hash"),
@@ -232,7 +234,7 @@ async fn every_request_that_it_made_is_rendered_to_the_same_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_that_takes_long_does_not_hold_up_the_new_schema() {
+async fn a_running_backup_does_not_block_migrations() {
     for release in RELEASES {
         let world = World::new().await;
         release.restore(&world).await;
@@ -244,7 +246,10 @@ async fn a_backup_that_takes_long_does_not_hold_up_the_new_schema() {
             .expect("locked as pg_dump does");
         let url = world.database.url.to_string().into();
         let ledger = Ledger::open(&url, 1, false).expect("the URL can be read");
-        ledger.migrate().await.expect("migrated beside the backup");
+        ledger
+            .migrate()
+            .await
+            .expect("the migrations succeed during the backup");
         backup.rollback().await.expect("the backup ends");
     }
 }

@@ -1,10 +1,10 @@
 //! Compatibility with each release in `tests/releases`: its ledger, its program and its interface.
 
-mod brokerless;
 mod ledger;
 mod old_program;
 mod surface;
-mod upgrade;
+mod upgrade_0d731e0;
+mod upgrade_5bacbaa;
 
 use std::mem::take;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use sqlx::{AssertSqlSafe, PgConnection};
 
 use crate::harness::{Channel, Config, Gives, World};
 
-/// As if its workers had been killed a moment ago: every time in the ledger moves by the same span.
+/// Shifts every timestamp by the same interval, as if the release's workers had just been killed.
 const KILLED_JUST_NOW: &str = "
     do $$ declare of_one record; begin
         for of_one in
@@ -43,7 +43,7 @@ const NOT_RESTORED: &str = "
 
 pub struct Release {
     commit: &'static str,
-    /// When its last worker ended.
+    /// When the release's last worker stopped.
     stopped_at: &'static str,
     channels: &'static [(&'static str, Policy)],
     /// Commands that together print all of its `--json` fields.
@@ -91,7 +91,7 @@ pub const SECOND: Release = Release {
 pub const THIRD: Release = Release {
     commit: "5bacbaa",
     stopped_at: "2026-12-26 08:09:28+00",
-    // They have no queues.
+    // This release's channels have no queues.
     channels: &[],
     commands: &[
         "list",
@@ -109,15 +109,15 @@ const RELEASES: [Release; 3] = [FIRST, SECOND, THIRD];
 
 impl Release {
     fn path(&self, file: &str) -> PathBuf {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases");
-        PathBuf::from(folder).join(self.commit).join(file)
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases");
+        PathBuf::from(directory).join(self.commit).join(file)
     }
 
     fn read(&self, file: &str) -> String {
-        std::fs::read_to_string(self.path(file)).expect("the file is part of the tests")
+        std::fs::read_to_string(self.path(file)).expect("the fixture exists")
     }
 
-    /// Puts its ledger in the place of a world's own.
+    /// Replaces the world's ledger with the release's dump.
     pub async fn restore(&self, world: &World) {
         let mut session = world.database.session().await;
         let mut statements = "drop schema public cascade; create schema public;\n".to_owned();
@@ -129,18 +129,20 @@ impl Release {
                 statements.push('\n');
                 continue;
             }
-            run(&mut session, take(&mut statements)).await;
+            execute(&mut session, take(&mut statements)).await;
             let rows = lines.by_ref().take_while(|row| *row != "\\.");
             let rows: String = rows.flat_map(|row| [row, "\n"]).collect();
-            let mut copy = session.copy_in_raw(line).await.expect("the table is there");
-            copy.send(rows.into_bytes()).await.expect("it takes rows");
-            copy.finish().await.expect("it takes these rows");
+            let mut copy = session.copy_in_raw(line).await.expect("the table exists");
+            copy.send(rows.into_bytes())
+                .await
+                .expect("the rows are sent");
+            copy.finish().await.expect("the rows are valid");
         }
         statements += &KILLED_JUST_NOW.replace("STOPPED_AT", self.stopped_at);
-        run(&mut session, statements + NOT_RESTORED).await;
+        execute(&mut session, statements + NOT_RESTORED).await;
     }
 
-    /// Its configuration, with servers and queues of a world.
+    /// The release's configuration, with the world's servers and queues.
     pub fn config(&self, world: &World) -> Config {
         let mut config = world.config();
         for (name, policy) in self.channels {
@@ -170,14 +172,14 @@ impl Release {
     /// The lines of `surface.txt` with a prefix, without that prefix.
     fn surface(&self, kind: &str) -> Vec<String> {
         let lines = self.read("surface.txt");
-        let of_kind = lines.lines().filter_map(|line| line.strip_prefix(kind));
-        let of_kind: Vec<String> = of_kind.map(|rest| rest.trim().to_owned()).collect();
-        assert!(!of_kind.is_empty(), "{kind}");
-        of_kind
+        let matching = lines.lines().filter_map(|line| line.strip_prefix(kind));
+        let matching: Vec<String> = matching.map(|rest| rest.trim().to_owned()).collect();
+        assert!(!matching.is_empty(), "{kind}");
+        matching
     }
 }
 
-async fn run(session: &mut PgConnection, statements: String) {
+async fn execute(session: &mut PgConnection, statements: String) {
     let done = sqlx::raw_sql(AssertSqlSafe(statements)).execute(session);
-    done.await.expect("the database takes it");
+    done.await.expect("the statements succeed");
 }

@@ -1,4 +1,4 @@
-//! Its program goes on beside the present one, also when it is started again.
+//! A released program keeps working on the current schema, even after a restart.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use sqlx::{Statement as _, TypeInfo as _};
 use super::RELEASES;
 use crate::harness::World;
 
-/// What a schema lets its programs read, and asks of what they write: kind, table or type, and the rest.
+/// The schema's columns and write constraints, one per line: kind, table or type, and details.
 const SHAPE: &str = "
     select concat_ws(' ', 'column', table_name, column_name, udt_name)
         from information_schema.columns where table_schema = 'public'
@@ -38,24 +38,24 @@ async fn shape(session: &mut PgConnection) -> BTreeSet<String> {
     lines.into_iter().collect()
 }
 
-/// The types of a statement's parameters, and the names and types of what it gives.
+/// A statement's parameter types, and the names and types of its result columns.
 async fn types(session: &mut PgConnection, statement: &str) -> String {
     let text = AssertSqlSafe(statement.to_owned()).into_sql_str();
     let prepared = session.prepare(text).await;
     let prepared = prepared.unwrap_or_else(|error| panic!("{error}: {statement}"));
-    let takes = match prepared.parameters() {
+    let parameters = match prepared.parameters() {
         Some(Either::Left(types)) => types.iter().map(|kind| kind.name().to_owned()).collect(),
         Some(Either::Right(_)) | None => Vec::new(),
     };
-    let gives = prepared.columns().iter();
-    let gives: Vec<String> = gives
+    let columns = prepared.columns().iter();
+    let columns: Vec<String> = columns
         .map(|column| format!("{} {}", column.name(), column.type_info().name()))
         .collect();
-    format!("{takes:?} to {gives:?}")
+    format!("{parameters:?} to {columns:?}")
 }
 
 #[tokio::test]
-async fn its_statements_mean_the_same_on_the_present_schema() {
+async fn released_statements_keep_their_types_on_the_current_schema() {
     for release in RELEASES {
         let world = World::new().await;
         release.restore(&world).await;
@@ -67,7 +67,7 @@ async fn its_statements_mean_the_same_on_the_present_schema() {
             before.push(types(&mut session, statement).await);
         }
         let ledger = crate::ledger::open(&world, 1);
-        ledger.migrate().await.expect("brought up to date");
+        ledger.migrate().await.expect("the migrations succeed");
         let mut session = world.database.session().await;
         for (statement, before) in statements.iter().zip(before) {
             assert_eq!(types(&mut session, statement).await, before, "{statement}");
@@ -77,46 +77,52 @@ async fn its_statements_mean_the_same_on_the_present_schema() {
 }
 
 #[tokio::test]
-async fn migrations_only_add_and_ask_nothing_new_of_its_writes() {
+async fn migrations_only_add_and_put_no_new_constraints_on_released_writes() {
     for release in RELEASES {
         let world = World::new().await;
         release.restore(&world).await;
         let mut session = world.database.session().await;
         let before = shape(&mut session).await;
         let ledger = crate::ledger::open(&world, 1);
-        ledger.migrate().await.expect("brought up to date");
+        ledger.migrate().await.expect("the migrations succeed");
         let mut after = shape(&mut session).await;
-        // One function has these rules now; that they are the same is shown by the rows that they refuse.
-        let held: Vec<String> = sqlx::query_scalar(
+        // These constraints moved into one function. Other tests show that it rejects the same rows.
+        let moved: Vec<String> = sqlx::query_scalar(
             "select (regexp_matches(prosrc, 'then ''(\\w+)''', 'g'))[1] from pg_proc
          where oid = 'entry_is_sound'::regproc",
         )
         .fetch_all(&mut session)
         .await
         .expect("the catalog can be read");
-        let rule = |line: &&String| {
+        let is_moved = |line: &&String| {
             let name = line.strip_prefix("rule entry ");
             let name = name.and_then(|rest| rest.split(' ').next());
-            name.is_some_and(|name| held.iter().any(|held| held == name))
+            name.is_some_and(|name| moved.iter().any(|rule| rule == name))
         };
-        after.extend(before.iter().filter(rule).cloned());
+        after.extend(before.iter().filter(is_moved).cloned());
         after.retain(|line| before.contains(line) || !line.starts_with("rule entry row_is_sound "));
-        let gone: Vec<_> = before.difference(&after).collect();
-        assert!(gone.is_empty(), "taken away or changed: {gone:#?}");
+        let removed: Vec<_> = before.difference(&after).collect();
+        assert!(removed.is_empty(), "removed or changed: {removed:#?}");
         let subject = |line: &str| line.split(' ').nth(1).map(str::to_owned);
         let known: BTreeSet<_> = before.iter().map(|line| subject(line)).collect();
         let new = after.difference(&before);
-        let asked: Vec<_> = new
+        let new_constraints: Vec<_> = new
             .filter(|line| !line.starts_with("column") && known.contains(&subject(line)))
             .collect();
-        assert!(asked.is_empty(), "it knows nothing of {asked:#?}");
-        // It forgets notifications, and whatever refers to them has to go with them.
-        let holds: Vec<String> = sqlx::query_scalar(
+        assert!(
+            new_constraints.is_empty(),
+            "new constraints on released tables: {new_constraints:#?}"
+        );
+        // A released `prune` deletes notifications, so every foreign key must cascade.
+        let non_cascading: Vec<String> = sqlx::query_scalar(
             "select conname::text from pg_constraint where contype = 'f' and confdeltype <> 'c'",
         )
         .fetch_all(&mut session)
         .await
         .expect("the catalog can be read");
-        assert!(holds.is_empty(), "in the way of `prune`: {holds:?}");
+        assert!(
+            non_cascading.is_empty(),
+            "these foreign keys block `prune`: {non_cascading:?}"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! What people, scripts and dashboards know of it is still there.
+//! Released commands, flags, JSON fields, columns, metrics and configurations still work.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::RELEASES;
 use crate::harness::World;
 
-/// The lines of one kind, of all releases.
+/// The `surface.txt` lines of one kind, from all releases.
 fn lines(kind: &str) -> BTreeSet<String> {
     RELEASES
         .iter()
@@ -25,11 +25,11 @@ fn lines(kind: &str) -> BTreeSet<String> {
 }
 
 pub fn assert_present(released: impl IntoIterator<Item = String>, found: &BTreeSet<String>) {
-    let gone: Vec<String> = released
+    let missing: Vec<String> = released
         .into_iter()
         .filter(|name| !found.contains(name))
         .collect();
-    assert!(gone.is_empty(), "{gone:#?}");
+    assert!(missing.is_empty(), "{missing:#?}");
 }
 
 fn help(command: &str) -> String {
@@ -38,16 +38,16 @@ fn help(command: &str) -> String {
         Some("nuncio") => env!("CARGO_BIN_EXE_nuncio"),
         Some("reconcile") => env!("CARGO_BIN_EXE_reconcile"),
         Some("prune") => env!("CARGO_BIN_EXE_prune"),
-        other => panic!("there was no program {other:?}"),
+        other => panic!("unknown program {other:?}"),
     };
-    let printed = Command::new(program).args(words).arg("--help").output();
-    let printed = printed.expect("the program can be started");
-    assert!(printed.status.success(), "{command} is gone");
-    String::from_utf8(printed.stdout).expect("text")
+    let output = Command::new(program).args(words).arg("--help").output();
+    let output = output.expect("the program can be started");
+    assert!(output.status.success(), "{command} no longer exists");
+    String::from_utf8(output.stdout).expect("text")
 }
 
 #[test]
-fn every_command_and_flag_is_still_there() {
+fn every_released_command_and_flag_still_exists() {
     let mut helps = BTreeMap::new();
     for program in ["nuncio", "reconcile", "prune"] {
         for rest in lines(program) {
@@ -63,19 +63,19 @@ fn every_command_and_flag_is_still_there() {
     }
 }
 
-/// The names of all fields, by where they are.
-pub fn fields(value: &Value, at: String, found: &mut BTreeSet<String>) {
+/// Collects the path of every field in a JSON value.
+pub fn fields(value: &Value, path: String, found: &mut BTreeSet<String>) {
     match value {
         Value::Object(all) => {
             for (name, value) in all {
-                let at = format!("{at}.{name}");
-                found.insert(at.clone());
-                fields(value, at, found);
+                let path = format!("{path}.{name}");
+                found.insert(path.clone());
+                fields(value, path, found);
             }
         }
         Value::Array(all) => {
             for value in all {
-                fields(value, format!("{at}[]"), found);
+                fields(value, format!("{path}[]"), found);
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
@@ -83,19 +83,19 @@ pub fn fields(value: &Value, at: String, found: &mut BTreeSet<String>) {
 }
 
 #[tokio::test]
-async fn every_field_of_its_json_and_every_column_of_its_views_is_still_there() {
+async fn every_released_json_field_and_view_column_still_exists() {
     for release in RELEASES {
         let world = World::new().await;
         release.restore(&world).await;
         let ledger = crate::ledger::open(&world, 1);
-        ledger.migrate().await.expect("brought up to date");
+        ledger.migrate().await.expect("the migrations succeed");
         let config = release.config(&world);
         let mut found = BTreeSet::new();
         for command in release.commands {
             let command: Vec<&str> = command.split(' ').chain(["--json"]).collect();
-            let printed = world.nuncio(&config, &command).await;
-            let json = serde_json::from_str(&printed.stdout);
-            let json = json.unwrap_or_else(|error| panic!("{command:?}: {error}: {printed:?}"));
+            let output = world.nuncio(&config, &command).await;
+            let json = serde_json::from_str(&output.stdout);
+            let json = json.unwrap_or_else(|error| panic!("{command:?}: {error}: {output:?}"));
             fields(&json, command[0].to_owned(), &mut found);
         }
         let columns: Vec<String> = sqlx::query_scalar(
@@ -111,7 +111,7 @@ async fn every_field_of_its_json_and_every_column_of_its_views_is_still_there() 
     }
 }
 
-/// All metrics, each with something to show.
+/// Renders the metrics, with a sample for each so that none is omitted.
 fn metrics() -> String {
     let metrics = Metrics::new();
     let sms: Arc<str> = "sms".into();
@@ -177,18 +177,18 @@ fn metrics() -> String {
     metrics.events.oldest.replace([(webhook, 1.0)]);
     let by_reason = ByReason { reason: "r".into() };
     metrics.quarantined.get_or_create(&by_reason).inc();
-    let (provider, why) = ("p".into(), "w".into());
+    let (provider, label) = ("p".into(), "w".into());
     let by_result = ByProviderResult {
         provider,
-        result: why,
+        result: label,
     };
     metrics.receipts.get_or_create(&by_result).inc();
     let (provider, reason) = ("p".into(), "w".into());
     let by_reason = ByProviderReason { provider, reason };
     metrics.receipts_refused.get_or_create(&by_reason).inc();
     let (provider, cause) = ("p".into(), "w".into());
-    let by_trouble = ByProviderCause { provider, cause };
-    metrics.provider_closed.replace([(by_trouble, 1)]);
+    let by_cause = ByProviderCause { provider, cause };
+    metrics.provider_closed.replace([(by_cause, 1)]);
     let parked = InDoubt {
         channel: "sms".into(),
         phase: "parked".into(),
@@ -204,16 +204,19 @@ fn metrics() -> String {
 }
 
 #[test]
-fn every_metric_is_still_there() {
+fn every_released_metric_still_exists() {
     let text = metrics();
     for name in lines("metric ") {
-        let described = format!("# TYPE {name} ");
-        assert!(text.contains(&described), "{name} is gone:\n{text}");
+        let type_line = format!("# TYPE {name} ");
+        assert!(
+            text.contains(&type_line),
+            "{name} no longer exists:\n{text}"
+        );
     }
 }
 
 #[test]
-fn its_configurations_are_still_accepted() {
+fn released_configurations_are_still_accepted() {
     for release in RELEASES {
         let environment = |name: &str| {
             Some(match name {

@@ -1,4 +1,4 @@
-//! What 0d731e0 added survives an upgrade: events, outbox, pauses, erasure and the HTTP API.
+//! Features of 0d731e0 survive an upgrade: events, outbox, pauses, erasure and the HTTP API.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};

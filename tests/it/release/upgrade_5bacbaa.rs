@@ -1,4 +1,4 @@
-//! What 5bacbaa added survives an upgrade: erased content, limits, attachments, categories and one-click links.
+//! Features of 5bacbaa survive an upgrade: erased content, limits, attachments, categories and one-click links.
 
 use std::collections::BTreeSet;
 
@@ -68,7 +68,7 @@ async fn url(worker: &mut Worker, listener: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn phases_are_kept_and_a_repeat_of_an_erased_message_differs_from_a_conflict() {
+async fn phases_are_kept_and_erased_messages_still_detect_duplicates_and_conflicts() {
     let upgraded = Upgraded::start().await;
     let login =
         |text| json!({ "channel": "codes", "key": "login/1", "to": "+442079460201", "text": text });
@@ -86,7 +86,7 @@ async fn phases_are_kept_and_a_repeat_of_an_erased_message_differs_from_a_confli
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn its_one_click_link_its_opt_out_and_its_quota_are_honoured() {
+async fn released_unsubscribe_links_opt_outs_and_quotas_are_honoured() {
     let mut upgraded = Upgraded::start().await;
     let link = url(&mut upgraded.worker, "receipts").await + THIRD.read("unsubscribe.txt").trim();
     let clicked = Http::new().ask(Method::POST, &link, String::new()).await;
@@ -95,7 +95,7 @@ async fn its_one_click_link_its_opt_out_and_its_quota_are_honoured() {
         ("news", "clicked", "bob@example.org", Suppressed),
         ("news", "opted out", "cat@example.org", Suppressed),
         ("news", "subscribed", "joe@example.org", Sent),
-        // The release has sent one of this recipient's two.
+        // The release has used one of this recipient's quota of two.
         ("codes", "second", "+442079460201", Sent),
         ("codes", "third", "+442079460201", Suppressed),
     ] {
@@ -130,7 +130,7 @@ async fn the_waiting_invoice_is_sent_with_its_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn its_http_routes_and_fields_are_still_there() {
+async fn released_http_routes_and_fields_still_exist() {
     let upgraded = Upgraded::start().await;
     let get = async |path: &str| {
         let url = format!("{}/{path}", upgraded.api);
