@@ -3,7 +3,7 @@
 #![expect(
     clippy::unwrap_used,
     clippy::expect_used,
-    reason = "what a test did not expect ends it, with a message"
+    reason = "a panic is how a test fails"
 )]
 
 mod cli;

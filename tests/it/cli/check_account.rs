@@ -23,7 +23,7 @@ const TO: &str = "+447400123456";
 const CHECK: [&str; 5] = ["check", "--send-to", TO, "--yes", "--json"];
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// For evidence that must be in time, however busy the machine is.
+/// Long enough for evidence to arrive in time on a busy machine.
 const LONG: &str = "30m";
 
 fn channel(gives: Gives, settle: &str) -> Channel {
@@ -127,7 +127,7 @@ impl Running {
 
     async fn report(self) -> Report {
         let output = tokio::time::timeout(PATIENCE, self.0.wait_with_output()).await;
-        let output = output.expect("it ends").unwrap();
+        let output = output.expect("the process exits").unwrap();
         Report(
             output.status.code(),
             serde_json::from_slice(&output.stdout).unwrap(),
@@ -168,7 +168,7 @@ async fn an_honest_account_is_confirmed_with_one_message_and_no_worker() {
 }
 
 #[tokio::test]
-async fn a_receipt_counts_when_a_worker_owns_the_port() {
+async fn a_receipt_is_confirmed_through_a_running_workers_listener() {
     let world = World::new().await;
     let mut config = world
         .config()
@@ -244,7 +244,7 @@ async fn a_receipt_without_the_reference_is_contradicted() {
 }
 
 #[tokio::test]
-async fn a_blind_log_is_contradicted() {
+async fn a_log_that_misses_the_message_is_contradicted() {
     let world = migrated(Settings::default()).await;
     world.sandbox.script([("*", vec![Fault::Lying2xx])]).await;
     let config = world.config().channel(channel(Gives::LookUp, "1s"));
@@ -294,7 +294,7 @@ async fn a_wait_that_ends_before_settle_proves_nothing_and_exits_2() {
 }
 
 #[tokio::test]
-async fn an_earlier_message_to_the_recipient_does_not_confirm_a_log_by_recipient() {
+async fn an_earlier_message_does_not_confirm_a_lookup_by_recipient() {
     let world = migrated(Settings::default()).await;
     let config = |settle| world.config().channel(channel(Gives::FuzzyLookUp, settle));
     let report = Report::of(&world, &config(LONG), &[]).await;

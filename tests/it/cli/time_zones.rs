@@ -71,7 +71,7 @@ async fn local_times_follow_the_newer_of_the_system_and_the_bundled_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_shows_the_version_and_names_workers_that_have_another() {
+async fn check_shows_the_tzdata_version_and_warns_about_workers_that_differ() {
     let world = World::new().await;
     let config = config(&world);
     let newer = tzdir(&world, "tzdata.zi", "# version 2999a\n");

@@ -22,8 +22,8 @@ fn without_secrets(world: &World) -> Config {
     })
 }
 
-/// Asserts the exit code, and that the output names `part`: a name, a flag or a command.
-fn assert_names(ended: &Ended, code: i32, part: &str) {
+/// Asserts the exit code, and that the output contains `part`.
+fn assert_mentions(ended: &Ended, code: i32, part: &str) {
     let output = format!("{}{}", ended.stdout, ended.stderr);
     assert!(
         ended.code == Some(code) && output.contains(part),
@@ -44,14 +44,14 @@ async fn an_unknown_name_is_an_error_that_lists_the_valid_ones() {
 
     let config = world.config().channel(channel("sms-otp"));
     let reason = ["--by", "ann", "--reason", "typed"];
-    let decide = ["resolve", "k", "--channel", "SMS-OTP", "--close"];
+    let resolve = ["resolve", "k", "--channel", "SMS-OTP", "--close"];
     let queue = config.queue("sms-otp");
     let mut errors = String::new();
-    for (line, meant) in [
+    for (line, suggestion) in [
         (&["list", "--stuck", "--channel", "sms-opt"][..], "sms-otp"),
         (&["list", "--provider", "sms-opt"], "sms-otp"),
         (&["explain", "k", "--channel", "SMS-OTP"], "sms-otp"),
-        (&[&decide[..], &reason].concat(), "sms-otp"),
+        (&[&resolve[..], &reason].concat(), "sms-otp"),
         (&["redrive", "--channel", "sms-opt"], "sms-otp"),
         (&["quarantine", "list", "--for", "not-json"], "not_json"),
         (
@@ -69,7 +69,7 @@ async fn an_unknown_name_is_an_error_that_lists_the_valid_ones() {
         ),
     ] {
         let ended = world.nuncio(&config, line).await;
-        assert_names(&ended, 64, meant);
+        assert_mentions(&ended, 64, suggestion);
         errors += &ended.stderr;
     }
     insta::assert_snapshot!(stable(&errors), @r#"
@@ -87,7 +87,7 @@ async fn an_unknown_name_is_an_error_that_lists_the_valid_ones() {
     assert_eq!(ended.code, Some(2));
     insta::assert_snapshot!(lines_with(&ended.stderr, "Parked"), @r#"error: invalid value 'Parked' for '--phase <PHASE>': there is no phase "Parked": did you mean parked? There are cancelled, expired, failed, parked, queued, sending, sent, superseded, suppressed and unconfirmed"#);
 
-    // What the ledger still knows is there, also where nothing of it is on the list.
+    // A name that is only in the ledger is valid, even if no row matches the filter.
     for name in ["--channel", "--provider"] {
         let ended = world
             .nuncio(&config, &["list", "--stuck", name, "old"])
@@ -121,7 +121,7 @@ async fn ledger_commands_need_no_provider_secrets() {
     let explained = world.nuncio(&config, &["explain", "k"]).await;
     assert_eq!(explained.code, Some(1));
     insta::assert_snapshot!(lines_with(&explained.stdout, "k on sms-otp"), @"No notification with the key or id k on sms-otp. Keys must match byte for byte.");
-    // Queues neither: they are there once somebody has declared them.
+    // Queue commands need no secrets either, once the queues are declared.
     let declared = world.config().channel(channel("sms-otp"));
     world.publisher(&declared).await;
     let publish = ["publish", "--channel", "sms-otp", "--key", "k"];
@@ -134,7 +134,7 @@ async fn ledger_commands_need_no_provider_secrets() {
         assert_eq!(ended.code, Some(0), "{ended:?}");
     }
     for line in [&["run"][..], &["check", "--offline"], &["reconcile"]] {
-        assert_names(
+        assert_mentions(
             &world.nuncio(&config, line).await,
             64,
             "NUNCIO_TEST_NOT_SET is not set",
@@ -148,25 +148,25 @@ async fn commands_report_a_missing_schema() {
     let config = world.config().channel(channel("sms"));
     for change in ["drop schema public cascade", "create schema public"] {
         let done = sqlx::query(change).execute(&world.database.pool).await;
-        done.expect("the database is the test's own");
+        done.expect("the SQL succeeds");
     }
     let reason = ["--by", "ann", "--reason", "typed"];
-    let decide = ["resolve", "k", "--channel", "sms", "--close"];
+    let resolve = ["resolve", "k", "--channel", "sms", "--close"];
     let release = ["quarantine", "release", "1", "--by", "ann"];
     for line in [
         &["list"][..],
         &["list", "--stuck"],
         &["explain", "k"],
-        &[&decide[..], &reason].concat(),
+        &[&resolve[..], &reason].concat(),
         &["quarantine", "list"],
         &["quarantine", "show", "1"],
         &release,
         &["suppress", "list"],
     ] {
         let ended = world.nuncio(&config, line).await;
-        assert_names(&ended, 2, "`nuncio run` or `nuncio migrate`");
+        assert_mentions(&ended, 2, "`nuncio run` or `nuncio migrate`");
     }
-    assert_names(
+    assert_mentions(
         &world.nuncio(&config, &["check"]).await,
         0,
         "`nuncio run` or `nuncio migrate`",
@@ -174,7 +174,7 @@ async fn commands_report_a_missing_schema() {
 }
 
 #[tokio::test]
-async fn check_names_what_it_cannot_try_without_sending_something() {
+async fn check_lists_what_it_cannot_test_without_sending() {
     let world = World::new().await;
     let config = world.config().channel(channel("sms"));
     let checked = world.nuncio(&config, &["check"]).await;
@@ -190,11 +190,11 @@ async fn check_names_what_it_cannot_try_without_sending_something() {
 async fn commands_name_the_address_of_an_unreachable_database() {
     let world = World::new().await;
     let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let nowhere = free.local_addr().expect("bound");
+    let closed_port = free.local_addr().expect("bound");
     drop(free);
     let config = world.config().channel(channel("sms"));
-    let config = config.database_through(nowhere);
-    let words = format!("the database at {nowhere} cannot be reached: Connection refused");
+    let config = config.database_through(closed_port);
+    let expected = format!("the database at {closed_port} cannot be reached: Connection refused");
     for (line, code) in [
         (&["list"][..], 2),
         (&["explain", "k"], 2),
@@ -202,7 +202,7 @@ async fn commands_name_the_address_of_an_unreachable_database() {
         (&["reconcile"], 2),
         (&["check"], 1),
     ] {
-        assert_names(&world.nuncio(&config, line).await, code, &words);
+        assert_mentions(&world.nuncio(&config, line).await, code, &expected);
     }
 }
 
@@ -214,15 +214,15 @@ async fn the_operator_defaults_to_the_login_name() {
     command.env("NUNCIO_CONFIG", config).env_remove("USER");
     command.args(["suppress", "add", "+442079460018", "--reason", "asked"]);
     let added = command.stdin(Stdio::null()).output();
-    let added = added.expect("it can be started");
+    let added = added.expect("the command starts");
     let output = String::from_utf8_lossy(&added.stderr);
     assert_eq!(added.status.code(), Some(0), "{output}");
     let actor: String = sqlx::query_scalar("select told_by from suppression")
         .fetch_one(&world.database.pool)
         .await
-        .expect("it is on the list");
-    let own = Command::new("id").arg("-un").output().expect("its name");
-    assert_eq!(actor, String::from_utf8_lossy(&own.stdout).trim());
+        .expect("the recipient is suppressed");
+    let login = Command::new("id").arg("-un").output().expect("`id` runs");
+    assert_eq!(actor, String::from_utf8_lossy(&login.stdout).trim());
 }
 
 #[tokio::test]
@@ -286,34 +286,34 @@ async fn a_closed_pipe_does_not_change_the_exit_code() {
         &["list"],
         &["migrate"],
     ] {
-        let (reader, gone) = pipe().expect("a pipe");
+        let (reader, closed_pipe) = pipe().expect("a pipe");
         drop(reader);
         let mut command = Command::new(nuncio);
         command.args(line).env("NUNCIO_CONFIG", &config);
-        let ended = command.stdin(Stdio::null()).stdout(gone).output();
-        let ended = ended.expect("it can be started");
+        let ended = command.stdin(Stdio::null()).stdout(closed_pipe).output();
+        let ended = ended.expect("the command starts");
         let output = String::from_utf8_lossy(&ended.stderr);
         assert_eq!((ended.status.code(), &*output), (Some(0), ""), "{line:?}");
 
-        // Nobody reads what it says of a mistake either.
-        let (reader, gone) = pipe().expect("a pipe");
+        // The same for an error message on a closed stderr.
+        let (reader, closed_pipe) = pipe().expect("a pipe");
         drop(reader);
         let mut command = Command::new(nuncio);
         command
             .args(line)
             .args(["--config", "/nowhere"])
             .stdin(Stdio::null());
-        let ended = command.stdout(Stdio::null()).stderr(gone).status();
-        let code = ended.expect("it can be started").code();
+        let ended = command.stdout(Stdio::null()).stderr(closed_pipe).status();
+        let code = ended.expect("the command starts").code();
         assert!(matches!(code, Some(0 | 64)), "{line:?}: {code:?}");
     }
 }
 
 #[test]
-fn a_preview_needs_no_server_and_no_secret_and_its_exit_code_says_whether_a_rule_fits() {
+fn preview_works_offline_and_exits_1_if_no_rule_matches() {
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/nuncio.toml");
     let line = "preview --channel sms-otp --to +442079460018 --text x --answer - --config";
-    for (answer, code, expected) in [
+    for (response, code, expected) in [
         ("HTTP/1.1 401 No\r\n\r\n", 0, "response account"),
         (
             "HTTP/1.1 418 I am a teapot\r\n\r\n\u{1b}[2J",
@@ -324,11 +324,9 @@ fn a_preview_needs_no_server_and_no_secret_and_its_exit_code_says_whether_a_rule
         let mut command = Command::new(env!("CARGO_BIN_EXE_nuncio"));
         command.env_clear().args(line.split(' ')).arg(example);
         let (reader, mut writer) = pipe().expect("a pipe");
-        writer
-            .write_all(answer.as_bytes())
-            .expect("a pipe has room");
+        writer.write_all(response.as_bytes()).expect("written");
         drop(writer);
-        let ended = command.stdin(reader).output().expect("it can be started");
+        let ended = command.stdin(reader).output().expect("the command starts");
         let output = String::from_utf8(ended.stdout).expect("text");
         assert_eq!(ended.status.code(), Some(code), "{output}");
         for part in ["POST http", "env:GATEWAY_TOKEN", expected] {
@@ -351,10 +349,10 @@ fn control_characters_in_arguments_never_reach_the_terminal() {
         &["prune", "--every", hostile],
         &["completions", hostile],
     ] {
-        // As on a terminal: with colours, which begin with the same character.
+        // Force colours, as on a terminal. Their codes also begin with ESC.
         let mut command = Command::new(nuncio);
         command.args(line).env("CLICOLOR_FORCE", "1");
-        let ended = command.output().expect("it can be started");
+        let ended = command.output().expect("the command starts");
         assert_ne!(ended.status.code(), Some(0), "{line:?}");
         let output = String::from_utf8_lossy(&ended.stderr);
         assert!(output.contains('x'), "{output:?}");
@@ -372,7 +370,7 @@ async fn counters_are_exported_as_zero_before_the_first_event() {
         .channel(channel("sms"))
         .channel(channel("otp"));
     let mut worker = world.start(&config).await;
-    let counted = worker.metrics().await;
+    let metrics = worker.metrics().await;
     for counter in [
         "nuncio_possible_duplicates_total{channel=\"otp\"}",
         "nuncio_outcomes_total{channel=\"sms\",result=\"no_form\"}",
@@ -382,7 +380,7 @@ async fn counters_are_exported_as_zero_before_the_first_event() {
         "nuncio_receipts_refused_total{provider=\"sms\",reason=\"forged\"}",
         "nuncio_resolver_verdicts_total{channel=\"otp\",result=\"parked\"}",
     ] {
-        assert_eq!(counted.value(counter), Some(0.0), "{counter}");
+        assert_eq!(metrics.value(counter), Some(0.0), "{counter}");
     }
     worker.stop().await;
 }

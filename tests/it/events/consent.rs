@@ -239,7 +239,7 @@ async fn an_unsubscribe_link_outlives_its_notification_and_stops_only_its_catego
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_api_the_command_line_and_a_refusal_change_the_list_of_one_category() {
+async fn the_api_the_cli_and_a_refusal_update_a_categorys_suppressions() {
     let world = World::new().await;
     let channel = |name| Channel::new(name, AtMostOnce, Gives::Nothing);
     let offers = channel("offers").line("category = \"marketing\"\nstop_scope = \"category\"");
@@ -337,7 +337,7 @@ async fn the_api_the_command_line_and_a_refusal_change_the_list_of_one_category(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn signed_texts_stop_and_start_a_number_and_other_replies_reach_the_webhook() {
+async fn signed_stop_and_start_texts_apply_and_other_replies_become_events() {
     let world = World::new().await;
     let posted = Arc::<Mutex<Vec<Value>>>::default();
     let received = posted.clone();
@@ -388,13 +388,13 @@ async fn signed_texts_stop_and_start_a_number_and_other_replies_reach_the_webhoo
     );
     assert_eq!(shop.next_event("reply.received").await["text"], "Found it");
     let first_event = async || posted.lock().unwrap().first().cloned();
-    let event = wait_until("the webhook has it", first_event).await;
+    let event = wait_until("the webhook receives the event", first_event).await;
     assert_eq!(event["data"], reply);
     shop.worker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stop_and_start_also_cover_the_channels_that_texted_the_person_from_that_number() {
+async fn stop_and_start_cover_every_channel_that_used_the_sender_number() {
     let world = World::new().await;
     let limited = |channel: Channel| {
         let line = format!("category = \"{}\"\nstop_scope = \"category\"", channel.name);

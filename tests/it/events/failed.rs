@@ -5,7 +5,7 @@ use axum::response::IntoResponse as _;
 use serde_json::{Value, json};
 
 use super::window::{Receiver, deliver_all};
-use super::{Listener, all_sent, config, count, exchange, execute, sent};
+use super::{Listener, config, count, exchange, execute, sent, wait_until_drained};
 use crate::harness::{Config, World, wait_until};
 
 /// Runs `nuncio events` with `--json`, and checks the exit code.
@@ -17,8 +17,8 @@ async fn events(world: &World, config: &Config, line: &str, code: i32) -> Value 
 }
 
 async fn wait_for_count(world: &World, query: &'static str, expected: i64) {
-    let has_it = async || (count(world, query).await == expected).then_some(());
-    wait_until(query, has_it).await;
+    let is_reached = async || (count(world, query).await == expected).then_some(());
+    wait_until(query, is_reached).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -96,7 +96,7 @@ async fn an_operator_lists_retries_and_drops_events_that_the_webhook_rejects() {
 
     let (repaired, config) = Receiver::start(&world, async |_: String| ().into_response()).await;
     let sender = world.start_as(&config, "events").await;
-    all_sent(&world).await;
+    wait_until_drained(&world).await;
     assert_eq!(
         json!(repaired.by_key()),
         json!({ "a": ["delivered"], "b": ["sent", "delivered"] })
@@ -116,11 +116,11 @@ async fn an_operator_lists_retries_and_drops_events_that_the_webhook_rejects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_queue_neither_delays_the_others_nor_causes_endless_repeats_and_loses_nothing() {
+async fn a_full_queue_gets_bounded_retries_and_blocks_no_other_queue() {
     let world = World::new().await;
     let config = config(&world, "recipient = true");
     let healthy = Listener::bound(&world, &exchange(&config), "#").await;
-    let full = Listener::with_room_for_one(&world, &exchange(&config)).await;
+    let full = Listener::with_capacity_one(&world, &exchange(&config)).await;
     let sender = world.start_as(&config, "events").await;
     for key in ["fits", "refused", "later"] {
         sent(&world, key).await;
@@ -162,6 +162,6 @@ async fn a_full_queue_neither_delays_the_others_nor_causes_endless_repeats_and_l
         assert_eq!(received.key(), key);
         assert_eq!(received.event["data"]["to"], Value::Null);
     }
-    all_sent(&world).await;
+    wait_until_drained(&world).await;
     sender.stop().await;
 }

@@ -1,4 +1,4 @@
-//! An application that hears events.
+//! An application that consumes events from RabbitMQ.
 
 use lapin::options::{BasicAckOptions, BasicGetOptions, QueueBindOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
@@ -8,22 +8,21 @@ use serde_json::Value;
 
 use crate::harness::{World, wait_until};
 
-/// A queue that is bound to the exchange of events.
+/// A queue bound to the events exchange.
 pub struct Listener {
     _connection: Connection,
     amqp: AmqpChannel,
     queue: String,
 }
 
-/// An event as it came.
-pub struct Heard {
+pub struct ReceivedEvent {
     pub routing_key: String,
     pub content_type: String,
     pub event: Value,
 }
 
-impl Heard {
-    /// Of the notification.
+impl ReceivedEvent {
+    /// The notification's key.
     pub fn key(&self) -> String {
         let key = self.event["data"]["key"].as_str();
         key.expect("a key").to_owned()
@@ -31,13 +30,13 @@ impl Heard {
 }
 
 impl Listener {
-    /// Before any process runs.
+    /// Declares the exchange too, so it can be called before any process starts.
     pub async fn bound(world: &World, exchange: &str, routing_key: &str) -> Self {
         Self::with_arguments(world, exchange, routing_key, FieldTable::default()).await
     }
 
     /// A queue that refuses events while it holds one.
-    pub async fn with_room_for_one(world: &World, exchange: &str) -> Self {
+    pub async fn with_capacity_one(world: &World, exchange: &str) -> Self {
         let mut arguments = FieldTable::default();
         arguments.insert("x-max-length".into(), AMQPValue::LongInt(1));
         let overflow = AMQPValue::LongString("reject-publish".into());
@@ -71,7 +70,7 @@ impl Listener {
             FieldTable::default(),
         )
         .await
-        .expect("it can be bound");
+        .expect("the queue can be bound");
         Self {
             _connection: connection,
             amqp,
@@ -80,18 +79,18 @@ impl Listener {
     }
 
     /// The next event.
-    pub async fn next(&self) -> Heard {
-        wait_until("an event comes", async || {
+    pub async fn next(&self) -> ReceivedEvent {
+        wait_until("an event arrives", async || {
             let options = BasicGetOptions::default();
             let got = self.amqp.basic_get(self.queue.as_str().into(), options);
-            let message = got.await.expect("the queue is there")?.delivery;
+            let message = got.await.expect("the queue exists")?.delivery;
             let acked = message.acker.ack(BasicAckOptions::default()).await;
             acked.expect("acked");
             let content_type = message.properties.content_type().as_ref();
-            Some(Heard {
+            Some(ReceivedEvent {
                 routing_key: message.routing_key.to_string(),
-                content_type: content_type.expect("it has a type").to_string(),
-                event: serde_json::from_slice(&message.data).expect("it is JSON"),
+                content_type: content_type.expect("a content type").to_string(),
+                event: serde_json::from_slice(&message.data).expect("JSON"),
             })
         })
         .await

@@ -17,7 +17,7 @@ use crate::harness::wording::{last_line, lines_with};
 use crate::harness::{Channel, Config, Flow, Gives, Proxy, World, recipient, wait_until};
 use listener::Listener;
 
-/// A configuration with events, and more lines for its section.
+/// A configuration with an `[events]` section that includes the lines in `more`.
 fn config(world: &World, more: &str) -> Config {
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     let mut config = world.config().channel(channel);
@@ -30,7 +30,7 @@ fn exchange(config: &Config) -> String {
     format!("{}.events", config.exchange())
 }
 
-/// Writes that a notification was claimed and accepted, as a worker of any version does.
+/// Records a notification as claimed and accepted, as a worker of any version does.
 async fn sent(world: &World, key: &str) {
     let id = World::reference("sms", key);
     let statements = format!(
@@ -48,18 +48,18 @@ async fn execute(world: &World, statements: String) {
     sqlx::raw_sql(AssertSqlSafe(statements))
         .execute(&world.database.pool)
         .await
-        .expect("the database takes it");
+        .expect("the SQL succeeds");
 }
 
-/// The result of a query for one number.
+/// Runs a query that returns one number.
 async fn count(world: &World, query: &'static str) -> i64 {
     let count = sqlx::query_scalar(query).fetch_one(&world.database.pool);
     count.await.expect("the ledger can be read")
 }
 
-/// Waits until nothing waits any more.
-async fn all_sent(world: &World) {
-    wait_until("no event waits", async || {
+/// Waits until no event is pending for any destination.
+async fn wait_until_drained(world: &World) {
+    wait_until("no event is pending", async || {
         let waiting: i64 = sqlx::query_scalar(
             "select (select count(*) from event) + (select count(*) from webhook_event)
                 + (select count(*) from refused_event)",
@@ -83,19 +83,19 @@ async fn a_sent_event_has_neither_content_nor_recipient() {
         "stream": "order", "seq": 7, "metadata": { "customer": "4711" },
     });
     world.publisher(&config).await.json("sms", &message).await;
-    let heard = listener.next().await;
-    assert_eq!(heard.routing_key, "sms.sent");
-    assert_eq!(heard.content_type, "application/cloudevents+json");
+    let received = listener.next().await;
+    assert_eq!(received.routing_key, "sms.sent");
+    assert_eq!(received.content_type, "application/cloudevents+json");
     let row = world.row("sms", "order/42").await;
-    let event = &heard.event;
+    let event = &received.event;
     assert_eq!(event["specversion"], "1.0");
     assert_eq!(event["type"], "nuncio.notification.sent");
     assert_eq!(event["id"], json!(format!("{}-1-sent", row.id)));
     assert_eq!(event["time"], json!(row.settled_at));
-    let told = |value: &Value| value.as_str().is_some_and(|time| time.contains('T'));
+    let is_timestamp = |value: &Value| value.as_str().is_some_and(|time| time.contains('T'));
     let mut data = event["data"].clone();
     let accepted_at = data["accepted_at"].take();
-    assert!(told(&accepted_at), "{event}");
+    assert!(is_timestamp(&accepted_at), "{event}");
     assert_eq!(
         data,
         json!({
@@ -106,7 +106,7 @@ async fn a_sent_event_has_neither_content_nor_recipient() {
     );
     let text = event.to_string();
     assert!(!text.contains("secret") && !text.contains(&recipient("order/42")[1..]));
-    all_sent(&world).await;
+    wait_until_drained(&world).await;
     worker.stop().await;
 }
 
@@ -122,7 +122,7 @@ async fn events_include_the_recipient_if_configured() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_about_a_failure_has_its_reason_and_code_without_the_recipient() {
+async fn a_failure_event_has_the_reason_and_code_but_no_recipient() {
     let world = World::new().await;
     let config = config(&world, "");
     let listener = Listener::bound(&world, &exchange(&config), "sms.undelivered").await;
@@ -151,28 +151,31 @@ async fn a_broker_outage_neither_loses_nor_reorders_events() {
     sent(&world, "before").await;
     assert_eq!(listener.next().await.event["data"]["key"], "before");
     // A cut before the publisher confirm would repeat this event.
-    all_sent(&world).await;
+    wait_until_drained(&world).await;
 
     proxy.flow(Flow::Refuse);
     proxy.cut();
     for key in 0..20 {
         sent(&world, &format!("{key}")).await;
     }
-    let news = "update entry set delivery = 'delivered', delivery_at = now() where key <> 'before'";
-    execute(&world, news.to_owned()).await;
+    let deliver =
+        "update entry set delivery = 'delivered', delivery_at = now() where key <> 'before'";
+    execute(&world, deliver.to_owned()).await;
     sender.says("cannot send events").await;
     proxy.flow(Flow::Pass);
-    let mut heard = Vec::new();
-    while heard.len() < 40 {
+    let mut received = Vec::new();
+    while received.len() < 40 {
         let event = listener.next().await;
-        heard.push((event.key(), event.routing_key));
+        received.push((event.key(), event.routing_key));
     }
     for key in 0..20 {
-        let of_one = heard.iter().filter(|(of, _)| *of == key.to_string());
-        let news: Vec<&str> = of_one.map(|(_, news)| &**news).collect();
-        assert_eq!(news, ["sms.sent", "sms.delivered"], "{key}");
+        let of_key = received
+            .iter()
+            .filter(|(event_key, _)| *event_key == key.to_string());
+        let routing_keys: Vec<&str> = of_key.map(|(_, routing_key)| &**routing_key).collect();
+        assert_eq!(routing_keys, ["sms.sent", "sms.delivered"], "{key}");
     }
-    all_sent(&world).await;
+    wait_until_drained(&world).await;
     sender.stop().await;
 }
 
@@ -181,7 +184,7 @@ async fn an_event_that_is_repeated_after_a_crash_keeps_its_id() {
     let world = World::new().await;
     let config = config(&world, "");
     let listener = Listener::bound(&world, &exchange(&config), "#").await;
-    // Has the ledger note events.
+    // Enables event recording.
     world.start_as(&config, "events").await.stop().await;
     sent(&world, "one").await;
     let mut session = world.database.session().await;
@@ -202,14 +205,14 @@ async fn an_event_that_is_repeated_after_a_crash_keeps_its_id() {
 
     execute(&world, "update event_sender set until = now()".into()).await;
     let next = world.start_as(&config, "events").await;
-    let again = listener.next().await;
-    assert_eq!(first.event["id"], again.event["id"]);
-    all_sent(&world).await;
+    let repeated = listener.next().await;
+    assert_eq!(first.event["id"], repeated.event["id"]);
+    wait_until_drained(&world).await;
     next.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_several_processes_one_sends_and_the_next_takes_over_when_it_stops() {
+async fn only_one_process_sends_events_and_another_takes_over() {
     let world = World::new().await;
     let config = config(&world, "");
     let listener = Listener::bound(&world, &exchange(&config), "#").await;
@@ -227,7 +230,7 @@ async fn of_several_processes_one_sends_and_the_next_takes_over_when_it_stops() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_the_section_no_events_are_recorded_and_migrate_drops_the_triggers() {
+async fn without_an_events_section_nothing_is_recorded_and_migrate_drops_triggers() {
     let world = World::new().await;
     let with = config(&world, "");
     let mut without = with.clone();
@@ -257,5 +260,5 @@ async fn without_the_section_no_events_are_recorded_and_migrate_drops_the_trigge
         .await;
     insta::assert_snapshot!(lines_with(&dropped.stdout, "exchange"), @"Stopped recording events for the exchange.");
     assert_eq!(triggers().await, 0);
-    all_sent(&world).await;
+    wait_until_drained(&world).await;
 }

@@ -1,4 +1,4 @@
-//! Retention and events that wait.
+//! Pruning while events are pending.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::harness::World;
 use crate::ops::harness::on_a_fresh_ledger;
 
 #[test]
-fn a_notification_of_which_an_event_waits_is_not_pruned() {
+fn a_notification_with_a_pending_event_is_not_pruned() {
     on_a_fresh_ledger(async |h| {
         assert!(h.ledger.enable_events(Exchange, 1).await.unwrap());
         h.sent("old").await;
@@ -46,7 +46,7 @@ fn a_notification_of_which_an_event_waits_is_not_pruned() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_for_a_destination_that_is_neither_configured_nor_served_do_not_stop_pruning() {
+async fn events_for_an_abandoned_destination_do_not_block_pruning() {
     let world = World::new().await;
     let with = config(&world, "");
     let mut without = with.clone();
@@ -58,7 +58,7 @@ async fn events_for_a_destination_that_is_neither_configured_nor_served_do_not_s
         update event set at = at - interval '500 days'";
     execute(&world, age.into()).await;
     sent(&world, "new").await;
-    for (config, lease, left) in [
+    for (config, lease, remaining) in [
         (&with, "-infinity", 2),
         (&without, "infinity", 2),
         (&without, "-infinity", 1),
@@ -66,7 +66,7 @@ async fn events_for_a_destination_that_is_neither_configured_nor_served_do_not_s
         execute(&world, format!("update event_sender set until = '{lease}'")).await;
         let pruned = world.prune(config, &[]).await;
         assert_eq!(pruned.code, Some(0), "{pruned:?}");
-        assert_eq!(count(&world, "select count(*) from entry").await, left);
-        assert_eq!(count(&world, "select count(*) from event").await, left);
+        assert_eq!(count(&world, "select count(*) from entry").await, remaining);
+        assert_eq!(count(&world, "select count(*) from event").await, remaining);
     }
 }

@@ -13,7 +13,7 @@ async fn wait_for_links(world: &World, expected: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quarantined_message_is_reported_once_and_never_masks_the_notification_of_its_key() {
+async fn a_quarantined_message_is_reported_once_and_never_masks_a_notification() {
     let world = World::new().await;
     let config = config(&world, "[intake]\nlisten = \"127.0.0.1:0\"");
     let listener = Listener::bound(&world, &exchange(&config), "sms.*").await;
@@ -72,7 +72,7 @@ async fn a_quarantined_message_is_reported_once_and_never_masks_the_notification
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pending_quarantine_event_is_discarded_when_its_key_is_used_or_its_recipient_is_erased() {
+async fn key_reuse_or_erasure_discards_a_pending_quarantine_event() {
     let world = World::new().await;
     let config = config(&world, "");
     let listener = Listener::bound(&world, &exchange(&config), "#").await;

@@ -1,4 +1,4 @@
-//! Every path to rest is noted, once for each change, whoever takes it.
+//! Each status change records one event, whichever process makes it.
 
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::event::Destination::Exchange;
@@ -9,19 +9,19 @@ use uuid::Uuid;
 
 use crate::ops::harness::{Harness, notification, on_a_fresh_ledger};
 
-/// Key and news of all events, in their order.
-async fn noted(h: &Harness) -> Vec<(String, &'static str)> {
+/// The key and type of every recorded event, in order.
+async fn recorded_events(h: &Harness) -> Vec<(String, &'static str)> {
     let events = h.ledger.events(Exchange, 1000, false).await.unwrap();
     let named = events.into_iter().map(|event| {
-        let about = event.details.expect("its notification is there");
-        assert_eq!(about.recipient, None);
-        (about.key, event.news.as_str())
+        let details = event.details.expect("the notification exists");
+        assert_eq!(details.recipient, None);
+        (details.key, event.news.as_str())
     });
     named.collect()
 }
 
-async fn hear(h: &Harness, id: Uuid, delivery: Delivery) {
-    let told = DeliveryUpdate {
+async fn record_delivery(h: &Harness, id: Uuid, delivery: Delivery) {
+    let update = DeliveryUpdate {
         id,
         provider: "gateway",
         provider_id: None,
@@ -30,20 +30,20 @@ async fn hear(h: &Harness, id: Uuid, delivery: Delivery) {
         error_code: None,
         text: "",
     };
-    h.ledger.record_deliveries(&[told]).await.unwrap();
+    h.ledger.record_deliveries(&[update]).await.unwrap();
 }
 
 #[test]
-fn each_change_of_each_path_to_rest_makes_one_event_in_order() {
+fn each_status_change_records_one_event_in_order() {
     on_a_fresh_ledger(async |h| {
         assert!(h.ledger.enable_events(Exchange, 1).await.unwrap());
-        // Again, as the next start does.
+        // Enabling is idempotent: every start does it.
         assert!(h.ledger.enable_events(Exchange, 1).await.unwrap());
 
         let sent = h.sent("accepted").await;
-        hear(&h, sent, Delivered).await;
-        hear(&h, sent, Delivered).await;
-        hear(&h, sent, Bounced).await;
+        record_delivery(&h, sent, Delivered).await;
+        record_delivery(&h, sent, Delivered).await;
+        record_delivery(&h, sent, Bounced).await;
 
         let parked = h.parked("parked", Doubt::Timeout).await;
         let close = "phase = 'unconfirmed', parked_at = null, settled_at = now()";
@@ -76,26 +76,26 @@ fn each_change_of_each_path_to_rest_makes_one_event_in_order() {
             ("cancelled", "cancelled"),
         ];
         let expected = expected.map(|(key, news)| (key.to_owned(), news));
-        assert_eq!(noted(&h).await, expected);
+        assert_eq!(recorded_events(&h).await, expected);
     });
 }
 
 #[test]
-fn what_a_receipt_says_of_an_accepted_one_tells_that_it_was_sent() {
+fn a_delivery_event_reports_an_accepted_notification_as_sent() {
     on_a_fresh_ledger(async |h| {
         let sent = h.sent("accepted").await;
         assert!(h.ledger.enable_events(Exchange, 1).await.unwrap());
-        hear(&h, sent, Delivered).await;
+        record_delivery(&h, sent, Delivered).await;
         let events = h.ledger.events(Exchange, 10, false).await.unwrap();
-        let about = events[0].details.as_ref().expect("it is there");
-        assert_eq!(about.phase, nuncio::domain::phase::Phase::Sent);
-        assert_eq!(about.settled_by.as_deref(), Some("answer"));
-        assert!(about.settled_at.is_some() && about.delivery_at.is_some());
+        let details = events[0].details.as_ref().expect("the notification exists");
+        assert_eq!(details.phase, nuncio::domain::phase::Phase::Sent);
+        assert_eq!(details.settled_by.as_deref(), Some("answer"));
+        assert!(details.settled_at.is_some() && details.delivery_at.is_some());
     });
 }
 
 #[test]
-fn what_is_restored_from_a_backup_is_no_news() {
+fn rows_restored_from_a_backup_record_no_events() {
     on_a_fresh_ledger(async |h| {
         assert!(h.ledger.enable_events(Exchange, 1).await.unwrap());
         sqlx::raw_sql(
@@ -107,15 +107,15 @@ fn what_is_restored_from_a_backup_is_no_news() {
         .execute(&h.pool)
         .await
         .unwrap();
-        assert_eq!(noted(&h).await, []);
+        assert_eq!(recorded_events(&h).await, []);
     });
 }
 
 #[test]
-fn many_that_were_accepted_together_have_an_event_each() {
+fn each_notification_in_an_accepted_batch_gets_an_event() {
     on_a_fresh_ledger(async |h| {
         assert!(h.ledger.enable_events(Exchange, 1).await.unwrap());
-        // As workers of every version write it: one record for all of a claim.
+        // Workers of every version write one acceptance record for a whole batch.
         sqlx::raw_sql(
             "insert into entry (id, channel, key, recipient, content, provider, request_hash, phase, attempt, sends,
                 owner, first_request_at, last_request_at)
@@ -128,6 +128,6 @@ fn many_that_were_accepted_together_have_an_event_each() {
         .await
         .unwrap();
         let expected: Vec<_> = (100..400).map(|key| (key.to_string(), "sent")).collect();
-        assert_eq!(noted(&h).await, expected);
+        assert_eq!(recorded_events(&h).await, expected);
     });
 }

@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Barrier;
 
 use super::webhook::SECRET;
-use super::{all_sent, count, execute, sent};
+use super::{count, execute, sent, wait_until_drained};
 use crate::harness::{Channel, Config, Gives, World, wait_until};
 
 /// An application that responds according to the event's key.
@@ -67,8 +67,8 @@ impl Receiver {
     }
 
     async fn receives(&self, key: &str) {
-        let has_it = async || self.by_key().contains_key(key).then_some(());
-        wait_until("the event is posted", has_it).await;
+        let is_posted = async || self.by_key().contains_key(key).then_some(());
+        wait_until("the event is posted", is_posted).await;
     }
 }
 
@@ -110,7 +110,7 @@ async fn an_event_behind_500_rejected_ones_is_posted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hanging_request_delays_only_its_own_notification_and_the_others_keep_their_order() {
+async fn a_hanging_request_delays_only_its_own_notification() {
     let world = World::new().await;
     // The first request for `slow` ends only after a later event has arrived, or it times out and is repeated.
     let (barrier, is_first) = (Arc::new(Barrier::new(2)), Arc::new(Mutex::new(true)));
@@ -138,7 +138,7 @@ async fn a_hanging_request_delays_only_its_own_notification_and_the_others_keep_
     .await;
     assert_eq!(receiver.by_key()["slow"], ["sent"]);
     sent(&world, "last").await;
-    all_sent(&world).await;
+    wait_until_drained(&world).await;
     let mut by_key = receiver.by_key();
     assert_eq!(by_key.remove("last").unwrap(), ["sent"]);
     for (key, kinds) in by_key {
@@ -161,13 +161,13 @@ async fn a_2xx_is_success_even_if_its_body_is_huge_or_never_ends() {
         sent(&world, key).await;
     }
     let sender = world.start_as(&config, "events").await;
-    all_sent(&world).await;
+    wait_until_drained(&world).await;
     assert_eq!(receiver.requests.lock().unwrap().len(), 2);
     sender.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unavailable_webhook_is_only_probed_and_gets_the_backlog_when_it_recovers() {
+async fn an_unavailable_webhook_is_only_probed_until_it_recovers() {
     let world = World::new().await;
     let status = Arc::new(Mutex::new(StatusCode::SERVICE_UNAVAILABLE));
     let current = status.clone();
@@ -181,7 +181,7 @@ async fn an_unavailable_webhook_is_only_probed_and_gets_the_backlog_when_it_reco
     assert!(receiver.by_key().len() < 100);
     assert!(count(&world, "select count(*) from webhook_event where tries > 0").await < 100);
     *status.lock().unwrap() = StatusCode::OK;
-    all_sent(&world).await;
+    wait_until_drained(&world).await;
     assert_eq!(receiver.by_key().len(), 301);
     sender.stop().await;
 }

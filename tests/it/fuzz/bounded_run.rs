@@ -1,23 +1,23 @@
-//! A bounded run of the fuzz targets: the corpus as it is, then seeded changes of it. The same
-//! inputs in every run. `docs/internals/proof.md` says how to run them without a bound.
+//! A bounded, deterministic run of the fuzz targets: the corpus, then seeded mutations of it. `docs/internals/proof.md`
+//! explains how to run them unbounded.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use super::properties;
 
-/// Changed inputs for each target: a few seconds on one core, in a debug build.
+/// Mutated inputs per target: a few seconds on one core, in a debug build.
 const INPUTS: usize = 20_000;
 
 const SEED: u64 = 34;
 
 #[test]
-fn any_bytes_from_the_queue_are_read_in_order_or_rejected_without_a_word_of_them() {
-    let came_out = run("decode", &DECODE_WORDS, |input| {
+fn any_message_is_decoded_or_rejected_without_leaking_its_content() {
+    let outcomes = run("decode", &DECODE_TOKENS, |input| {
         vec![properties::decode::hold(input)]
     });
-    // All but too_large: an input of this size would be most of the corpus.
-    let all = [
+    // All but `too_large`: an input of that size would dominate the corpus.
+    let expected = [
         "read",
         "not_json",
         "wrong_shape",
@@ -29,15 +29,15 @@ fn any_bytes_from_the_queue_are_read_in_order_or_rejected_without_a_word_of_them
         "bad_stream",
         "bad_content",
     ];
-    each_was_reached(&came_out, &all);
+    assert_all_reached(&outcomes, &expected);
 }
 
 #[test]
-fn any_answer_of_a_provider_gives_an_outcome_and_never_acceptance_without_proof() {
-    let came_out = run("answer", &ANSWER_WORDS, |input| {
+fn any_response_is_classified_and_never_accepted_without_proof() {
+    let outcomes = run("answer", &RESPONSE_TOKENS, |input| {
         properties::answer::hold(input).to_vec()
     });
-    let all = [
+    let expected = [
         "accepted",
         "already",
         "refused",
@@ -53,15 +53,15 @@ fn any_answer_of_a_provider_gives_an_outcome_and_never_acceptance_without_proof(
         "log: absent",
         "log: failed",
     ];
-    each_was_reached(&came_out, &all);
+    assert_all_reached(&outcomes, &expected);
 }
 
 #[test]
-fn anything_a_service_says_gives_an_outcome_and_a_strangers_post_changes_nothing() {
-    let came_out = run("service", &ANSWER_WORDS, |input| {
+fn adapters_classify_any_input_and_ignore_unauthenticated_webhooks() {
+    let outcomes = run("service", &RESPONSE_TOKENS, |input| {
         properties::service::hold(input).to_vec()
     });
-    let all = [
+    let expected = [
         "accepted",
         "already",
         "refused",
@@ -79,38 +79,38 @@ fn anything_a_service_says_gives_an_outcome_and_a_strangers_post_changes_nothing
         "post: not understood",
         "post: asks",
     ];
-    each_was_reached(&came_out, &all);
+    assert_all_reached(&outcomes, &expected);
 }
 
-/// A property that nothing reaches holds for free.
-fn each_was_reached(came_out: &BTreeMap<&'static str, usize>, all: &[&str]) {
-    for name in all {
-        let times = came_out.get(name).copied().unwrap_or_default();
+/// A property holds vacuously if no input reaches it.
+fn assert_all_reached(outcomes: &BTreeMap<&'static str, usize>, expected: &[&str]) {
+    for name in expected {
+        let times = outcomes.get(name).copied().unwrap_or_default();
         assert!(
             times >= 10,
-            "{name} came out {times} times only: {came_out:?}"
+            "{name} was reached only {times} times: {outcomes:?}"
         );
     }
 }
 
-/// What came out, and how often.
+/// Runs a target, and counts its outcomes.
 fn run(
     target: &str,
-    words: &[&str],
-    hold: fn(&[u8]) -> Vec<&'static str>,
+    tokens: &[&str],
+    check: fn(&[u8]) -> Vec<&'static str>,
 ) -> BTreeMap<&'static str, usize> {
     let corpus = corpus(target);
-    let mut came_out = BTreeMap::new();
-    let mut try_it = |name: &str, input: &[u8]| {
-        // A message that names the input in a form that can be saved to a file and tried again.
-        let held = std::panic::catch_unwind(|| hold(input))
+    let mut outcomes = BTreeMap::new();
+    let mut run_input = |name: &str, input: &[u8]| {
+        // Prints the failing input so that it can be saved to a file and replayed.
+        let kinds = std::panic::catch_unwind(|| check(input))
             .unwrap_or_else(|_| panic!("{name}: b\"{}\"", input.escape_ascii()));
-        for kind in held {
-            *came_out.entry(kind).or_insert(0) += 1;
+        for kind in kinds {
+            *outcomes.entry(kind).or_insert(0) += 1;
         }
     };
     for (name, input) in &corpus {
-        try_it(name, input);
+        run_input(name, input);
     }
     let mut random = fastrand::Rng::with_seed(SEED);
     for number in 0..INPUTS {
@@ -121,23 +121,23 @@ fn run(
         } else {
             random.usize(1..=3)
         } {
-            change(&mut input, &corpus, words, &mut random);
+            mutate(&mut input, &corpus, tokens, &mut random);
         }
-        try_it(&format!("change {number} of {name}"), &input);
+        run_input(&format!("mutation {number} of {name}"), &input);
     }
     println!(
-        "{target}: {} inputs of the corpus and {INPUTS} changes of them: {came_out:?}",
+        "{target}: {} corpus inputs and {INPUTS} mutations: {outcomes:?}",
         corpus.len()
     );
-    came_out
+    outcomes
 }
 
-/// In the order of their names, so that a seed means the same everywhere.
+/// Sorted by name, so that a seed gives the same inputs on every machine.
 fn corpus(target: &str) -> Vec<(String, Vec<u8>)> {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
         .join("fuzz/corpus")
         .join(target);
-    let files = std::fs::read_dir(&folder).expect("the corpus is there");
+    let files = std::fs::read_dir(&folder).expect("the corpus exists");
     let mut corpus: Vec<_> = files
         .map(|file| {
             let file = file.expect("the corpus can be read");
@@ -146,28 +146,28 @@ fn corpus(target: &str) -> Vec<(String, Vec<u8>)> {
         })
         .collect();
     corpus.sort();
-    assert!(corpus.len() >= 30, "the corpus of {target} is not whole");
+    assert!(corpus.len() >= 30, "the corpus of {target} is incomplete");
     corpus
 }
 
-/// One change of the kinds that parsers trip over.
-fn change(
+/// Applies one mutation of a kind that tends to break parsers.
+fn mutate(
     input: &mut Vec<u8>,
     corpus: &[(String, Vec<u8>)],
-    words: &[&str],
+    tokens: &[&str],
     random: &mut fastrand::Rng,
 ) {
     let at = random.usize(..=input.len());
     let end = random.usize(at..=input.len().min(at + 24));
-    let word = words[random.usize(..words.len())];
+    let token = tokens[random.usize(..tokens.len())];
     match random.u8(..16) {
         0 | 1 if at < input.len() => input[at] ^= 1 << random.u8(..8),
         2 if at < input.len() => input[at] = random.u8(..),
         3 => input.truncate(at),
         4 => drop(input.drain(at..end)),
         5 => {
-            let again = input[at..end].to_vec();
-            input.splice(at..at, again);
+            let copy = input[at..end].to_vec();
+            input.splice(at..at, copy);
         }
         6 => {
             let (_, other) = &corpus[random.usize(..corpus.len())];
@@ -175,11 +175,10 @@ fn change(
             input.truncate(at);
             input.extend_from_slice(&other[from..]);
         }
-        7 => drop(input.splice(at..end, word.bytes())),
-        // where a word can stand without breaking what is around it: at the beginning of an
-        // object, of a string, or in the place of a number
-        8..11 => put(input, b'{', word, random),
-        11..14 => put(input, b'"', word, random),
+        7 => drop(input.splice(at..end, token.bytes())),
+        // Mutations that keep the JSON valid: a token at the start of an object or a string, or a replaced number.
+        8..11 => insert_after(input, b'{', token, random),
+        11..14 => insert_after(input, b'"', token, random),
         _ => {
             let digit = |i: &usize| input.get(*i).is_some_and(u8::is_ascii_digit);
             if let Some(from) = (at..input.len()).find(digit) {
@@ -193,15 +192,15 @@ fn change(
     }
 }
 
-/// Puts a word behind one of the places where this byte is.
-fn put(input: &mut Vec<u8>, behind: u8, word: &str, random: &mut fastrand::Rng) {
-    let places: Vec<usize> = (0..input.len()).filter(|&i| input[i] == behind).collect();
-    if let Some(&place) = random.choice(&places) {
-        input.splice(place + 1..=place, word.bytes());
+/// Inserts `token` after a random occurrence of the byte `after`.
+fn insert_after(input: &mut Vec<u8>, after: u8, token: &str, random: &mut fastrand::Rng) {
+    let positions: Vec<usize> = (0..input.len()).filter(|&i| input[i] == after).collect();
+    if let Some(&position) = random.choice(&positions) {
+        input.splice(position + 1..=position, token.bytes());
     }
 }
 
-/// What a change may put in.
+/// Values that mutations insert.
 const NUMBERS: [&str; 14] = [
     "0",
     "1",
@@ -219,7 +218,7 @@ const NUMBERS: [&str; 14] = [
     "99999999999",
 ];
 
-const DECODE_WORDS: [&str; 25] = [
+const DECODE_TOKENS: [&str; 25] = [
     "\\u0000",
     "\0",
     "\\ud83d",
@@ -247,7 +246,7 @@ const DECODE_WORDS: [&str; 25] = [
     "|",
 ];
 
-const ANSWER_WORDS: [&str; 20] = [
+const RESPONSE_TOKENS: [&str; 20] = [
     "\\u0000",
     "\0",
     "\u{202e}",

@@ -1,4 +1,4 @@
-//! Recipients in one form, texts counted by the SMS, and nothing cut.
+//! Recipient normalization, and SMS segment counts and limits.
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -7,12 +7,12 @@ use serde_json::json;
 
 use crate::harness::{Channel, Gives, Worker, World, body, wait_until};
 
-/// A channel's segment counter, once it has reached `least`. It is incremented just after the commit.
-async fn segments(worker: &mut Worker, channel: &str, least: f64) -> f64 {
+/// A channel's segment counter, once it has reached `min`. It is incremented just after the commit.
+async fn segments(worker: &mut Worker, channel: &str, min: f64) -> f64 {
     let label = format!("channel=\"{channel}\"");
     wait_until("the segments are counted", async || {
         let metrics = worker.metrics().await;
-        Some(metrics.sum("nuncio_sms_segments_total", &label)).filter(|sum| *sum >= least)
+        Some(metrics.sum("nuncio_sms_segments_total", &label)).filter(|sum| *sum >= min)
     })
     .await
 }
@@ -74,10 +74,10 @@ async fn three_spellings_of_a_number_are_one_row_and_one_send() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_text_over_the_limit_is_kept_whole_and_what_is_sent_is_counted_by_the_sms() {
+async fn a_text_over_max_segments_is_quarantined_intact_and_counted_when_sent() {
     let world = World::new().await;
-    let limited = |most: u32| {
-        let line = format!("max_segments = {most}");
+    let limited = |max: u32| {
+        let line = format!("max_segments = {max}");
         let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line(&line);
         world.config().channel(channel)
     };
@@ -95,12 +95,12 @@ async fn a_text_over_the_limit_is_kept_whole_and_what_is_sent_is_counted_by_the_
     }
     let mut worker = world.start(&config).await;
     world.rest(2).await;
-    let kept = wait_until("the long one is kept", async || {
+    let quarantined = wait_until("the long text is quarantined", async || {
         world.quarantine().await.pop()
     })
     .await;
     assert_eq!(
-        (&*kept.reason, &*kept.detail),
+        (&*quarantined.reason, &*quarantined.detail),
         ("too_many_segments", "the text needs 3 SMS; at most 2")
     );
     assert_eq!(segments(&mut worker, "sms", 3.0).await, 3.0);
@@ -119,13 +119,12 @@ async fn a_text_over_the_limit_is_kept_whole_and_what_is_sent_is_counted_by_the_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mail_domain_is_sent_to_in_a_labels_and_a_local_part_beyond_ascii_only_where_it_is_taken()
-{
+async fn domains_become_punycode_and_non_ascii_local_parts_require_smtputf8() {
     let world = World::new().await;
-    let channel = |takes: &str| {
+    let channel = |provider_settings: &str| {
         let mut channel = Channel::new("mail", AtMostOnce, Gives::Nothing);
         channel.kind = "email";
-        channel.more_of_provider = takes.to_owned();
+        channel.more_of_provider = provider_settings.to_owned();
         world.config().channel(channel)
     };
     let config = channel("");
@@ -140,8 +139,11 @@ async fn a_mail_domain_is_sent_to_in_a_labels_and_a_local_part_beyond_ascii_only
     let worker = world.start(&config).await;
     let row = &world.rest(1).await[0];
     assert_eq!(row.recipient, "info@xn--bcher-kva.example");
-    let kept = wait_until("the other is kept", async || world.quarantine().await.pop()).await;
-    assert_eq!(kept.reason, "bad_recipient");
+    let quarantined = wait_until("the non-ASCII local part is quarantined", async || {
+        world.quarantine().await.pop()
+    })
+    .await;
+    assert_eq!(quarantined.reason, "bad_recipient");
     worker.stop().await;
 
     let config = channel("smtputf8 = true");

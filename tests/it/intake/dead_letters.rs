@@ -32,40 +32,40 @@ fn counts(ended: &Ended) -> Value {
     json!({ "there": report["there"], "moved": report["moved"], "others": report["others"] })
 }
 
-/// Publishes messages, and has the broker give them up as it does at the delivery limit.
+/// Publishes messages and dead-letters them, as the broker does at the delivery limit.
 pub async fn dead(world: &World, config: &Config, keys: &[&str]) {
     let publisher = world.publisher(config).await;
     for key in keys {
         publisher.send("sms", key).await;
     }
-    give_up(world, config, keys.len()).await;
+    dead_letter(world, config, keys.len()).await;
 }
 
-/// Rejects what waits in the channel's queue.
-async fn give_up(world: &World, config: &Config, messages: usize) {
+/// Rejects this many messages from the channel's queue.
+async fn dead_letter(world: &World, config: &Config, messages: usize) {
     let (_connection, amqp) = world.broker.channel().await;
     for _ in 0..messages {
         let message = take(&amqp, &config.queue("sms")).await;
-        let for_good = BasicRejectOptions { requeue: false };
-        message.reject(for_good).await.expect("rejected");
+        let no_requeue = BasicRejectOptions { requeue: false };
+        message.reject(no_requeue).await.expect("rejected");
     }
     wait_until("they are dead letters", async || {
-        (waiting(world, config).await.1 as usize >= messages).then_some(())
+        (depths(world, config).await.1 as usize >= messages).then_some(())
     })
     .await;
 }
 
 async fn take(amqp: &AmqpChannel, queue: &str) -> lapin::message::Delivery {
-    wait_until("a message can be taken", async || {
+    wait_until("a message is available", async || {
         let got = amqp.basic_get(queue.into(), BasicGetOptions::default());
-        got.await.expect("the queue is there")
+        got.await.expect("the queue exists")
     })
     .await
     .delivery
 }
 
 /// Messages ready in the channel's queue, and in its dead-letter queue.
-async fn waiting(world: &World, config: &Config) -> (u32, u32) {
+async fn depths(world: &World, config: &Config) -> (u32, u32) {
     let queue = config.queue("sms");
     let dead = format!("{queue}.dead");
     (
@@ -74,14 +74,14 @@ async fn waiting(world: &World, config: &Config) -> (u32, u32) {
     )
 }
 
-async fn dead_when(world: &World, config: &Config, messages: u32) {
+async fn wait_for_dead_letters(world: &World, config: &Config, messages: u32) {
     wait_until(&format!("{messages} dead letters wait"), async || {
         let dead = format!("{}.dead", config.queue("sms"));
-        let there = world.broker.ready(&dead).await.0;
-        if there != messages {
-            eprintln!("{there} dead letters, and {messages} are waited for");
+        let depth = world.broker.ready(&dead).await.0;
+        if depth != messages {
+            eprintln!("{depth} dead letters, expected {messages}");
         }
-        (there == messages).then_some(())
+        (depth == messages).then_some(())
     })
     .await;
 }
@@ -118,39 +118,39 @@ async fn a_redriven_message_keeps_its_properties_and_gains_no_death_headers() {
         "sms".into(),
         BasicPublishOptions::default(),
         &bytes,
-        // The broker demands that this is who publishes; nuncio may be somebody else.
+        // The broker requires `user_id` to match the publisher, and nuncio may log in as another user.
         original.clone().with_user_id(user.into()),
     )
     .await
     .expect("published");
     world.was_published("sms", &bytes);
     for _ in 0..3 {
-        give_up(&world, &config, 1).await;
+        dead_letter(&world, &config, 1).await;
         let done = redrive(&world, &config, &["--json"]).await;
         assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
         assert_eq!(
             counts(&done),
             json!({ "there": 1, "moved": 1, "others": 0 })
         );
-        assert_eq!(waiting(&world, &config).await, (1, 0));
+        assert_eq!(depths(&world, &config).await, (1, 0));
         let message = take(&amqp, &config.queue("sms")).await;
         assert_eq!(message.data, bytes);
         let persistent = original.clone().with_delivery_mode(2);
-        let mut came = message.properties.clone();
+        let mut properties = message.properties.clone();
         // A quorum queue counts deliveries in a header of its own.
-        let counted = |name: &str| name == "x-delivery-count";
+        let is_delivery_count = |name: &str| name == "x-delivery-count";
         let mut kept = FieldTable::default();
-        for (name, value) in came.headers().clone().expect("headers").inner() {
-            if !counted(name.as_str()) {
+        for (name, value) in properties.headers().clone().expect("headers").inner() {
+            if !is_delivery_count(name.as_str()) {
                 kept.insert(name.clone(), value.clone());
             }
         }
-        came = came.with_headers(kept);
-        assert_eq!(came, persistent);
-        let again = BasicRejectOptions { requeue: true };
-        message.reject(again).await.expect("given back");
+        properties = properties.with_headers(kept);
+        assert_eq!(properties, persistent);
+        let requeue = BasicRejectOptions { requeue: true };
+        message.reject(requeue).await.expect("requeued");
         wait_until("it is in the queue", async || {
-            (waiting(&world, &config).await == (1, 0)).then_some(())
+            (depths(&world, &config).await == (1, 0)).then_some(())
         })
         .await;
     }
@@ -166,27 +166,27 @@ async fn a_redrive_killed_before_its_ack_leaves_two_copies_and_one_is_sent() {
     let config = sms(&world);
     dead(&world, &config, &["order-1", "order-2"]).await;
     let proxy = Proxy::before_url(&world.broker.url).await;
-    let through = config.clone().broker_through(proxy.address);
-    // The broker's confirm stays in the proxy: the queue has the message, and its ack waits for that.
+    let proxied = config.clone().broker_through(proxy.address);
+    // The proxy holds the confirm: the queue has the copy, but the dead letter is not acked yet.
     proxy.hold_after("content of order-1");
-    let mut killed = world.begin(&through, &["redrive", "--channel", "sms"]);
+    let mut killed = world.begin(&proxied, &["redrive", "--channel", "sms"]);
     proxy.has_caught().await;
     wait_until("the queue has it", async || {
-        (waiting(&world, &config).await.0 >= 1).then_some(())
+        (depths(&world, &config).await.0 >= 1).then_some(())
     })
     .await;
     killed.kill().await;
     proxy.cut();
-    // Both: the first goes alone, so the second was there all the time.
-    dead_when(&world, &config, 2).await;
+    // The first message is moved on its own, so the second never left the dead-letter queue.
+    wait_for_dead_letters(&world, &config, 2).await;
 
     let done = redrive(&world, &config, &[]).await;
     assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
-    assert_eq!(waiting(&world, &config).await.1, 0);
+    assert_eq!(depths(&world, &config).await.1, 0);
     let mut worker = world.start(&config).await;
     let rows = world.rest(2).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
-    wait_until("the one too many is a duplicate", async || {
+    wait_until("the extra copy is dropped as a duplicate", async || {
         let metrics = worker.metrics().await;
         (metrics.sum("nuncio_duplicates_dropped_total", "") >= 1.0).then_some(())
     })
@@ -198,38 +198,37 @@ async fn a_redrive_killed_before_its_ack_leaves_two_copies_and_one_is_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_that_is_lost_in_the_middle_loses_nothing_and_a_repeat_moves_the_rest() {
+async fn an_interrupted_redrive_loses_nothing_and_a_rerun_moves_the_rest() {
     let world = World::new().await;
     let config = sms(&world);
     let keys: Vec<String> = (0..20).map(|n| format!("order-{n:02}")).collect();
     let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
     dead(&world, &config, &keys).await;
     let proxy = Proxy::before_url(&world.broker.url).await;
-    let through = config.clone().broker_through(proxy.address);
+    let proxied = config.clone().broker_through(proxy.address);
     proxy.cut_after("content of order-07");
-    let cut = redrive(&world, &through, &["--json"]).await;
+    let cut = redrive(&world, &proxied, &["--json"]).await;
     proxy.has_caught().await;
     assert_eq!(cut.code, Some(2), "{} {}", cut.stdout, cut.stderr);
     let cut = stdout_json(&cut);
     assert!(cut["failed"].is_string(), "{cut}");
-    // What was taken and not acked comes back a moment after the connection has ended. The command has said
-    // how many do not.
+    // Unacked messages return shortly after the connection closes. The report says how many were acked.
     let moved = cut["moved"].as_u64().expect("a number");
     let moved = u32::try_from(moved).expect("at most 20");
-    wait_until("what was not acked is a dead letter again", async || {
-        (waiting(&world, &config).await.1 >= 20 - moved).then_some(())
+    wait_until("the unacked messages return", async || {
+        (depths(&world, &config).await.1 >= 20 - moved).then_some(())
     })
     .await;
 
     let done = redrive(&world, &config, &["--json"]).await;
     assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
-    let said: Value = serde_json::from_str(&done.stdout).expect("JSON");
-    assert_eq!(said["there"], said["moved"], "{said}");
+    let report: Value = serde_json::from_str(&done.stdout).expect("JSON");
+    assert_eq!(report["there"], report["moved"], "{report}");
     let worker = world.start(&config).await;
     let rows = world.rest(20).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     wait_until("the queue is empty", async || {
-        (waiting(&world, &config).await == (0, 0)).then_some(())
+        (depths(&world, &config).await == (0, 0)).then_some(())
     })
     .await;
     let counts = world.sandbox.counts().await;
@@ -237,7 +236,7 @@ async fn a_connection_that_is_lost_in_the_middle_loses_nothing_and_a_repeat_move
         counts.len() == 20 && counts.values().all(|sent| *sent == 1),
         "{counts:?}"
     );
-    // With the worker at work: it may have a copy in hand that is not dropped yet.
+    // Audit before stopping: the worker may still hold a duplicate that it has not dropped.
     world.audit(&config).await;
     worker.stop().await;
 }
@@ -248,7 +247,7 @@ async fn an_unroutable_or_refused_message_stays_a_dead_letter() {
     let config = sms(&world);
     dead(&world, &config, &["order-1", "order-2", "order-3"]).await;
     let queue = config.queue("sms");
-    // The binding goes with the queue.
+    // Deleting the queue also deletes its binding.
     world.broker.delete_queue(&queue).await;
     let done = redrive(&world, &config, &[]).await;
     assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
@@ -256,9 +255,9 @@ async fn an_unroutable_or_refused_message_stays_a_dead_letter() {
     Moved 0 of 3 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
     The rest is still in WORLD.nuncio.sms.dead: there is no queue for channel "sms": start a worker with this channel first
     "#);
-    dead_when(&world, &config, 3).await;
+    wait_for_dead_letters(&world, &config, 3).await;
 
-    // A full queue that says so.
+    // A full queue that rejects publishes.
     let (_connection, amqp) = world.broker.channel().await;
     let mut full = FieldTable::default();
     full.insert("x-max-length".into(), AMQPValue::LongInt(0));
@@ -285,7 +284,7 @@ async fn an_unroutable_or_refused_message_stays_a_dead_letter() {
     Moved 0 of 3 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
     The rest is still in WORLD.nuncio.sms.dead: the queue of channel "sms" refused the message; it may be full
     "#);
-    dead_when(&world, &config, 3).await;
+    wait_for_dead_letters(&world, &config, 3).await;
 
     world.broker.delete_queue(&queue).await;
     let worker = world.start(&config).await; // declares the right one
@@ -297,7 +296,7 @@ async fn an_unroutable_or_refused_message_stays_a_dead_letter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_redrive_stops_at_the_initial_depth_even_if_messages_return_at_once() {
+async fn a_redrive_stops_at_the_initial_depth_even_if_messages_return() {
     let world = World::new().await;
     let config = sms(&world);
     dead(&world, &config, &["a", "b", "c", "d", "e"]).await;
@@ -310,14 +309,14 @@ async fn a_redrive_stops_at_the_initial_depth_even_if_messages_return_at_once() 
             &*format!("5 in {dead}; would move 4 to {queue}.\n")
         )
     );
-    assert_eq!(waiting(&world, &config).await, (0, 5));
-    let some = redrive(&world, &config, &["--limit", "2"]).await;
+    assert_eq!(depths(&world, &config).await, (0, 5));
+    let limited = redrive(&world, &config, &["--limit", "2"]).await;
     assert_eq!(
-        (some.code, &*some.stdout),
+        (limited.code, &*limited.stdout),
         (Some(0), &*format!("Moved 2 of 5 from {dead} to {queue}.\n"))
     );
-    assert_eq!(waiting(&world, &config).await, (2, 3));
-    // Whoever reads the queue gives each up at once.
+    assert_eq!(depths(&world, &config).await, (2, 3));
+    // A consumer that dead-letters every message immediately.
     let (_connection, amqp) = world.broker.channel().await;
     let mut consumer = amqp
         .basic_consume(
@@ -328,34 +327,34 @@ async fn a_redrive_stops_at_the_initial_depth_even_if_messages_return_at_once() 
         )
         .await
         .expect("a consumer");
-    let refuser = tokio::spawn(async move {
+    let rejecter = tokio::spawn(async move {
         while let Some(Ok(message)) = consumer.next().await {
-            let for_good = BasicRejectOptions { requeue: false };
-            message.reject(for_good).await.expect("rejected");
+            let no_requeue = BasicRejectOptions { requeue: false };
+            message.reject(no_requeue).await.expect("rejected");
         }
     });
-    // More than are under way at once, so that some are back while others still wait.
+    // More than one batch, so that some return while others are still waiting.
     let many = (5..300).map(|n| ("sms".to_owned(), format!("order-{n}")));
     world.publisher(&config).await.send_all(many).await;
-    dead_when(&world, &config, 300).await;
+    wait_for_dead_letters(&world, &config, 300).await;
     let done = redrive(&world, &config, &[]).await;
     assert_eq!(
         done.stdout,
         format!("Moved 300 of 300 from {dead} to {queue}.\n")
     );
-    dead_when(&world, &config, 300).await;
-    refuser.abort();
-    let _ = refuser.await;
+    wait_for_dead_letters(&world, &config, 300).await;
+    rejecter.abort();
+    let _ = rejecter.await;
 
-    let stranger = world
+    let unknown_channel = world
         .nuncio(&config, &["redrive", "--channel", "mail"])
         .await;
-    assert_eq!(stranger.code, Some(64), "{}", stranger.stderr);
-    insta::assert_snapshot!(stable(&stranger.stderr), @r#"nuncio: there is no channel "mail". There is only sms"#);
+    assert_eq!(unknown_channel.code, Some(64), "{}", unknown_channel.stderr);
+    insta::assert_snapshot!(stable(&unknown_channel.stderr), @r#"nuncio: there is no channel "mail". There is only sms"#);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_filtered_redrive_moves_only_matches_and_keeps_the_order_of_the_rest() {
+async fn a_filtered_redrive_keeps_the_order_of_the_remaining_messages() {
     let world = World::new().await;
     let config = sms(&world);
     let keys: Vec<String> = (0..120).map(|n| format!("{}/{n:03}", n % 3)).collect();
@@ -364,37 +363,40 @@ async fn a_filtered_redrive_moves_only_matches_and_keeps_the_order_of_the_rest()
     let line = ["--key-prefix", "1/"];
     let dry = redrive(&world, &config, &[&line[..], &["--dry-run"]].concat()).await;
     insta::assert_snapshot!(stable(&dry.stdout), @"120 in WORLD.nuncio.sms.dead; would move 40 to WORLD.nuncio.sms.");
-    dead_when(&world, &config, 120).await;
-    let some = redrive(
+    wait_for_dead_letters(&world, &config, 120).await;
+    let limited = redrive(
         &world,
         &config,
         &[&line[..], &["--limit", "3", "--by", "anna", "--json"]].concat(),
     )
     .await;
-    let some = counts(&some);
-    assert_eq!((&some["moved"], &some["there"]), (&json!(3), &json!(120)));
+    let limited = counts(&limited);
+    assert_eq!(
+        (&limited["moved"], &limited["there"]),
+        (&json!(3), &json!(120))
+    );
     assert_eq!(
         audit_entries(&world.database.url).await,
         [json!(["redrive", "anna", 3])]
     );
-    dead_when(&world, &config, 117).await;
+    wait_for_dead_letters(&world, &config, 117).await;
     let done = redrive(&world, &config, &line).await;
     assert_eq!(done.code, Some(0), "{done:?}");
     insta::assert_snapshot!(stable(&done.stdout), @r"
     Moved 37 of 117 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
     80 do not match the filters and stay in WORLD.nuncio.sms.dead.
     ");
-    dead_when(&world, &config, 80).await;
+    wait_for_dead_letters(&world, &config, 80).await;
     let (_connection, amqp) = world.broker.channel().await;
     let dead = format!("{}.dead", config.queue("sms"));
-    let mut left = Vec::new();
+    let mut remaining = Vec::new();
     for _ in 0..80 {
         let message = take(&amqp, &dead).await;
         let body: Value = serde_json::from_slice(&message.data).expect("JSON");
-        left.push(body["key"].as_str().expect("a key").to_owned());
+        remaining.push(body["key"].as_str().expect("a key").to_owned());
     }
     let others = keys.iter().filter(|key| !key.starts_with("1/"));
-    assert!(others.eq(left.iter()), "{left:?}");
+    assert!(others.eq(remaining.iter()), "{remaining:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -410,7 +412,7 @@ async fn a_redrive_works_without_the_ledger_and_warns_that_it_is_not_audited() {
     Moved 1 of 1 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
     nuncio: the redrive is not in the audit log: database error: error returned from database: database "nuncio_missing" does not exist
     "#);
-    assert_eq!(waiting(&world, &config).await, (1, 0));
+    assert_eq!(depths(&world, &config).await, (1, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -421,23 +423,23 @@ async fn an_unreadable_dead_letter_is_reported_and_stays() {
     let exchange = format!("{}.dead", config.exchange());
     let queue = config.queue("sms");
     unreadable::publish(&world.broker.url, &exchange, &queue, b"cl\xe9", b"{}").await;
-    dead_when(&world, &config, 4).await;
-    // However often it is tried, those in front of it go back once.
+    wait_for_dead_letters(&world, &config, 4).await;
+    // The messages ahead of it are moved once, however often the redrive runs.
     for _ in 0..4 {
         let done = redrive(&world, &config, &[]).await;
         assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
         insta::allow_duplicates! {
         insta::assert_snapshot!(last_line(&done.stdout), @"The rest is still in WORLD.nuncio.sms.dead: the next message in WORLD.nuncio.sms.dead cannot be read because its properties are not UTF-8, and blocks that queue. Move or delete it with RabbitMQ's tools first: each run counts towards its delivery limit");
         }
-        // What was taken and not acked comes back a moment after the connection has ended.
+        // Unacked messages return shortly after the connection closes.
         let both = wait_until("none is lost", async || {
-            let both = waiting(&world, &config).await;
+            let both = depths(&world, &config).await;
             (both.0 + both.1 >= 4).then_some(both)
         })
         .await;
-        assert_eq!(both.0 + both.1, 4, "none is there twice: {both:?}");
+        assert_eq!(both.0 + both.1, 4, "a message was duplicated: {both:?}");
     }
-    assert_eq!(waiting(&world, &config).await, (3, 1));
+    assert_eq!(depths(&world, &config).await, (3, 1));
     let (_connection, amqp) = world.broker.channel().await;
     let dead = format!("{queue}.dead");
     amqp.queue_purge(dead.into(), QueuePurgeOptions::default())
@@ -457,8 +459,8 @@ async fn dead_letters_are_in_the_stuck_list_and_the_metrics() {
     let listed = world.nuncio(&config, &["list", "--stuck"]).await.stdout;
     let queue = format!("{}.dead", config.queue("sms"));
     let line = listed.lines().find(|line| line.contains(&queue));
-    let words = line.map(|line| line.split_whitespace().collect::<Vec<_>>());
-    assert_eq!(words, Some(vec!["2", "sms", &*queue]), "{listed}");
+    let columns = line.map(|line| line.split_whitespace().collect::<Vec<_>>());
+    assert_eq!(columns, Some(vec!["2", "sms", &*queue]), "{listed}");
     insta::assert_snapshot!(last_line(&listed), @"Nothing else is stuck.");
     let listed = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
     let listed: Value = serde_json::from_str(&listed.stdout).expect("JSON");
@@ -477,7 +479,7 @@ async fn dead_letters_are_in_the_stuck_list_and_the_metrics() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dry_runs_and_refused_runs_never_use_up_the_delivery_limit_of_dead_letters() {
+async fn dry_and_refused_runs_do_not_count_towards_the_delivery_limit() {
     let world = World::new().await;
     let config = sms(&world);
     let keys = ["a/1", "b/2", "a/3", "b/4"];
@@ -494,7 +496,7 @@ async fn dry_runs_and_refused_runs_never_use_up_the_delivery_limit_of_dead_lette
         redrive(&world, &config, &["--limit", "1"]).await.code,
         Some(2)
     );
-    dead_when(&world, &config, 4).await;
+    wait_for_dead_letters(&world, &config, 4).await;
     let (_connection, amqp) = world.broker.channel().await;
     for key in keys {
         let message = take(&amqp, &format!("{}.dead", config.queue("sms"))).await;

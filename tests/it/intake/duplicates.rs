@@ -1,4 +1,4 @@
-//! Republishing: whatever comes again, in whatever number, changes nothing.
+//! Republishing a message, any number of times, changes nothing.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use crate::harness::{Channel, Config, Gives, Publisher, World, body, wait_until}
 const CHANNELS: [&str; 4] = ["sms-once", "sms-key", "sms-log", "sms-bare"];
 
 /// Notifications on each channel.
-const EACH: usize = 50;
+const PER_CHANNEL: usize = 50;
 
 /// Publishers in the second round, and how often each publishes every message.
 const PUBLISHERS: usize = 2;
-const TIMES: usize = 5;
+const REPEATS: usize = 5;
 
 #[tokio::test]
-async fn every_message_published_again_changes_nothing_but_two_counters() {
+async fn republishing_every_message_changes_only_two_counters() {
     let world = World::new().await;
     let config = config(&world);
     let mut first = world.start(&config).await;
@@ -27,10 +27,10 @@ async fn every_message_published_again_changes_nothing_but_two_counters() {
     inject_faults(&world).await;
     let publisher = world.publisher(&config).await;
     publish_everything(&publisher).await;
-    let rows = world.rest(CHANNELS.len() * EACH).await;
-    publish_what_is_wrong(&publisher).await;
-    let every_end = [Phase::Sent, Phase::Parked, Phase::Failed, Phase::Expired];
-    for phase in every_end {
+    let rows = world.rest(CHANNELS.len() * PER_CHANNEL).await;
+    publish_invalid(&publisher).await;
+    let expected_phases = [Phase::Sent, Phase::Parked, Phase::Failed, Phase::Expired];
+    for phase in expected_phases {
         assert!(rows.iter().any(|row| row.phase == phase), "none is {phase}");
     }
     wait_until("the bad messages are in quarantine", async || {
@@ -44,26 +44,26 @@ async fn every_message_published_again_changes_nothing_but_two_counters() {
     let publishers = [publisher, world.publisher(&config).await];
     assert_eq!(publishers.len(), PUBLISHERS);
     let storm = publishers.iter().map(|publisher| async {
-        for _ in 0..TIMES {
+        for _ in 0..REPEATS {
             publish_everything(publisher).await;
-            publish_what_is_wrong(publisher).await;
+            publish_invalid(publisher).await;
         }
     });
     futures_util::future::join_all(storm).await;
-    let again = PUBLISHERS * TIMES;
-    let duplicates = (again * CHANNELS.len() * EACH) as f64;
+    let copies = PUBLISHERS * REPEATS;
+    let duplicates = (copies * CHANNELS.len() * PER_CHANNEL) as f64;
     wait_until("every message was dropped as a duplicate", async || {
         let metrics = [first.metrics().await, second.metrics().await];
         let dropped = metrics.map(|m| m.sum("nuncio_duplicates_dropped_total", ""));
         assert!(dropped.iter().sum::<f64>() <= duplicates, "{dropped:?}");
-        // Both have had their part of it.
-        let each = dropped.iter().all(|dropped| *dropped > 0.0);
-        (dropped.iter().sum::<f64>() == duplicates && each).then_some(())
+        // Both workers received some of them.
+        let both_dropped = dropped.iter().all(|dropped| *dropped > 0.0);
+        (dropped.iter().sum::<f64>() == duplicates && both_dropped).then_some(())
     })
     .await;
     wait_until("the bad messages are counted", async || {
         let now = seen(&world).await;
-        let counted = |(what, seen): (&_, &i64)| now[what] == seen + again as i64;
+        let counted = |(message, seen): (&_, &i64)| now[message] == seen + copies as i64;
         quarantined.iter().all(counted).then_some(())
     })
     .await;
@@ -77,35 +77,35 @@ async fn every_message_published_again_changes_nothing_but_two_counters() {
 }
 
 fn config(world: &World) -> Config {
-    let given = [
+    let settings = [
         (AtMostOnce, Gives::Nothing),
         (AtMostOnce, Gives::ReplayAndLookUp),
         (AtLeastOnce, Gives::LookUp),
         (AtLeastOnce, Gives::Nothing),
     ];
-    let lanes = CHANNELS.iter().zip(given);
-    lanes.fold(world.config(), |config, (name, (policy, gives))| {
+    let channels = CHANNELS.iter().zip(settings);
+    channels.fold(world.config(), |config, (name, (policy, gives))| {
         config.channel(Channel::new(name, policy, gives))
     })
 }
 
-/// Some requests and answers are lost, some refused for now: rows rest with a history.
+/// Loses some requests and responses and refuses others temporarily, so that rows have a history.
 async fn inject_faults(world: &World) {
     let mut script = BTreeMap::new();
     for channel in CHANNELS {
-        let mut hit = |n, faults| script.insert(World::reference(channel, &key(n)), faults);
-        hit(1, vec![Fault::CutAfterAccept]);
-        hit(2, vec![Fault::Drop]);
-        hit(3, vec![Fault::Refuse503, Fault::Refuse503]);
-        hit(4, vec![Fault::AcceptThen504]);
+        let mut inject = |n, faults| script.insert(World::reference(channel, &key(n)), faults);
+        inject(1, vec![Fault::CutAfterAccept]);
+        inject(2, vec![Fault::Drop]);
+        inject(3, vec![Fault::Refuse503, Fault::Refuse503]);
+        inject(4, vec![Fault::AcceptThen504]);
     }
     world.sandbox.script(script).await;
 }
 
-/// All notifications on all channels, the same bytes each time; one is refused, one too old.
+/// Publishes the same bytes on every call. On each channel, one is refused and one has expired.
 async fn publish_everything(publisher: &Publisher) {
     for channel in CHANNELS {
-        let messages = (1..=EACH).map(|n| {
+        let messages = (1..=PER_CHANNEL).map(|n| {
             let mut message = body(channel, &key(n));
             match n {
                 5 => message["to"] = json!("+15550000001"),
@@ -118,8 +118,8 @@ async fn publish_everything(publisher: &Publisher) {
     }
 }
 
-/// A key that stands with other content, and a message without a key.
-async fn publish_what_is_wrong(publisher: &Publisher) {
+/// Publishes a key conflict, and a message without a key.
+async fn publish_invalid(publisher: &Publisher) {
     let mut conflict = body(CHANNELS[0], &key(7));
     conflict["text"] = json!("another content under a key that stands");
     publisher.json(CHANNELS[0], &conflict).await;

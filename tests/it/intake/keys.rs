@@ -1,4 +1,4 @@
-//! Keys as producers make them.
+//! Idempotency keys chosen by producers.
 
 use std::collections::BTreeSet;
 
@@ -45,23 +45,23 @@ async fn hostile_keys_are_distinct_notifications_and_never_reach_the_wire() {
         wire.insert(arrived.requests[0]["key"].as_str().unwrap().to_owned());
     }
     assert_eq!(wire.len(), keys.len(), "one key on the wire for each");
-    let plain =
+    let is_uuid =
         |key: &String| key.len() == 36 && key.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-');
-    assert!(wire.iter().all(plain), "{wire:?}");
+    assert!(wire.iter().all(is_uuid), "{wire:?}");
     let quarantined = wait_until("the other two are in quarantine", async || {
-        let kept = world.quarantine().await;
-        (kept.len() == 2).then_some(kept)
+        let quarantined = world.quarantine().await;
+        (quarantined.len() == 2).then_some(quarantined)
     })
     .await;
-    let reasons: BTreeSet<_> = quarantined.iter().map(|kept| &*kept.reason).collect();
+    let reasons: BTreeSet<_> = quarantined.iter().map(|message| &*message.reason).collect();
     assert_eq!(reasons, BTreeSet::from(["bad_key", "missing_key"]));
     worker.stop().await;
     world.audit(&config).await;
 }
 
-/// The key is the producer's to choose: the order number makes them one, a random one makes two.
+/// Deduplication depends on the producer's key: an order number gives one notification, random keys give two.
 #[tokio::test]
-async fn one_event_under_two_keys_is_two_notifications_and_under_one_key_one() {
+async fn only_messages_with_the_same_key_are_deduplicated() {
     let world = World::new().await;
     let config = world
         .config()
@@ -90,7 +90,7 @@ async fn one_event_under_two_keys_is_two_notifications_and_under_one_key_one() {
 }
 
 #[tokio::test]
-async fn a_key_is_known_across_days_by_one_table_that_no_time_divides() {
+async fn an_old_key_is_still_deduplicated_by_one_unpartitioned_table() {
     let world = World::new().await;
     let config = world
         .config()
@@ -99,7 +99,7 @@ async fn a_key_is_known_across_days_by_one_table_that_no_time_divides() {
     let mut worker = world.start(&config).await;
     publisher.send("sms", "order-1").await;
     world.rest(1).await;
-    // A plain table, without partitions, and nothing but the id in its key.
+    // The table is not partitioned, and its primary key is the id alone.
     let (kind, key): (String, String) = sqlx::query_as(
         "select c.relkind::text, pg_get_constraintdef(k.oid)
          from pg_class c join pg_constraint k on k.conrelid = c.oid and k.contype = 'p'

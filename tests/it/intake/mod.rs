@@ -1,4 +1,4 @@
-//! Every way in: RabbitMQ, HTTP and the outbox, with decoding and the quarantine.
+//! Intake from RabbitMQ, HTTP and the outbox, with decoding and the quarantine.
 
 mod api;
 mod attachments;

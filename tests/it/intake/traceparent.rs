@@ -1,4 +1,4 @@
-//! A message's `traceparent`: from each way in to the lines of the log that are about the message.
+//! A message's `traceparent` appears in its log lines, whichever intake it came through.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ fn trace(n: u32) -> String {
 }
 
 #[tokio::test]
-async fn the_lines_about_a_message_have_its_trace_whichever_way_it_came() {
+async fn log_lines_carry_the_traceparent_from_every_intake() {
     let world = World::new().await;
-    // The first request is refused: what is logged of the second comes from the ledger.
-    let once = ["by-field", "by-amqp", "by-http", "none"];
-    let script = once.map(|key| (World::reference("sms", key), vec![Fault::Refuse503]));
+    // The first request is refused, so the retry's trace must come from the ledger.
+    let keys = ["by-field", "by-amqp", "by-http", "none"];
+    let script = keys.map(|key| (World::reference("sms", key), vec![Fault::Refuse503]));
     world.sandbox.script(script).await;
     let mut config = world
         .config()
@@ -54,16 +54,18 @@ async fn the_lines_about_a_message_have_its_trace_whichever_way_it_came() {
     world.was_published("sms", &bytes);
 
     let line = worker.says("listening for notifications").await;
-    let (_, address) = line.split_once("address=").expect("it names the address");
+    let (_, address) = line
+        .split_once("address=")
+        .expect("the log has the address");
     let posted = reqwest::Client::new()
         .post(format!("http://{}/v1/notifications", address.trim()))
         .header("Content-Type", "application/json")
         .header("Traceparent", trace(3))
         .body(body("sms", "by-http").to_string());
-    assert_eq!(posted.send().await.expect("an answer").status(), 202);
+    assert_eq!(posted.send().await.expect("a response").status(), 202);
 
-    world.rest(once.len()).await;
-    // One more comes into doubt.
+    world.rest(keys.len()).await;
+    // One more message ends up in doubt.
     let lost = World::reference("sms", "lost");
     world.sandbox.script([(lost, vec![Fault::Drop])]).await;
     let mut message = body("sms", "lost");
@@ -90,14 +92,14 @@ async fn the_lines_about_a_message_have_its_trace_whichever_way_it_came() {
     );
     assert!(!log.contains("QXZW"), "a producer's text is in the log");
 
-    // What becomes of that is a resolver's line, here for programs.
+    // The resolver logs its outcome, here in JSON format.
     world.let_pass(Duration::from_secs(3600)).await;
     config.end = "[log]\nformat = \"json\"\n".into();
-    let looked = world.nuncio_with(&config, &["reconcile"], &debug).await;
-    let lines = looked.stderr.lines().map(serde_json::from_str::<Value>);
+    let reconciled = world.nuncio_with(&config, &["reconcile"], &debug).await;
+    let lines = reconciled.stderr.lines().map(serde_json::from_str::<Value>);
     let mut lines = lines.map(|line| line.expect("JSON"));
     let line = lines.find(|line| line["id"] == lost.to_string());
-    let line = line.unwrap_or_else(|| panic!("no line of it: {looked:?}"));
+    let line = line.unwrap_or_else(|| panic!("no log line for the message: {reconciled:?}"));
     assert_eq!(line["span"]["traceparent"], trace(4), "{line}");
     world.audit(&config).await;
 }

@@ -8,7 +8,7 @@ use nuncio::ledger::control::bulk_action::{BulkAction, BulkKind};
 use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 
-use super::phases::{hearing, receipt};
+use super::phases::{receipt, receipt_recorder};
 use crate::ops::harness::{Harness, notification, on_a_fresh_ledger};
 
 fn text(provider: &str, from: &str, text: &str) -> IncomingReceipt {
@@ -26,7 +26,7 @@ async fn remove(h: &Harness, list: SuppressionList<'_>, addresses: &[String]) {
 }
 
 #[test]
-fn the_latest_keyword_at_each_provider_decides_in_any_order_of_arrival() {
+fn the_latest_keyword_per_provider_wins_in_any_arrival_order() {
     // Provider, keyword and minute; and whether the recipient ends up suppressed.
     type Texts<'a> = &'a [(&'a str, &'a str, i64)];
     const CASES: &[(Texts<'_>, bool)] = &[
@@ -52,7 +52,7 @@ fn the_latest_keyword_at_each_provider_decides_in_any_order_of_arrival() {
         ),
     ];
     on_a_fresh_ledger(async |h| {
-        let (recorder, start) = (hearing(&h), Utc::now() - TimeDelta::hours(1));
+        let (recorder, start) = (receipt_recorder(&h), Utc::now() - TimeDelta::hours(1));
         let mut rng = fastrand::Rng::with_seed(3);
         for (index, (texts, expected)) in CASES.repeat(6).into_iter().enumerate() {
             let number = [format!("+4420794600{index:02}")];
@@ -93,7 +93,7 @@ fn start_lifts_a_refusal_but_neither_a_bounce_nor_an_operators_entry() {
                 };
                 h.ledger.suppress(Kind::Sms, &number, cause).await.unwrap();
             }
-            hearing(&h)
+            receipt_recorder(&h)
                 .receive(&[text("a", &number[0], "start")])
                 .await
                 .unwrap();
@@ -109,7 +109,7 @@ fn start_lifts_a_refusal_but_neither_a_bounce_nor_an_operators_entry() {
 }
 
 #[test]
-fn an_opt_out_found_in_the_log_counts_only_if_it_is_newer_than_the_opt_in() {
+fn an_opt_out_from_the_log_counts_only_after_the_opt_in() {
     on_a_fresh_ledger(async |h| {
         let message = notification("sms", "k");
         let number = [message.to.clone()];
@@ -117,10 +117,10 @@ fn an_opt_out_found_in_the_log_counts_only_if_it_is_newer_than_the_opt_in() {
         found.receipt.opted_out = true;
         let mut start = text(&found.provider, &number[0], "START");
         start.receipt.at = Some(Utc::now() - TimeDelta::minutes(10));
-        hearing(&h).receive(&[start]).await.unwrap();
+        receipt_recorder(&h).receive(&[start]).await.unwrap();
         for (minutes_ago, expected) in [(11, 0), (9, 1)] {
             found.receipt.at = Some(Utc::now() - TimeDelta::minutes(minutes_ago));
-            hearing(&h).record(&[found.clone()]).await.unwrap();
+            receipt_recorder(&h).record(&[found.clone()]).await.unwrap();
             assert_eq!(
                 h.ledger.count_suppressed(Kind::Sms, &number).await.unwrap(),
                 expected
@@ -130,7 +130,7 @@ fn an_opt_out_found_in_the_log_counts_only_if_it_is_newer_than_the_opt_in() {
 }
 
 #[test]
-fn a_removal_of_an_unlisted_recipient_outranks_only_earlier_opt_outs_of_that_list() {
+fn removing_an_unlisted_recipient_overrides_only_that_lists_earlier_opt_outs() {
     on_a_fresh_ledger(async |h| {
         for (index, (category, minutes, expected)) in
             [(None, -1, 0), (None, 1, 1), (Some("news"), -1, 1)]
@@ -151,7 +151,7 @@ fn a_removal_of_an_unlisted_recipient_outranks_only_earlier_opt_outs_of_that_lis
                 h.ledger.now().await.unwrap()
             };
             stop.receipt.at = Some(now + TimeDelta::minutes(minutes));
-            hearing(&h).receive(&[stop]).await.unwrap();
+            receipt_recorder(&h).receive(&[stop]).await.unwrap();
             let count = h.ledger.count_suppressed(Kind::Sms, &number).await.unwrap();
             assert_eq!(count, expected, "{category:?} {minutes}");
         }
@@ -159,7 +159,7 @@ fn a_removal_of_an_unlisted_recipient_outranks_only_earlier_opt_outs_of_that_lis
 }
 
 #[test]
-fn a_repeated_opt_out_without_a_time_is_a_redelivery_only_if_it_is_why_an_sms_was_undelivered() {
+fn an_untimed_opt_out_is_a_redelivery_only_for_an_undelivered_sms() {
     on_a_fresh_ledger(async |h| {
         for (channel, to, earlier_state, expected) in [
             ("sms", "+442079460010", Delivery::Forwarded, 0),
@@ -173,11 +173,11 @@ fn a_repeated_opt_out_without_a_time_is_a_redelivery_only_if_it_is_why_an_sms_wa
             let mut opt_out = receipt(id, None, Delivery::Undelivered);
             opt_out.receipt.opted_out = true;
             for report in [receipt(id, None, earlier_state), opt_out.clone()] {
-                hearing(&h).receive(&[report]).await.unwrap();
+                receipt_recorder(&h).receive(&[report]).await.unwrap();
             }
             assert_eq!(h.ledger.count_suppressed(kind, &address).await.unwrap(), 1);
             remove(&h, kind.into(), &address).await;
-            hearing(&h).receive(&[opt_out]).await.unwrap();
+            receipt_recorder(&h).receive(&[opt_out]).await.unwrap();
             let count = h.ledger.count_suppressed(kind, &address).await.unwrap();
             assert_eq!(count, expected, "{to}");
         }
@@ -185,7 +185,7 @@ fn a_repeated_opt_out_without_a_time_is_a_redelivery_only_if_it_is_why_an_sms_wa
 }
 
 #[test]
-fn the_id_of_an_inbound_text_belongs_to_its_provider_and_is_pruned_after_thirty_days() {
+fn inbound_text_ids_are_per_provider_and_pruned_after_thirty_days() {
     on_a_fresh_ledger(async |h| {
         let number = "+442079460018";
         let inbound = InboundText::new(Some("1"), number, None, "START");

@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
-use super::postmark::{post_as, receipts_of};
+use super::postmark::{post_as, receipts_url};
 use crate::harness::{Channel, Gives, Http, World, wait_until};
 
 fn channel(name: &str) -> Channel {
@@ -20,7 +20,7 @@ fn channel(name: &str) -> Channel {
 }
 
 #[tokio::test]
-async fn the_sandboxs_receipts_report_delivery_and_settle_doubt_unless_they_are_dropped() {
+async fn sandbox_receipts_report_delivery_and_resolve_doubt_unless_dropped() {
     let world = World::new().await;
     let config = world.config().channel(channel("sms")).receipts();
     let mut worker = world.start_as(&config, "worker,resolver,receipts").await;
@@ -66,7 +66,7 @@ async fn the_sandboxs_receipts_report_delivery_and_settle_doubt_unless_they_are_
 }
 
 #[tokio::test]
-async fn a_listing_of_the_sandbox_has_every_record_of_the_period_once() {
+async fn a_sandbox_listing_returns_each_record_in_the_period_once() {
     let world = World::new().await;
     let mut sms = channel("sms");
     sms.page_size = 7;
@@ -127,7 +127,7 @@ async fn a_listing_of_the_sandbox_has_every_record_of_the_period_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unfinished_large_bodies_hold_up_neither_small_receipts_nor_another_provider() {
+async fn stalled_large_bodies_block_neither_small_receipts_nor_other_providers() {
     let world = World::new().await;
     let mut config = world
         .config()
@@ -141,7 +141,7 @@ async fn unfinished_large_bodies_hold_up_neither_small_receipts_nor_another_prov
             .replace("bearer = \"sandbox\"", "query = { token = \"t\" }"),
     );
     let mut worker = world.start_as(&config, "receipts").await;
-    let mail = receipts_of(&mut worker).await;
+    let mail = receipts_url(&mut worker).await;
     let address = url::Url::parse(&mail)
         .unwrap()
         .socket_addrs(|| None)

@@ -1,4 +1,4 @@
-//! The listener of the real program, a provider that posts to it, and others who do.
+//! The receipt listener, with authentic, forged and slow requests.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -11,40 +11,42 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use url::Url;
 
-use super::postmark::{PASSWORD, Postmark, TO, USER, event, mail, post_as, receipts_of, tell};
+use super::postmark::{
+    PASSWORD, Postmark, TO, USER, event, mail, post_as, post_event, receipts_url,
+};
 use crate::harness::{Flow, Proxy, World, wait_until};
 
 /// Longer than any lease here.
-const A_LEASE: Duration = Duration::from_secs(61);
+const LEASE_EXPIRY: Duration = Duration::from_secs(61);
 
-fn nothing_was_said(world: &World) {
+fn assert_no_secrets_logged(world: &World) {
     for secret in [TO, PASSWORD, "server_token", "Your order"] {
         assert_eq!(world.said(secret), 0, "{secret} is in a log");
     }
 }
 
 #[tokio::test]
-async fn one_that_comes_before_the_answer_disturbs_no_worker_and_is_not_lost() {
+async fn a_receipt_before_the_response_is_recorded_without_disturbing_the_worker() {
     let world = World::new().await;
     let postmark = Postmark::serve().await;
     let config = postmark.config(&world);
     let mut worker = world.start_as(&config, "worker,resolver,receipts").await;
-    let url = receipts_of(&mut worker).await;
-    postmark.keep_quiet();
+    let url = receipts_url(&mut worker).await;
+    postmark.hold_responses();
     world
         .publisher(&config)
         .await
         .json("mail", &mail("order-1"))
         .await;
-    let reference = postmark.has_one().await;
+    let reference = postmark.wait_for_mail().await;
 
     let delivered = event("Delivery", &reference);
-    assert_eq!(tell(&url, &delivered).await, 200);
+    assert_eq!(post_event(&url, &delivered).await, 200);
     let row = world.row("mail", "order-1").await;
     assert_eq!((row.phase, row.attempt), (Sending, 1));
     assert_eq!(row.delivery, Some(Delivery::Delivered));
 
-    postmark.answer();
+    postmark.release_responses();
     let rows = world.rest(1).await;
     assert_eq!(rows[0].settled_by.as_deref(), Some("answer"));
     assert_eq!(rows[0].delivery, Some(Delivery::Delivered));
@@ -53,40 +55,43 @@ async fn one_that_comes_before_the_answer_disturbs_no_worker_and_is_not_lost() {
         0.0
     );
 
-    // Again, and what is none of our business.
+    // A repeated receipt and an irrelevant event change nothing.
     let before = world.snapshot().await;
-    assert_eq!(tell(&url, &delivered).await, 200);
-    assert_eq!(tell(&url, &event("Open", &reference)).await, 200);
+    assert_eq!(post_event(&url, &delivered).await, 200);
+    assert_eq!(post_event(&url, &event("Open", &reference)).await, 200);
     assert_eq!(world.snapshot().await, before);
-    // A failure of the delivery, a day later, sends nothing again.
-    assert_eq!(tell(&url, &event("SpamComplaint", &reference)).await, 200);
+    // A later delivery failure does not cause a resend.
+    assert_eq!(
+        post_event(&url, &event("SpamComplaint", &reference)).await,
+        200
+    );
     let row = world.row("mail", "order-1").await;
     assert_eq!(
         (row.phase, row.delivery),
         (Sent, Some(Delivery::Complained))
     );
     worker.stop().await;
-    assert_eq!(postmark.taken().len(), 1);
-    nothing_was_said(&world);
+    assert_eq!(postmark.accepted().len(), 1);
+    assert_no_secrets_logged(&world);
 }
 
 #[tokio::test]
-async fn one_for_a_worker_that_was_killed_settles_the_row_and_nobody_asks_the_log() {
+async fn a_receipt_settles_a_killed_workers_row_without_a_lookup() {
     let world = World::new().await;
     let postmark = Postmark::serve().await;
     let config = postmark.config(&world);
     let mut worker = world.start_as(&config, "worker,receipts").await;
-    let url = receipts_of(&mut worker).await;
-    postmark.keep_quiet();
+    let url = receipts_url(&mut worker).await;
+    postmark.hold_responses();
     world
         .publisher(&config)
         .await
         .json("mail", &mail("order-1"))
         .await;
-    let reference = postmark.has_one().await;
-    assert_eq!(tell(&url, &event("Bounce", &reference)).await, 200);
+    let reference = postmark.wait_for_mail().await;
+    assert_eq!(post_event(&url, &event("Bounce", &reference)).await, 200);
     worker.kill().await;
-    world.let_pass(A_LEASE).await;
+    world.let_pass(LEASE_EXPIRY).await;
 
     let resolver = world.start_as(&config, "resolver").await;
     let rows = world.rest(1).await;
@@ -96,44 +101,47 @@ async fn one_for_a_worker_that_was_killed_settles_the_row_and_nobody_asks_the_lo
         (Sent, Some("receipt"))
     );
     assert_eq!(rows[0].provider_id, Some("id-1".into()));
-    assert_eq!((postmark.taken().len(), postmark.asked()), (1, 0));
-    let told = world.history("mail", "order-1").await;
-    let so = "a receipt had arrived (bounced): sent";
-    assert!(told.iter().any(|line| line.detail == so), "{told:#?}");
+    assert_eq!((postmark.accepted().len(), postmark.lookups()), (1, 0));
+    let history = world.history("mail", "order-1").await;
+    let expected = "a receipt had arrived (bounced): sent";
+    assert!(
+        history.iter().any(|line| line.detail == expected),
+        "{history:#?}"
+    );
 }
 
 #[tokio::test]
-async fn a_forged_one_changes_nothing_and_the_true_one_ends_the_doubt_at_once() {
+async fn a_forged_receipt_changes_nothing_and_an_authentic_one_resolves_doubt() {
     let world = World::new().await;
     let postmark = Postmark::serve().await;
     let config = postmark.config(&world);
     let mut worker = world.start_as(&config, "worker").await;
-    postmark.keep_quiet();
+    postmark.hold_responses();
     world
         .publisher(&config)
         .await
         .json("mail", &mail("order-1"))
         .await;
-    let reference = postmark.has_one().await;
+    let reference = postmark.wait_for_mail().await;
     worker.kill().await;
-    world.let_pass(A_LEASE).await;
+    world.let_pass(LEASE_EXPIRY).await;
 
     let mut listener = world.start_as(&config, "receipts").await;
-    let url = receipts_of(&mut listener).await;
+    let url = receipts_url(&mut listener).await;
     let delivered = event("Delivery", &reference);
     let text = delivered.to_string();
     let before = world.snapshot().await;
     let other = url.replace("/mail", "/other");
-    let truly = Some((USER, PASSWORD));
-    for (url, who, body, status) in [
+    let valid = Some((USER, PASSWORD));
+    for (url, credentials, body, status) in [
         (&url, None, &text, 401),
         (&url, Some((USER, "swordfish")), &text, 401),
         (&url, Some((PASSWORD, USER)), &text, 401),
-        (&other, truly, &text, 404),
-        (&url, truly, &text[1..].to_owned(), 400),
-        (&url, truly, &" ".repeat(1024 * 1024 + 1), 413),
+        (&other, valid, &text, 404),
+        (&url, valid, &text[1..].to_owned(), 400),
+        (&url, valid, &" ".repeat(1024 * 1024 + 1), 413),
     ] {
-        assert_eq!(post_as(url, who, body.clone()).await, status);
+        assert_eq!(post_as(url, credentials, body.clone()).await, status);
         assert_eq!(
             world.snapshot().await,
             before,
@@ -146,85 +154,90 @@ async fn a_forged_one_changes_nothing_and_the_true_one_ends_the_doubt_at_once() 
         3.0
     );
     assert_eq!(metrics.sum("nuncio_receipts_refused_total", "other"), 0.0);
-    // Some tell it in the address.
-    let asked = reqwest::get(&url).await.unwrap();
-    assert_eq!(asked.status().as_u16(), 401);
+    // Some providers send receipts as GET requests.
+    let get_response = reqwest::get(&url).await.unwrap();
+    assert_eq!(get_response.status().as_u16(), 401);
 
-    assert_eq!(tell(&url, &delivered).await, 200);
+    assert_eq!(post_event(&url, &delivered).await, 200);
     let row = world.row("mail", "order-1").await;
     assert_eq!(
         (row.phase, row.settled_by.as_deref()),
         (Sent, Some("receipt"))
     );
     listener.stop().await;
-    nothing_was_said(&world);
+    assert_no_secrets_logged(&world);
 }
 
 #[tokio::test]
-async fn without_a_ledger_the_provider_is_told_to_post_again() {
+async fn a_receipt_gets_503_while_the_database_is_unreachable() {
     let world = World::new().await;
     let postmark = Postmark::serve().await;
     let config = postmark.config(&world);
-    let to_the_ledger = Proxy::before_url(&world.database.url).await;
-    let proxied = config.clone().database_through(to_the_ledger.address);
+    let database_proxy = Proxy::before_url(&world.database.url).await;
+    let proxied = config.clone().database_through(database_proxy.address);
     let mut worker = world.start_as(&proxied, "worker,receipts").await;
-    let url = receipts_of(&mut worker).await;
+    let url = receipts_url(&mut worker).await;
     world
         .publisher(&config)
         .await
         .json("mail", &mail("order-1"))
         .await;
     world.rest(1).await;
-    let reference = postmark.has_one().await;
+    let reference = postmark.wait_for_mail().await;
 
     let delivered = event("Delivery", &reference);
-    to_the_ledger.flow(Flow::Refuse);
-    to_the_ledger.cut();
-    assert_eq!(tell(&url, &delivered).await, 503);
-    to_the_ledger.flow(Flow::Pass);
-    // The first posts may still meet a connection that was cut.
-    let taken = async || (tell(&url, &delivered).await == 200).then_some(());
-    wait_until("a later try is taken", taken).await;
+    database_proxy.flow(Flow::Refuse);
+    database_proxy.cut();
+    assert_eq!(post_event(&url, &delivered).await, 503);
+    database_proxy.flow(Flow::Pass);
+    // The first retries may still use a broken connection.
+    let is_accepted = async || (post_event(&url, &delivered).await == 200).then_some(());
+    wait_until("a retry is accepted", is_accepted).await;
     let row = world.row("mail", "order-1").await;
     assert_eq!(row.delivery, Some(Delivery::Delivered));
     worker.stop().await;
 }
 
-/// Begins a post whose body does not end.
-async fn begin(url: &str, more: &str) -> TcpStream {
+/// Starts a POST, and never finishes its body.
+async fn start_post(url: &str, headers: &str) -> TcpStream {
     let url = Url::parse(url).expect("a URL");
     let address = url.socket_addrs(|| None).expect("an address")[0];
-    let mut stream = TcpStream::connect(address).await.expect("it listens");
+    let mut stream = TcpStream::connect(address).await.expect("connected");
     let path = url.path();
     let head =
-        format!("POST {path} HTTP/1.1\r\nHost: hooks\r\nContent-Length: 1000\r\n{more}\r\n{{");
-    stream.write_all(head.as_bytes()).await.expect("it reads");
+        format!("POST {path} HTTP/1.1\r\nHost: hooks\r\nContent-Length: 1000\r\n{headers}\r\n{{");
+    stream.write_all(head.as_bytes()).await.expect("written");
     stream
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_sends_a_body_slowly_holds_up_nobody_and_without_the_password_it_is_not_read() {
+async fn slow_bodies_block_nothing_and_unauthenticated_ones_are_not_read() {
     let world = World::new().await;
     let postmark = Postmark::serve().await;
     let mut worker = world.start_as(&postmark.config(&world), "receipts").await;
-    let url = receipts_of(&mut worker).await;
+    let url = receipts_url(&mut worker).await;
 
-    let mut answer = [0; 12];
-    let mut stranger = begin(&url, "").await;
-    stranger.read_exact(&mut answer).await.expect("answered");
-    assert_eq!(&answer, b"HTTP/1.1 401");
+    let mut status_line = [0; 12];
+    let mut unauthenticated = start_post(&url, "").await;
+    unauthenticated
+        .read_exact(&mut status_line)
+        .await
+        .expect("a response");
+    assert_eq!(&status_line, b"HTTP/1.1 401");
 
-    // Where a signature is in the body, a stranger gets as far as this.
+    // If a provider signs the body, an unauthenticated client also gets this far.
     let password = BASE64_STANDARD.encode(format!("{USER}:{PASSWORD}"));
     let password = format!("Authorization: Basic {password}\r\n");
     let mut slow = Vec::new();
     for _ in 0..300 {
-        slow.push(begin(&url, &password).await);
+        slow.push(start_post(&url, &password).await);
     }
-    assert_eq!(tell(&url, &event("Open", "none")).await, 200);
+    assert_eq!(post_event(&url, &event("Open", "none")).await, 200);
     for stream in &slow {
-        let nothing = stream.try_read(&mut answer).expect_err("not timed out yet");
-        assert_eq!(nothing.kind(), ErrorKind::WouldBlock);
+        let error = stream
+            .try_read(&mut status_line)
+            .expect_err("not timed out yet");
+        assert_eq!(error.kind(), ErrorKind::WouldBlock);
     }
     drop(slow);
     worker.stop().await;

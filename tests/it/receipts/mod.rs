@@ -1,4 +1,4 @@
-//! Receipts: from a provider's post to the ledger, and what they do to doubt.
+//! Delivery receipts: how they are received and recorded, and how they resolve doubt.
 
 mod consent;
 mod gateway;

@@ -1,50 +1,53 @@
-//! Receipts come in any order, more than once, early and late.
+//! Receipts that arrive out of order, repeatedly, early or late.
 
 use nuncio::domain::phase::Phase::{Sending, Sent};
 use nuncio::domain::receipt::Delivery::{
     self, Accepted, Bounced, Complained, Delivered, Undelivered,
 };
 
-use super::phases::{hearing, receipt};
+use super::phases::{receipt, receipt_recorder};
 use crate::ops::harness::on_a_fresh_ledger;
 
-/// Every order of some deliveries.
-fn orders(of: &[Delivery]) -> Vec<Vec<Delivery>> {
-    if of.is_empty() {
+fn permutations(deliveries: &[Delivery]) -> Vec<Vec<Delivery>> {
+    if deliveries.is_empty() {
         return vec![Vec::new()];
     }
     let with_first = |i: usize| {
-        let mut rest = of.to_vec();
+        let mut rest = deliveries.to_vec();
         let first = rest.remove(i);
-        let orders = orders(&rest).into_iter();
+        let orders = permutations(&rest).into_iter();
         orders.map(move |rest| [vec![first], rest].concat())
     };
-    (0..of.len()).flat_map(with_first).collect()
+    (0..deliveries.len()).flat_map(with_first).collect()
 }
 
 #[test]
-fn delivery_ends_the_same_in_every_order_however_often_it_is_told_and_batched_or_not() {
+fn the_final_delivery_status_is_independent_of_order_repeats_and_batching() {
     on_a_fresh_ledger(async |h| {
-        let hearing = hearing(&h);
-        let orders = orders(&[Accepted, Undelivered, Delivered, Complained]);
-        // All before the first complaint, after which nothing more is sent to them.
+        let recorder = receipt_recorder(&h);
+        let orders = permutations(&[Accepted, Undelivered, Delivered, Complained]);
+        // Send all of them first, because a complaint suppresses the recipient.
         let mut rows = Vec::new();
         for n in 0..orders.len() {
             let one_by_one = h.sent(&format!("one by one {n}")).await;
             rows.push((one_by_one, h.sent(&format!("together {n}")).await));
         }
         for (order, (one_by_one, together)) in orders.iter().zip(rows) {
-            let all = |id| order.iter().map(move |&told| receipt(Some(id), None, told));
-            for told in all(one_by_one).chain(all(one_by_one)) {
-                hearing.record(&[told]).await.unwrap();
+            let all = |id| {
+                order
+                    .iter()
+                    .map(move |&delivery| receipt(Some(id), None, delivery))
+            };
+            for incoming in all(one_by_one).chain(all(one_by_one)) {
+                recorder.record(&[incoming]).await.unwrap();
             }
             let batch: Vec<_> = all(together).chain(all(together)).collect();
-            hearing.record(&batch).await.unwrap();
+            recorder.record(&batch).await.unwrap();
             for id in [one_by_one, together] {
                 let row = h.row(id).await;
                 assert_eq!(row.delivery, Some(Complained), "{order:?}");
                 assert_eq!((row.phase, row.attempt, row.sends), (Sent, 1, 1));
-                // The bad news, once each.
+                // One history entry for each kind of failure.
                 assert_eq!(h.ledger.history(id).await.unwrap().len(), 2, "{order:?}");
             }
         }
@@ -52,18 +55,18 @@ fn delivery_ends_the_same_in_every_order_however_often_it_is_told_and_batched_or
 }
 
 #[test]
-fn a_mail_that_was_taken_and_sent_back_later_shows_as_bounced_in_every_order() {
+fn a_late_bounce_overrides_delivered_in_any_order() {
     on_a_fresh_ledger(async |h| {
-        let hearing = hearing(&h);
-        let orders = orders(&[Undelivered, Delivered, Bounced]);
+        let recorder = receipt_recorder(&h);
+        let orders = permutations(&[Undelivered, Delivered, Bounced]);
         let mut rows = Vec::new();
         for n in 0..orders.len() {
             rows.push(h.sent(&format!("{n}")).await);
         }
         for (order, id) in orders.iter().zip(rows) {
-            for &told in order {
-                hearing
-                    .record(&[receipt(Some(id), None, told)])
+            for &delivery in order {
+                recorder
+                    .record(&[receipt(Some(id), None, delivery)])
                     .await
                     .unwrap();
             }
@@ -73,39 +76,39 @@ fn a_mail_that_was_taken_and_sent_back_later_shows_as_bounced_in_every_order() {
 }
 
 #[test]
-fn one_that_knows_only_the_providers_id_waits_until_the_answer_is_written() {
+fn a_receipt_with_only_a_provider_id_waits_for_the_response() {
     on_a_fresh_ledger(async |h| {
         let id = h.sending("k").await;
-        let hearing = hearing(&h);
-        hearing
+        let recorder = receipt_recorder(&h);
+        recorder
             .receive(&[receipt(None, Some("SM-1"), Delivered)])
             .await
             .unwrap();
         assert_eq!(h.row(id).await.delivery, None);
-        let let_pass = "update receipt set look_at = now()";
-        sqlx::query(let_pass).execute(&h.pool).await.unwrap();
-        hearing.retry_unmatched().await.unwrap();
+        let make_due = "update receipt set look_at = now()";
+        sqlx::query(make_due).execute(&h.pool).await.unwrap();
+        recorder.retry_unmatched().await.unwrap();
         assert_eq!(
             (h.row(id).await.phase, h.row(id).await.delivery),
             (Sending, None)
         );
 
         let change = nuncio::ledger::transition::Move::new(id, 1, Sending, Sent).unwrap();
-        let answer = nuncio::domain::settle::Source::Response;
-        h.apply(change.proof(answer, Some("SM-1".into()))).await;
-        hearing.retry_unmatched().await.unwrap();
+        let source = nuncio::domain::settle::Source::Response;
+        h.apply(change.proof(source, Some("SM-1".into()))).await;
+        recorder.retry_unmatched().await.unwrap();
         assert_eq!(
             h.row(id).await.delivery,
             None,
-            "it is not looked at all the time"
+            "it is not retried before it is due"
         );
-        sqlx::query(let_pass).execute(&h.pool).await.unwrap();
-        hearing.retry_unmatched().await.unwrap();
+        sqlx::query(make_due).execute(&h.pool).await.unwrap();
+        recorder.retry_unmatched().await.unwrap();
         assert_eq!(h.row(id).await.delivery, Some(Delivered));
-        let left: i64 = sqlx::query_scalar("select count(*) from receipt")
+        let remaining: i64 = sqlx::query_scalar("select count(*) from receipt")
             .fetch_one(&h.pool)
             .await
             .unwrap();
-        assert_eq!(left, 0);
+        assert_eq!(remaining, 0);
     });
 }

@@ -18,14 +18,14 @@ use uuid::Uuid;
 use crate::harness::wording::lines_with;
 use crate::ops::harness::{Harness, due, on_a_fresh_ledger, terms};
 
-pub fn hearing(h: &Harness) -> ReceiptRecorder {
+pub fn receipt_recorder(h: &Harness) -> ReceiptRecorder {
     ReceiptRecorder {
         ledger: h.ledger.clone(),
         metrics: Arc::new(Metrics::new()),
     }
 }
 
-/// A receipt of the provider that the rows of the harness go through.
+/// A receipt from the provider that the harness's rows use.
 pub fn receipt(reference: Option<Uuid>, id: Option<&str>, delivery: Delivery) -> IncomingReceipt {
     IncomingReceipt {
         provider: "gateway".into(),
@@ -55,10 +55,10 @@ async fn move_to(h: &Harness, id: Uuid, to: Phase, doubt: DoubtAfter) {
 const IN_DOUBT: DoubtAfter = DoubtAfter::Because(Doubt::Timeout);
 
 #[test]
-fn a_receipt_ends_doubt_wherever_it_is_and_says_so_in_the_history() {
+fn a_receipt_resolves_doubt_in_every_phase_and_is_recorded() {
     on_a_fresh_ledger(async |h| {
-        let waits = h.sending("waits for the resolver").await;
-        move_to(&h, waits, Sending, IN_DOUBT).await;
+        let unresolved = h.sending("waits for the resolver").await;
+        move_to(&h, unresolved, Sending, IN_DOUBT).await;
         let lost = h.sending("its worker was lost").await;
         h.set(
             lost,
@@ -66,15 +66,18 @@ fn a_receipt_ends_doubt_wherever_it_is_and_says_so_in_the_history() {
         )
         .await;
         let parked = h.parked("parked", Doubt::Timeout).await;
-        let again = h.sending("to be sent again in doubt").await;
-        move_to(&h, again, Queued, IN_DOUBT).await;
+        let requeued = h.sending("to be sent again in doubt").await;
+        move_to(&h, requeued, Queued, IN_DOUBT).await;
         let closed = h.sending("closed").await;
         move_to(&h, closed, Unconfirmed, IN_DOUBT).await;
 
-        let rows = [waits, lost, parked, again, closed];
-        // A bounce proves as well as a delivery that the provider had taken it.
+        let rows = [unresolved, lost, parked, requeued, closed];
+        // A bounce, like a delivery, proves that the provider accepted the message.
         let batch = rows.map(|id| receipt(Some(id), Some("PM-1"), Delivery::Bounced));
-        assert_eq!(hearing(&h).record(&batch).await.unwrap(), [true; 5]);
+        assert_eq!(
+            receipt_recorder(&h).record(&batch).await.unwrap(),
+            [true; 5]
+        );
         for id in rows {
             let row = h.row(id).await;
             assert_eq!(
@@ -85,27 +88,27 @@ fn a_receipt_ends_doubt_wherever_it_is_and_says_so_in_the_history() {
             assert_eq!(row.settled_by.as_deref(), Some("receipt"));
             assert_eq!(row.provider_id.as_deref(), Some("PM-1"));
             assert_eq!((row.doubt_since, row.due_at), (None, None));
-            let told = "gateway reports: bounced. So it was sent";
-            assert_eq!(h.last_line(id).await.2, told);
+            let expected = "gateway reports: bounced. So it was sent";
+            assert_eq!(h.last_line(id).await.2, expected);
         }
     });
 }
 
 #[test]
-fn a_receipt_stops_a_notification_that_was_wrongly_held_to_be_unsent() {
+fn a_receipt_stops_the_retry_of_a_row_recorded_as_unsent() {
     on_a_fresh_ledger(async |h| {
         let id = h.sending("k").await;
         move_to(&h, id, Queued, DoubtAfter::Ended).await;
         let batch = [receipt(Some(id), None, Delivery::Accepted)];
-        hearing(&h).record(&batch).await.unwrap();
+        receipt_recorder(&h).record(&batch).await.unwrap();
         assert_eq!(h.row(id).await.phase, Sent);
-        let (_, _, told) = h.last_line(id).await;
-        insta::assert_snapshot!(told, @"gateway reports: accepted. So it was sent, although it was recorded as not sent");
+        let (_, _, detail) = h.last_line(id).await;
+        insta::assert_snapshot!(detail, @"gateway reports: accepted. So it was sent, although it was recorded as not sent");
     });
 }
 
 #[test]
-fn only_the_resolver_takes_a_row_whose_receipt_was_recorded_before_a_crash() {
+fn only_the_resolver_takes_a_queued_row_that_has_a_receipt() {
     on_a_fresh_ledger(async |h| {
         let id = h.sending("k").await;
         move_to(&h, id, Queued, DoubtAfter::Ended).await;
@@ -132,11 +135,11 @@ fn only_the_resolver_takes_a_row_whose_receipt_was_recorded_before_a_crash() {
 }
 
 #[test]
-fn a_receipt_for_a_held_claim_waits_on_the_row_and_nothing_but_sent_can_overrule_it() {
+fn a_receipt_on_a_claimed_row_blocks_every_transition_except_sent() {
     on_a_fresh_ledger(async |h| {
         let id = h.sending("k").await;
-        let hearing = hearing(&h);
-        hearing
+        let recorder = receipt_recorder(&h);
+        recorder
             .record(&[receipt(Some(id), None, Delivery::Delivered)])
             .await
             .unwrap();
@@ -144,12 +147,12 @@ fn a_receipt_for_a_held_claim_waits_on_the_row_and_nothing_but_sent_can_overrule
         assert_eq!(
             (row.phase, row.attempt),
             (Sending, 1),
-            "its worker is at it"
+            "the worker still holds the claim"
         );
         assert_eq!(row.delivery, Some(Delivery::Delivered));
         assert!(h.ledger.history(id).await.unwrap().is_empty());
 
-        // Decided by somebody who had not seen the receipt.
+        // Transitions by a process that has not seen the receipt.
         for (to, doubt) in [
             (Queued, DoubtAfter::Ended),
             (Failed, DoubtAfter::Ended),
@@ -163,14 +166,14 @@ fn a_receipt_for_a_held_claim_waits_on_the_row_and_nothing_but_sent_can_overrule
                 decided
             };
             let done = h.ledger.apply(&[decided]).await.unwrap();
-            assert!(done.is_empty(), "{to} although a receipt had come");
+            assert!(done.is_empty(), "{to} despite the receipt");
         }
-        let answer = Move::new(id, 1, Sending, Sent).unwrap();
-        let answer = answer.proof(
+        let accepted = Move::new(id, 1, Sending, Sent).unwrap();
+        let accepted = accepted.proof(
             nuncio::domain::settle::Source::Response,
             Some("PM-1".into()),
         );
-        h.apply(answer).await;
+        h.apply(accepted).await;
         let row = h.row(id).await;
         assert_eq!(row.settled_by.as_deref(), Some("answer"));
         assert_eq!(row.delivery, Some(Delivery::Delivered));
@@ -178,7 +181,7 @@ fn a_receipt_for_a_held_claim_waits_on_the_row_and_nothing_but_sent_can_overrule
 }
 
 #[test]
-fn a_row_that_is_final_as_not_sent_stays_so_and_explain_shows_the_contradiction() {
+fn a_receipt_leaves_final_unsent_rows_unchanged_and_reports_the_contradiction() {
     on_a_fresh_ledger(async |h| {
         let failed = h.sending("failed").await;
         move_to(&h, failed, Failed, DoubtAfter::Ended).await;
@@ -187,20 +190,20 @@ fn a_row_that_is_final_as_not_sent_stays_so_and_explain_shows_the_contradiction(
         h.resolve(&["cancelled", "--attempt", "1", "--cancel"])
             .await;
 
-        let hearing = hearing(&h);
+        let recorder = receipt_recorder(&h);
         let batch = [failed, cancelled].map(|id| receipt(Some(id), None, Delivery::Delivered));
-        // The second time says nothing new.
+        // The repeat adds nothing to the history.
         for _ in 0..2 {
-            hearing.record(&batch).await.unwrap();
+            recorder.record(&batch).await.unwrap();
         }
         for (id, key, phase) in [
             (failed, "failed", Failed),
             (cancelled, "cancelled", Cancelled),
         ] {
             assert_eq!(h.row(id).await.phase, phase);
-            let told = h.ledger.history(id).await.unwrap();
-            let told = told.iter().filter(|line| line.event == "receipt");
-            assert_eq!(told.count(), 1);
+            let history = h.ledger.history(id).await.unwrap();
+            let history = history.iter().filter(|line| line.event == "receipt");
+            assert_eq!(history.count(), 1);
             let (_, text) = h.explain(&[key]).await;
             insta::allow_duplicates! {
             insta::assert_snapshot!(lines_with(&text, "delivered").replace(phase.as_str(), "PHASE").lines().filter(|line| line.contains("was sent")).collect::<Vec<_>>().join("\n"), @r"
@@ -209,9 +212,9 @@ fn a_row_that_is_final_as_not_sent_stays_so_and_explain_shows_the_contradiction(
             ");
             }
         }
-        let metrics = hearing.metrics.text();
-        let so = r#"nuncio_receipts_total{provider="gateway",result="contradicts"} 4"#;
-        assert!(metrics.contains(so), "{metrics}");
+        let metrics = recorder.metrics.text();
+        let expected = r#"nuncio_receipts_total{provider="gateway",result="contradicts"} 4"#;
+        assert!(metrics.contains(expected), "{metrics}");
     });
 }
 
@@ -219,24 +222,29 @@ fn a_row_that_is_final_as_not_sent_stays_so_and_explain_shows_the_contradiction(
 fn a_second_message_under_one_reference_is_reported() {
     on_a_fresh_ledger(async |h| {
         let id = h.sent("k").await;
-        let hearing = hearing(&h);
+        let recorder = receipt_recorder(&h);
         let second = receipt(Some(id), Some("SM-2"), Delivery::Delivered);
         let first = receipt(Some(id), Some("SM-1"), Delivery::Delivered);
         let alone = h.sent("alone").await;
         let other = receipt(Some(alone), Some("SM-2"), Delivery::Delivered);
-        hearing.record(&[other]).await.unwrap();
+        recorder.record(&[other]).await.unwrap();
         assert_eq!(h.ledger.history(alone).await.unwrap().len(), 1);
         assert_eq!(h.row(alone).await.provider_id.as_deref(), Some("SM-1"));
-        hearing
+        recorder
             .record(&[first.clone(), second, first])
             .await
             .unwrap();
-        let told = h.ledger.history(id).await.unwrap();
-        assert_eq!(told.len(), 1);
-        let so = "gateway reports: delivered. The provider has it under two ids, SM-2 and SM-1: sent twice";
-        assert_eq!(told[0].detail, so);
+        let history = h.ledger.history(id).await.unwrap();
+        assert_eq!(history.len(), 1);
+        let expected = "gateway reports: delivered. The provider has it under two ids, SM-2 and SM-1: sent twice";
+        assert_eq!(history[0].detail, expected);
         assert_eq!(h.row(id).await.provider_id.as_deref(), Some("SM-1"));
-        assert!(hearing.metrics.text().contains(r#"result="sent_twice"} 2"#));
+        assert!(
+            recorder
+                .metrics
+                .text()
+                .contains(r#"result="sent_twice"} 2"#)
+        );
     });
 }
 
@@ -248,7 +256,7 @@ fn a_receipt_under_any_of_its_send_keys_finds_the_row() {
         let third = send_key("sms", "k", 3);
         assert_ne!(third, id);
         let batch = [receipt(Some(third), None, Delivery::Accepted)];
-        assert_eq!(hearing(&h).record(&batch).await.unwrap(), [true]);
+        assert_eq!(receipt_recorder(&h).record(&batch).await.unwrap(), [true]);
         assert_eq!(h.row(id).await.phase, Sent);
         let (code, _) = h.explain(&[&third.to_string()]).await;
         assert_eq!(code, 0, "explain finds it too");

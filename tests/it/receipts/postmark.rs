@@ -1,4 +1,4 @@
-//! Postmark as a provider that takes mail, and posts receipts about it.
+//! A fake Postmark that accepts mail, and the receipts that it would post.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,36 +10,36 @@ use crate::harness::{Channel, Config, Flow, Gives, Proxy, Worker, World, wait_un
 use crate::providers::fake::Fake;
 use crate::providers::postmark::postmark;
 
-/// Who the mail goes to; no log may have it.
+/// The recipient, which must not appear in any log.
 pub const TO: &str = "ada.lovelace@example.com";
-/// What proves that a post is Postmark's.
+/// The webhook's basic auth credentials.
 pub const USER: &str = "postmark";
 pub const PASSWORD: &str = "SWORDFISHMARK";
 
 pub struct Postmark {
     fake: Fake,
-    /// Its answers come through here.
-    answers: Proxy,
-    asked: Arc<AtomicUsize>,
+    /// Lets a test delay the responses.
+    proxy: Proxy,
+    lookups: Arc<AtomicUsize>,
 }
 
 impl Postmark {
     pub async fn serve() -> Self {
-        let asked = Arc::<AtomicUsize>::default();
-        let questions = asked.clone();
+        let lookups = Arc::<AtomicUsize>::default();
+        let counter = lookups.clone();
         let fake = Fake::serve(move |book, seen| {
-            questions.fetch_add(usize::from(seen.method == "GET"), Ordering::Relaxed);
+            counter.fetch_add(usize::from(seen.method == "GET"), Ordering::Relaxed);
             postmark(book, seen)
         })
         .await;
         Self {
-            answers: Proxy::before_url(&fake.url).await,
+            proxy: Proxy::before_url(&fake.url).await,
             fake,
-            asked,
+            lookups,
         }
     }
 
-    /// A channel `mail` whose provider it is, and a listener for its receipts.
+    /// A configuration with this provider on the channel `mail`, and a receipt listener.
     pub fn config(&self, world: &World) -> Config {
         let mut channel = Channel::new("mail", Policy::AtMostOnce, Gives::Nothing);
         channel.kind = "email";
@@ -48,7 +48,7 @@ impl Postmark {
             "kind = \"postmark\"\nserver_token = \"server_token\"\nrequest_timeout = \"20s\"\n\
              test_url = \"http://{}\"\n\
              receipts = {{ user = \"{USER}\", password = \"{PASSWORD}\" }}",
-            self.answers.address
+            self.proxy.address
         ));
         let mut config = world.config().channel(channel);
         config.end =
@@ -56,17 +56,17 @@ impl Postmark {
         config
     }
 
-    /// Takes mail, and keeps the answers to itself until [`Postmark::answer`].
-    pub fn keep_quiet(&self) {
-        self.answers.flow(Flow::HoldAnswers);
+    /// Keeps accepting mail, but withholds the responses until [`Postmark::release_responses`].
+    pub fn hold_responses(&self) {
+        self.proxy.flow(Flow::HoldAnswers);
     }
 
-    pub fn answer(&self) {
-        self.answers.flow(Flow::Pass);
+    pub fn release_responses(&self) {
+        self.proxy.flow(Flow::Pass);
     }
 
-    /// The references of all mail that it has taken.
-    pub fn taken(&self) -> Vec<String> {
+    /// The references of all accepted mail.
+    pub fn accepted(&self) -> Vec<String> {
         let book = self.fake.book();
         book.taken
             .iter()
@@ -74,15 +74,15 @@ impl Postmark {
             .collect()
     }
 
-    /// Waits until it has one mail, and says under which reference.
-    pub async fn has_one(&self) -> String {
-        let one = async || self.taken().pop();
-        wait_until("Postmark has the mail", one).await
+    /// Waits for an accepted mail, and returns its reference.
+    pub async fn wait_for_mail(&self) -> String {
+        let latest = async || self.accepted().pop();
+        wait_until("Postmark has the mail", latest).await
     }
 
-    /// How often its log was asked.
-    pub fn asked(&self) -> usize {
-        self.asked.load(Ordering::Relaxed)
+    /// The number of lookups so far.
+    pub fn lookups(&self) -> usize {
+        self.lookups.load(Ordering::Relaxed)
     }
 }
 
@@ -94,7 +94,7 @@ pub fn mail(key: &str) -> Value {
     })
 }
 
-/// What Postmark posts about its first mail, which has this reference.
+/// Postmark's webhook payload for its first mail, which has this reference.
 pub fn event(kind: &str, reference: &str) -> Value {
     json!({
         "RecordType": kind, "MessageID": "id-1", "Recipient": TO, "Email": TO,
@@ -103,23 +103,23 @@ pub fn event(kind: &str, reference: &str) -> Value {
     })
 }
 
-/// Where a worker takes receipts.
-pub async fn receipts_of(worker: &mut Worker) -> String {
+/// The URL at which a worker receives receipts for `mail`.
+pub async fn receipts_url(worker: &mut Worker) -> String {
     let line = worker.says("listening for receipts address=").await;
     let address = line.split("address=").nth(1).unwrap();
     let address = address.split(' ').next().unwrap();
     format!("http://{address}/receipts/mail")
 }
 
-/// Posts as Postmark does, and says the status of the answer.
-pub async fn tell(url: &str, event: &Value) -> u16 {
+/// Posts with Postmark's credentials, and returns the response status.
+pub async fn post_event(url: &str, event: &Value) -> u16 {
     post_as(url, Some((USER, PASSWORD)), event.to_string()).await
 }
 
-pub async fn post_as(url: &str, who: Option<(&str, &str)>, body: String) -> u16 {
+pub async fn post_as(url: &str, credentials: Option<(&str, &str)>, body: String) -> u16 {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let request = reqwest::Client::new().post(url).body(body);
-    let request = match who {
+    let request = match credentials {
         Some((user, password)) => request.basic_auth(user, Some(password)),
         None => request,
     };

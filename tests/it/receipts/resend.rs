@@ -1,4 +1,4 @@
-//! What was accepted and did not arrive: a person finds it, and sends it again.
+//! An operator finds and resends messages that were accepted but not delivered.
 
 use std::time::Duration;
 
@@ -6,37 +6,36 @@ use nuncio::domain::identity::send_key;
 use nuncio::domain::phase::Phase::{Queued, Sending, Sent};
 use nuncio::domain::receipt::Delivery::{Accepted, Delivered, Undelivered};
 
-use super::phases::{hearing, receipt};
+use super::phases::{receipt, receipt_recorder};
 use crate::ops::harness::{on_a_fresh_ledger, terms};
 
 #[test]
-fn what_did_not_arrive_is_listed_and_sent_again_under_a_new_key_which_only_its_own_receipts_settle()
-{
+fn a_resend_uses_a_new_send_key_and_ignores_earlier_receipts() {
     on_a_fresh_ledger(async |h| {
         let (lost, arrived) = (h.sent("lost").await, h.sent("arrived").await);
-        let hearing = hearing(&h);
+        let recorder = receipt_recorder(&h);
         let failed = receipt(Some(lost), Some("SM-1"), Undelivered);
         let batch = [failed.clone(), receipt(Some(arrived), None, Delivered)];
-        hearing.receive(&batch).await.unwrap();
+        recorder.receive(&batch).await.unwrap();
 
         let listed = h.list(&["--delivery", "undelivered,bounced"]).await;
         assert!(
             listed.contains("lost") && !listed.contains("arrived"),
             "{listed}"
         );
-        let (_, told) = h.explain(&["lost"]).await;
-        assert!(told.contains("--attempt 1 --resend"), "{told}");
-        let (code, told) = h.resolve(&["arrived", "--attempt", "1", "--resend"]).await;
-        assert_eq!(code, nuncio::cli::exit::NOT_CHANGED, "{told}");
+        let (_, output) = h.explain(&["lost"]).await;
+        assert!(output.contains("--attempt 1 --resend"), "{output}");
+        let (code, output) = h.resolve(&["arrived", "--attempt", "1", "--resend"]).await;
+        assert_eq!(code, nuncio::cli::exit::NOT_CHANGED, "{output}");
 
-        let (code, told) = h.resolve(&["lost", "--attempt", "1", "--resend"]).await;
-        assert_eq!(code, 0, "{told}");
+        let (code, output) = h.resolve(&["lost", "--attempt", "1", "--resend"]).await;
+        assert_eq!(code, 0, "{output}");
         let row = h.row(lost).await;
         assert_eq!((row.phase, row.generation), (Queued, 2));
         assert_eq!((row.delivery, row.provider_id), (None, None));
-        // Once more, and one that knows only the provider's id.
+        // Late receipts for the first send: a repeat, and one with only the provider's id.
         let late = [failed, receipt(None, Some("SM-1"), Undelivered)];
-        hearing.receive(&late).await.unwrap();
+        recorder.receive(&late).await.unwrap();
         assert_eq!(h.row(lost).await.phase, Queued);
         assert_eq!(h.row(lost).await.delivery, None);
 
@@ -48,8 +47,8 @@ fn what_did_not_arrive_is_listed_and_sent_again_under_a_new_key_which_only_its_o
         let lease = "due_at = now(), last_request_at = now() - interval '1 s'";
         h.set(lost, lease).await;
         let second = send_key("sms", "lost", 2);
-        let taken = [receipt(Some(second), Some("SM-2"), Accepted)];
-        hearing.receive(&taken).await.unwrap();
+        let accepted = [receipt(Some(second), Some("SM-2"), Accepted)];
+        recorder.receive(&accepted).await.unwrap();
         let row = h.row(lost).await;
         assert_eq!(
             (row.phase, row.provider_id.as_deref()),

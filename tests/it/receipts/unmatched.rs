@@ -1,21 +1,21 @@
-//! Receipts about messages that the ledger does not have.
+//! Receipts that match no notification.
 
 use nuncio::domain::receipt::Delivery::Delivered;
 use uuid::Uuid;
 
-use super::phases::{hearing, receipt};
+use super::phases::{receipt, receipt_recorder};
 use crate::ops::harness::on_a_fresh_ledger;
 use crate::ops::prune::run;
 
 #[test]
-fn unknown_ones_make_no_row_are_counted_kept_for_a_week_and_then_forgotten() {
+fn unmatched_receipts_are_counted_and_pruned_after_a_week() {
     on_a_fresh_ledger(async |h| {
-        let hearing = hearing(&h);
+        let recorder = receipt_recorder(&h);
         let by_reference = receipt(Some(Uuid::new_v4()), Some("SM-8"), Delivered);
         let by_id = receipt(None, Some("SM-9"), Delivered);
-        let of_nothing = receipt(None, None, Delivered);
-        hearing
-            .receive(&[by_reference, by_id, of_nothing])
+        let unidentified = receipt(None, None, Delivered);
+        recorder
+            .receive(&[by_reference, by_id, unidentified])
             .await
             .unwrap();
         let count = async |table: &'static str| -> i64 {
@@ -27,17 +27,17 @@ fn unknown_ones_make_no_row_are_counted_kept_for_a_week_and_then_forgotten() {
             (count("notification").await, count("receipt").await),
             (0, 2)
         );
-        let metrics = hearing.metrics.text();
+        let metrics = recorder.metrics.text();
         assert!(metrics.contains(r#"result="unknown"} 3"#), "{metrics}");
 
         let age = "update receipt set received_at = now() - interval '8 d', look_at = now()
                    where provider_id = 'SM-9'";
         sqlx::query(age).execute(&h.pool).await.unwrap();
-        hearing.retry_unmatched().await.unwrap();
+        recorder.retry_unmatched().await.unwrap();
         let waiting: i64 = count("receipt where look_at is not null").await;
-        assert_eq!(waiting, 1, "after a day nobody looks any more");
+        assert_eq!(waiting, 1, "matching stops after a day");
         assert!(
-            hearing.metrics.text().contains(r#"result="unknown"} 3"#),
+            recorder.metrics.text().contains(r#"result="unknown"} 3"#),
             "counted once"
         );
 

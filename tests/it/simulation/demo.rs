@@ -1,4 +1,4 @@
-//! The demo, small: it keeps its promises, and leaves nothing behind, however it ends.
+//! A small run of the demo upholds its guarantees, and cleans up however it ends.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -14,24 +14,24 @@ use tokio::process::{Child, Command};
 use crate::harness::{World, wait_until};
 
 /// Far longer than a demo of fifty notifications takes on a busy machine.
-const LIMIT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// A demo on a test's own part of the broker.
+/// A demo process with a name unique to its test.
 struct Demo<'a> {
     world: &'a World,
     name: String,
-    /// Where it makes its folder.
+    /// Its `TMPDIR`.
     folder: PathBuf,
     child: Child,
 }
 
 impl<'a> Demo<'a> {
     fn start(world: &'a World, arguments: &[&str]) -> Self {
-        let of_world = world.database.url.path().trim_start_matches("/nuncio_it_");
-        let name = format!("nuncio-demo-{}", of_world.replace('_', "-"));
+        let suffix = world.database.url.path().trim_start_matches("/nuncio_it_");
+        let name = format!("nuncio-demo-{}", suffix.replace('_', "-"));
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(&name);
-        std::fs::create_dir_all(&folder).expect("a folder can be made");
-        let stderr = std::fs::File::create(folder.join("stderr")).expect("a file can be made");
+        std::fs::create_dir_all(&folder).expect("the folder is created");
+        let stderr = std::fs::File::create(folder.join("stderr")).expect("the file is created");
         let child = Command::new(env!("CARGO_BIN_EXE_nuncio"))
             .args(["demo", "--name", &name])
             .args(arguments)
@@ -53,14 +53,15 @@ impl<'a> Demo<'a> {
     }
 
     fn stderr(&self) -> String {
-        std::fs::read_to_string(self.folder.join("stderr")).expect("it is there")
+        std::fs::read_to_string(self.folder.join("stderr")).expect("the path exists")
     }
 
-    /// Waits until it says something, and gives the line.
-    async fn says(&self, text: &str) -> String {
-        wait_until(&format!("the demo says {text:?}"), async || {
-            let said = self.stderr();
-            said.lines()
+    /// Waits for a line on stderr that contains `text`, and returns it.
+    async fn wait_for_line(&self, text: &str) -> String {
+        wait_until(&format!("the demo prints {text:?}"), async || {
+            let stderr = self.stderr();
+            stderr
+                .lines()
                 .find(|line| line.contains(text))
                 .map(str::to_owned)
         })
@@ -68,27 +69,26 @@ impl<'a> Demo<'a> {
     }
 
     fn signal(&self, signal: Signal) {
-        let id = self.child.id().expect("it has not ended");
+        let id = self.child.id().expect("the demo is running");
         let id = i32::try_from(id).ok().and_then(Pid::from_raw);
-        kill_process(id.expect("a process has a number above 0"), signal)
-            .expect("the process is ours to signal");
+        kill_process(id.expect("a positive pid"), signal).expect("the signal is sent");
     }
 
-    /// Waits for the end. Gives the exit code, what it printed, and what it left.
-    async fn ended(self) -> (Option<i32>, String, Left) {
+    /// Waits for the exit, and returns the exit code, stdout and any leftovers.
+    async fn ended(self) -> (Option<i32>, String, Leftovers) {
         let Self { folder, child, .. } = self;
-        let output = tokio::time::timeout(LIMIT, child.wait_with_output())
+        let output = tokio::time::timeout(TIMEOUT, child.wait_with_output())
             .await
             .unwrap_or_else(|_| panic!("the demo did not end: {}", folder.display()))
             .expect("a child can be waited for");
         let stdout = String::from_utf8(output.stdout).expect("it prints text");
-        let stderr = std::fs::read_to_string(folder.join("stderr")).expect("it is there");
-        std::fs::remove_file(folder.join("stderr")).expect("it is there");
-        let files = std::fs::read_dir(&folder).expect("it is there");
-        let left = Left {
+        let stderr = std::fs::read_to_string(folder.join("stderr")).expect("the path exists");
+        std::fs::remove_file(folder.join("stderr")).expect("the path exists");
+        let files = std::fs::read_dir(&folder).expect("the path exists");
+        let leftovers = Leftovers {
             stderr,
             files: files
-                .map(|file| file.expect("it is there").path())
+                .map(|file| file.expect("the path exists").path())
                 .collect(),
             workers: workers(&folder),
             database: databases(&mut self.world.database.session().await, &self.name).await,
@@ -102,13 +102,13 @@ impl<'a> Demo<'a> {
                 .collect(),
         };
         std::fs::remove_dir_all(&folder).expect("it can be removed");
-        (output.status.code(), stdout, left)
+        (output.status.code(), stdout, leftovers)
     }
 }
 
 /// What a demo left behind.
 #[derive(Debug)]
-struct Left {
+struct Leftovers {
     stderr: String,
     files: Vec<PathBuf>,
     workers: Vec<String>,
@@ -116,19 +116,19 @@ struct Left {
     queues: Vec<String>,
 }
 
-impl Left {
-    fn assert_nothing(&self) {
-        let nothing = self.files.is_empty()
+impl Leftovers {
+    fn assert_empty(&self) {
+        let is_empty = self.files.is_empty()
             && self.workers.is_empty()
             && self.database == 0
             && self.queues.is_empty();
-        assert!(nothing, "something is left: {self:#?}");
+        assert!(is_empty, "the demo did not clean up: {self:#?}");
     }
 }
 
-/// Processes that were started with a file of this folder.
+/// The processes whose command line mentions this folder.
 fn workers(folder: &Path) -> Vec<String> {
-    let folder = folder.to_str().expect("the path is text");
+    let folder = folder.to_str().expect("a UTF-8 path");
     let processes = std::fs::read_dir("/proc").expect("this is Linux");
     processes
         .filter_map(|process| std::fs::read_to_string(process.ok()?.path().join("cmdline")).ok())
@@ -145,42 +145,49 @@ async fn databases(session: &mut PgConnection, name: &str) -> i64 {
         .bind(database_name(name))
         .fetch_one(session)
         .await
-        .expect("the database answers")
+        .expect("the query succeeds")
 }
 
 #[tokio::test]
-async fn a_small_demo_keeps_every_promise_and_leaves_nothing() {
+async fn a_small_demo_upholds_its_guarantees_and_cleans_up() {
     let world = World::new().await;
     let demo = Demo::start(&world, &["--messages", "50", "--kills", "2", "--json"]);
-    let (code, stdout, left) = demo.ended().await;
-    assert_eq!(code, Some(0), "{stdout}\n{}", left.stderr);
-    let told: Value = serde_json::from_str(&stdout).expect("it prints JSON alone");
-    assert_eq!(told["promises_held"], true);
-    assert_eq!(told["kills"], 2);
-    let [at_most, at_least, keyed] = [0, 1, 2].map(|at| &told["channels"][at]);
-    for channel in [at_most, at_least, keyed] {
+    let (code, stdout, leftovers) = demo.ended().await;
+    assert_eq!(code, Some(0), "{stdout}\n{}", leftovers.stderr);
+    let report: Value = serde_json::from_str(&stdout).expect("it prints JSON alone");
+    assert_eq!(report["promises_held"], true);
+    assert_eq!(report["kills"], 2);
+    let [at_most_once, at_least_once, keyed] = [0, 1, 2].map(|at| &report["channels"][at]);
+    for channel in [at_most_once, at_least_once, keyed] {
         assert_eq!(channel["measured"]["rows"], 50, "{channel}");
         assert_eq!(channel["breaches"], serde_json::json!([]));
     }
-    let of = |channel: &Value, count: &str| channel["measured"][count].as_u64().expect("a count");
-    assert!(of(at_most, "lost") > 0, "nothing was put to the test");
-    assert!(of(at_most, "parked") > of(at_most, "lost"), "{at_most}");
-    // Two kills of a worker with eight requests at once.
+    let measured =
+        |channel: &Value, count: &str| channel["measured"][count].as_u64().expect("a count");
     assert!(
-        (1..=16).contains(&of(at_most, "parked_by_kills")),
-        "{at_most}"
+        measured(at_most_once, "lost") > 0,
+        "no message was lost, so nothing was tested"
     );
-    assert!(of(at_least, "duplicates") > 0, "{at_least}");
+    assert!(
+        measured(at_most_once, "parked") > measured(at_most_once, "lost"),
+        "{at_most_once}"
+    );
+    // At most two kills of a worker with eight requests in flight.
+    assert!(
+        (1..=16).contains(&measured(at_most_once, "parked_by_kills")),
+        "{at_most_once}"
+    );
+    assert!(measured(at_least_once, "duplicates") > 0, "{at_least_once}");
     assert_eq!(
-        at_least["reconciled"]["extra_copies"],
-        of(at_least, "duplicates")
+        at_least_once["reconciled"]["extra_copies"],
+        measured(at_least_once, "duplicates")
     );
     assert_eq!(
-        at_most["reconciled"]["settled"],
-        of(at_most, "parked_but_sent")
+        at_most_once["reconciled"]["settled"],
+        measured(at_most_once, "parked_but_sent")
     );
-    assert_eq!(of(keyed, "physically_sent"), 50);
-    left.assert_nothing();
+    assert_eq!(measured(keyed, "physically_sent"), 50);
+    leftovers.assert_empty();
 }
 
 #[tokio::test]
@@ -188,8 +195,8 @@ async fn a_throttled_demo_sends_everything_and_counts_rejections_separately() {
     let world = World::new().await;
     let arguments = "--messages 10 --kills 0 --drop 0 --cut 0 --send-limit concurrency=2 --json";
     let demo = Demo::start(&world, &arguments.split(' ').collect::<Vec<_>>());
-    let (code, stdout, left) = demo.ended().await;
-    assert_eq!(code, Some(0), "{stdout}\n{}", left.stderr);
+    let (code, stdout, leftovers) = demo.ended().await;
+    assert_eq!(code, Some(0), "{stdout}\n{}", leftovers.stderr);
     let report: Value = serde_json::from_str(&stdout).expect("it prints only JSON");
     let at_most_once = &report["channels"][0];
     assert_eq!(at_most_once["measured"]["physically_sent"], 10, "{report}");
@@ -198,51 +205,61 @@ async fn a_throttled_demo_sends_everything_and_counts_rejections_separately() {
 }
 
 #[tokio::test]
-async fn an_interrupted_demo_ends_its_workers_and_leaves_nothing() {
+async fn an_interrupted_demo_stops_its_workers_and_cleans_up() {
     let world = World::new().await;
     let demo = Demo::start(&world, &["--messages", "1000", "--kills", "6"]);
-    demo.says("killed worker 1").await;
+    demo.wait_for_line("killed worker 1").await;
     // A new process has no command line until its `exec` is complete.
     wait_until("two workers and a resolver run", async || {
         (workers(&demo.folder).len() == 3).then_some(())
     })
     .await;
     demo.signal(Signal::INT);
-    let (code, stdout, left) = demo.ended().await;
-    assert_eq!((code, &*stdout), (Some(130), ""), "{}", left.stderr);
-    assert!(left.stderr.contains("interrupted"), "{}", left.stderr);
-    left.assert_nothing();
+    let (code, stdout, leftovers) = demo.ended().await;
+    assert_eq!((code, &*stdout), (Some(130), ""), "{}", leftovers.stderr);
+    assert!(
+        leftovers.stderr.contains("interrupted"),
+        "{}",
+        leftovers.stderr
+    );
+    leftovers.assert_empty();
 }
 
 #[tokio::test]
-async fn a_demo_leaves_a_database_alone_that_is_in_use() {
+async fn a_demo_does_not_drop_a_database_that_is_in_use() {
     let world = World::new().await;
     let mut kept = Demo::start(&world, &["--messages", "1", "--kills", "0", "--keep"]);
-    let status = tokio::time::timeout(LIMIT, kept.child.wait()).await;
-    let status = status.expect("it ends").expect("it can be waited for");
+    let status = tokio::time::timeout(TIMEOUT, kept.child.wait()).await;
+    let status = status
+        .expect("the process exits")
+        .expect("it can be waited for");
     assert!(status.success(), "{}", kept.stderr());
     let options: PgConnectOptions = world.database.url.as_str().parse().expect("it is a URL");
     let database = database_name(&kept.name);
-    let mut user = options
+    let mut session = options
         .database(&database)
         .connect()
         .await
-        .expect("the kept database is there");
+        .expect("the kept database exists");
 
-    let (code, stdout, left) = Demo::start(&world, &["--messages", "1"]).ended().await;
-    assert_eq!((code, &*stdout), (Some(2), ""), "{}", left.stderr);
-    assert!(left.stderr.contains("is in use"), "{}", left.stderr);
+    let (code, stdout, leftovers) = Demo::start(&world, &["--messages", "1"]).ended().await;
+    assert_eq!((code, &*stdout), (Some(2), ""), "{}", leftovers.stderr);
+    assert!(
+        leftovers.stderr.contains("is in use"),
+        "{}",
+        leftovers.stderr
+    );
     let rows: i64 =
         sqlx::query_scalar("select count(*) from notification where channel <> 'hello'")
-            .fetch_one(&mut user)
+            .fetch_one(&mut session)
             .await
-            .expect("its rows are there");
+            .expect("the rows exist");
     assert_eq!(rows, 3);
-    user.close().await.expect("a session can be ended");
+    session.close().await.expect("a session can be ended");
 
-    let (code, _, left) = Demo::start(&world, &["--messages", "1", "--kills", "0"])
+    let (code, _, leftovers) = Demo::start(&world, &["--messages", "1", "--kills", "0"])
         .ended()
         .await;
-    assert_eq!(code, Some(0), "{}", left.stderr);
-    assert_eq!((left.database, left.queues), (0, vec![]));
+    assert_eq!(code, Some(0), "{}", leftovers.stderr);
+    assert_eq!((leftovers.database, leftovers.queues), (0, vec![]));
 }

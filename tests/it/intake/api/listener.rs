@@ -13,7 +13,7 @@ async fn stalled_clients_stop_neither_sending_nor_probes() {
     let config = config(&world);
     let limited = ["sh", "-c", "ulimit -n 128 && exec \"$0\" \"$@\""];
     let mut worker = world.start_by(&limited, &config).await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     let api = Url::parse(&shop.address)
         .unwrap()
         .socket_addrs(|| None)
@@ -56,10 +56,10 @@ async fn stalled_clients_stop_neither_sending_nor_probes() {
 }
 
 #[tokio::test]
-async fn a_plus_in_a_key_means_the_one_spelling_that_is_in_the_ledger() {
+async fn a_plus_in_a_key_matches_the_only_spelling_in_the_ledger() {
     let world = World::new().await;
     let mut worker = world.start_as(&config(&world), "intake").await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     for key in ["a space", "a+plus", "in both", "in+both", "mixed +1"] {
         assert_eq!(shop.post(&body("sms", key)).await.status, 202);
     }
@@ -74,7 +74,7 @@ async fn a_plus_in_a_key_means_the_one_spelling_that_is_in_the_ledger() {
             ("in+neither", None),
         ] {
             let query = format!("?channel=sms&key={written}");
-            let response = answer(shop.request(method.clone(), &query)).await;
+            let response = send(shop.request(method.clone(), &query)).await;
             let (status, field, value) = match expected {
                 Some(key) => (200, "key", key),
                 None => (400, "reason", "bad_key"),
@@ -105,14 +105,14 @@ async fn with_decode_ce_headers_an_event_has_one_key_in_both_modes() {
         let mut config = config(&world);
         config.top += setting;
         let mut worker = world.start_as(&config, "intake").await;
-        let shop = Application::of(&mut worker, "secret").await;
+        let shop = Application::connect(&mut worker, "secret").await;
         let post = || shop.request(Method::POST, "");
         let structured = post().header("Content-Type", "application/cloudevents+json");
-        assert_eq!(answer(structured.body(event.to_string())).await.status, 202);
+        assert_eq!(send(structured.body(event.to_string())).await.status, 202);
         let binary = post()
             .header("ce-source", "/shop")
             .header("ce-id", "order%2042%E2%82%AC");
-        let binary = answer(with(binary, &data)).await.json;
+        let binary = send(with_json(binary, &data)).await.json;
         assert_eq!(
             (&binary["key"], &binary["duplicate"]),
             (&json!(key), &json!(is_duplicate))
@@ -125,7 +125,7 @@ async fn with_decode_ce_headers_an_event_has_one_key_in_both_modes() {
 async fn requests_are_counted_under_labels_that_clients_cannot_choose() {
     let world = World::new().await;
     let mut worker = world.start_as(&config(&world), "intake").await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     shop.post(&body("sms", "order-1")).await;
     let too_many = shop.post(&json!(vec![0; 501])).await;
     assert_eq!(too_many.json["reason"], "wrong_shape");
@@ -166,9 +166,9 @@ async fn a_request_whose_client_disconnects_is_counted_as_499() {
     let proxy = Proxy::before_postgres(&world.database.url).await;
     let config = config(&world).database_through(proxy.address);
     let mut worker = world.start_as(&config, "intake").await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     proxy.hold_after_statement("insert into entry");
-    let post = with(shop.request(Method::POST, ""), &body("sms", "order-1"));
+    let post = with_json(shop.request(Method::POST, ""), &body("sms", "order-1"));
     let waiting = tokio::spawn(post.send());
     proxy.has_caught().await;
     waiting.abort();

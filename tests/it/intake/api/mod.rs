@@ -12,8 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::harness::{Channel, Config, Cut, Flow, Gives, Proxy, Worker, World, body};
 
-/// What an application gets.
-struct Answer {
+struct Response {
     status: u16,
     headers: reqwest::header::HeaderMap,
     json: Value,
@@ -27,7 +26,7 @@ struct Application {
 }
 
 impl Application {
-    async fn of(worker: &mut Worker, token: &'static str) -> Self {
+    async fn connect(worker: &mut Worker, token: &'static str) -> Self {
         let line = worker.says("listening for notifications").await;
         let (_, address) = line
             .split_once("address=")
@@ -39,30 +38,30 @@ impl Application {
         }
     }
 
-    fn request(&self, method: Method, more: &str) -> RequestBuilder {
+    fn request(&self, method: Method, suffix: &str) -> RequestBuilder {
         let request = self
             .client
-            .request(method, format!("{}{more}", self.address));
+            .request(method, format!("{}{suffix}", self.address));
         request.bearer_auth(self.token)
     }
 
-    async fn post(&self, message: &Value) -> Answer {
-        answer(with(self.request(Method::POST, ""), message)).await
+    async fn post(&self, message: &Value) -> Response {
+        send(with_json(self.request(Method::POST, ""), message)).await
     }
 }
 
-fn with(request: RequestBuilder, message: &Value) -> RequestBuilder {
+fn with_json(request: RequestBuilder, message: &Value) -> RequestBuilder {
     let request = request.header("Content-Type", "application/json");
     request.body(message.to_string())
 }
 
-async fn answer(request: RequestBuilder) -> Answer {
-    let answer = request.send().await.expect("an answer");
-    Answer {
-        status: answer.status().as_u16(),
-        headers: answer.headers().clone(),
+async fn send(request: RequestBuilder) -> Response {
+    let response = request.send().await.expect("a response");
+    Response {
+        status: response.status().as_u16(),
+        headers: response.headers().clone(),
         json: {
-            let text = answer.text().await.expect("a whole answer");
+            let text = response.text().await.expect("a complete body");
             serde_json::from_str(&text).expect("JSON")
         },
     }
@@ -86,11 +85,11 @@ fn config(world: &World) -> Config {
 const ROLES: &str = "worker,resolver,intake";
 
 #[tokio::test]
-async fn what_is_posted_again_is_sent_once_and_answered_alike() {
+async fn a_repeated_post_is_sent_once_and_gets_the_same_response() {
     let world = World::new().await;
     let config = config(&world);
     let mut worker = world.start_as(&config, ROLES).await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
 
     let first = shop.post(&body("sms", "order-1")).await;
     assert_eq!(first.status, 202, "{}", first.json);
@@ -101,8 +100,8 @@ async fn what_is_posted_again_is_sent_once_and_answered_alike() {
         (202, &json!(true))
     );
     assert_eq!(again.headers["idempotent-replayed"], "true");
-    for same in ["id", "key", "channel", "accepted_at"] {
-        assert_eq!(first.json[same], again.json[same], "{same}");
+    for field in ["id", "key", "channel", "accepted_at"] {
+        assert_eq!(first.json[field], again.json[field], "{field}");
     }
     assert_eq!(first.headers["location"], again.headers["location"]);
 
@@ -122,22 +121,22 @@ async fn what_is_posted_again_is_sent_once_and_answered_alike() {
     let rows = world.rest(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Sent, 1));
     let id = first.json["id"].as_str().expect("an id");
-    let told = answer(shop.request(Method::GET, &format!("/{id}"))).await;
+    let status = send(shop.request(Method::GET, &format!("/{id}"))).await;
     assert_eq!(
-        (&told.json["phase"], &told.json["settled_by"]),
+        (&status.json["phase"], &status.json["settled_by"]),
         (&json!("sent"), &json!("answer"))
     );
-    assert!(told.json.get("content").is_none());
+    assert!(status.json.get("content").is_none());
     worker.stop().await;
     world.audit(&config).await;
 }
 
 #[tokio::test]
-async fn an_array_is_one_commit_and_its_bad_ones_do_not_fail_the_others() {
+async fn a_batch_is_one_commit_and_invalid_items_fail_individually() {
     let world = World::new().await;
     let config = config(&world);
     let mut worker = world.start_as(&config, ROLES).await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     shop.post(&body("sms", "order-0")).await;
     let mut messages: Vec<Value> = (0..10)
         .map(|n| body("sms", &format!("order-{n}")))
@@ -148,7 +147,7 @@ async fn an_array_is_one_commit_and_its_bad_ones_do_not_fail_the_others() {
     let results = posted.json["results"].as_array().expect("results");
     let statuses: Vec<u64> = results
         .iter()
-        .filter_map(|one| one["status"].as_u64())
+        .filter_map(|result| result["status"].as_u64())
         .collect();
     assert_eq!(statuses, [202, 202, 202, 422, 422, 202, 202, 202, 202, 202]);
     assert_eq!(results[0]["duplicate"], true);
@@ -157,9 +156,11 @@ async fn an_array_is_one_commit_and_its_bad_ones_do_not_fail_the_others() {
         (&json!("bad_recipient"), &json!("to"))
     );
     assert_eq!(results[4]["reason"], "unknown_channel");
-    // The database's clock stands still within a transaction.
-    let times = results.iter().filter(|one| one["duplicate"] == false);
-    let times: BTreeSet<String> = times.map(|one| one["accepted_at"].to_string()).collect();
+    // `now()` is constant within a transaction.
+    let times = results.iter().filter(|result| result["duplicate"] == false);
+    let times: BTreeSet<String> = times
+        .map(|result| result["accepted_at"].to_string())
+        .collect();
     assert_eq!(times.len(), 1, "{times:?}");
     world.rest(8).await;
     worker.stop().await;
@@ -167,18 +168,18 @@ async fn an_array_is_one_commit_and_its_bad_ones_do_not_fail_the_others() {
 }
 
 #[tokio::test]
-async fn what_names_no_notification_or_comes_from_a_stranger_is_refused() {
+async fn malformed_and_unauthenticated_requests_are_rejected() {
     let world = World::new().await;
     let config = config(&world);
     let mut worker = world.start_as(&config, ROLES).await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     let mut keyless = body("sms", "order-1");
     keyless.as_object_mut().expect("an object").remove("key");
     let with_header = |key: &str, message: &Value| {
         let request = shop
             .request(Method::POST, "")
             .header("Idempotency-Key", key);
-        answer(with(request, message))
+        send(with_json(request, message))
     };
     assert_eq!(shop.post(&keyless).await.json["reason"], "missing_key");
     assert_eq!(
@@ -196,22 +197,22 @@ async fn what_names_no_notification_or_comes_from_a_stranger_is_refused() {
     let broken = shop
         .request(Method::POST, "")
         .header("Content-Type", "application/json");
-    let broken = answer(broken.body("{\"channel\": \"sms\"")).await;
+    let broken = send(broken.body("{\"channel\": \"sms\"")).await;
     assert_eq!(broken.json["reason"], "not_json");
-    // Whether it means itself or a blank, only the client knows.
-    let plus = answer(shop.request(Method::DELETE, "?channel=sms&key=a+b")).await;
+    // Only the client knows whether `+` means a plus or a space.
+    let plus = send(shop.request(Method::DELETE, "?channel=sms&key=a+b")).await;
     assert_eq!(
         (plus.status, &plus.json["reason"]),
         (400, &json!("bad_key"))
     );
-    let stranger = Application {
+    let unauthorized = Application {
         token: "guessed",
         client: shop.client.clone(),
         address: shop.address.clone(),
     };
-    assert_eq!(stranger.post(&body("sms", "order-3")).await.status, 401);
+    assert_eq!(unauthorized.post(&body("sms", "order-3")).await.status, 401);
     assert_eq!(
-        answer(stranger.request(Method::GET, "?channel=sms&key=order-1"))
+        send(unauthorized.request(Method::GET, "?channel=sms&key=order-1"))
             .await
             .status,
         401
@@ -222,13 +223,13 @@ async fn what_names_no_notification_or_comes_from_a_stranger_is_refused() {
 }
 
 #[tokio::test]
-async fn while_the_broker_is_away_what_is_posted_is_sent() {
+async fn posted_messages_are_sent_while_the_broker_is_unreachable() {
     let world = World::new().await;
     let proxy = Proxy::before_url(&world.broker.url).await;
     proxy.flow(Flow::Refuse);
     let config = config(&world).broker_through(proxy.address);
     let mut worker = world.spawn(&config, &["--role", ROLES]);
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     assert_eq!(shop.post(&body("sms", "order-1")).await.status, 202);
     world
         .row_when("sent without a broker", "sms", "order-1", |row| {
@@ -239,23 +240,23 @@ async fn while_the_broker_is_away_what_is_posted_is_sent() {
 }
 
 #[tokio::test]
-async fn while_the_database_is_away_nothing_is_taken_and_the_same_may_come_again() {
+async fn a_post_gets_503_without_the_database_and_can_be_retried() {
     let world = World::new().await;
     let proxy = Proxy::before_postgres(&world.database.url).await;
     let config = config(&world).database_through(proxy.address);
     let mut worker = world.start_as(&config, ROLES).await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     proxy.flow(Flow::Refuse);
     proxy.cut();
     let refused = shop.post(&body("sms", "order-1")).await;
     assert_eq!(refused.status, 503, "{}", refused.json);
     assert!(refused.headers.contains_key("retry-after"));
     proxy.flow(Flow::Pass);
-    let taken = crate::harness::wait_until("the ledger takes it", async || {
-        let answer = shop.post(&body("sms", "order-1")).await;
-        (answer.status == 202).then_some(answer)
+    let accepted = crate::harness::wait_until("the request is accepted", async || {
+        let response = shop.post(&body("sms", "order-1")).await;
+        (response.status == 202).then_some(response)
     });
-    assert_eq!(taken.await.json["key"], "order-1");
+    assert_eq!(accepted.await.json["key"], "order-1");
     let rows = world.rest(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Sent, 1));
     worker.stop().await;
@@ -263,20 +264,20 @@ async fn while_the_database_is_away_nothing_is_taken_and_the_same_may_come_again
 }
 
 #[tokio::test]
-async fn a_client_that_hangs_up_leaves_no_claim_that_nobody_sends() {
+async fn a_claim_is_sent_even_if_the_client_disconnects() {
     let world = World::new().await;
     let proxy = Proxy::before_postgres(&world.database.url).await;
     let config = config(&world).database_through(proxy.address);
     let mut worker = world.start_as(&config, ROLES).await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     proxy.hold_after_statement("insert into entry");
-    let post = with(shop.request(Method::POST, ""), &body("sms", "order-1"));
+    let post = with_json(shop.request(Method::POST, ""), &body("sms", "order-1"));
     let waiting = tokio::spawn(post.send());
     proxy.has_caught().await;
     waiting.abort();
     assert!(
         waiting.await.is_err(),
-        "it had its answer before it hung up"
+        "the response arrived before the disconnect"
     );
     proxy.let_go();
     let rows = world.rest(1).await;
@@ -289,14 +290,14 @@ async fn a_client_that_hangs_up_leaves_no_claim_that_nobody_sends() {
 }
 
 #[tokio::test]
-async fn what_was_claimed_before_the_ledger_was_lost_is_sent() {
+async fn rows_claimed_before_a_lost_database_connection_are_sent() {
     let world = World::new().await;
     let proxy = Proxy::before_postgres(&world.database.url).await;
     let config = config(&world).database_through(proxy.address);
     let mut worker = world.start_as(&config, ROLES).await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     shop.post(&body("sms", "order-1")).await;
-    // The second statement of a claim asks about what was known before.
+    // The second statement of a claim reads the rows that already existed.
     proxy.cut_around(Cut::Before, "as expires_in");
     let both = json!([body("sms", "order-1"), body("sms", "order-2")]);
     let posted = shop.post(&both).await;
@@ -315,11 +316,11 @@ async fn what_was_claimed_before_the_ledger_was_lost_is_sent() {
 }
 
 #[tokio::test]
-async fn an_array_may_be_larger_than_any_message() {
+async fn a_batch_may_exceed_the_size_limit_of_one_message() {
     let world = World::new().await;
     let config = config(&world);
     let mut worker = world.start_as(&config, ROLES).await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     let messages = (0..250).map(|n| {
         let mut message = body("sms", &format!("order-{n}"));
         message["text"] = json!("a".repeat(1500));
@@ -329,7 +330,7 @@ async fn an_array_may_be_larger_than_any_message() {
     let posted = shop.post(&json!(messages)).await;
     let results = posted.json["results"].as_array().expect("results");
     assert!(
-        results.iter().all(|one| one["status"] == 202),
+        results.iter().all(|result| result["status"] == 202),
         "{}",
         posted.json
     );
@@ -338,17 +339,17 @@ async fn an_array_may_be_larger_than_any_message() {
 }
 
 #[tokio::test]
-async fn what_was_cancelled_before_it_came_is_not_sent() {
+async fn a_key_cancelled_before_its_message_arrives_is_not_sent() {
     let world = World::new().await;
     let config = config(&world);
     let mut worker = world.start_as(&config, ROLES).await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     let cancel = |key: &str| {
         let query = format!("?channel=sms&key={key}");
-        answer(shop.request(Method::DELETE, &query))
+        send(shop.request(Method::DELETE, &query))
     };
     assert_eq!(cancel("order-1").await.json["phase"], "cancelled");
-    // By a queue, as well as over HTTP.
+    // The cancellation applies to the queue as well as to HTTP.
     world.publisher(&config).await.send("sms", "order-1").await;
     let posted = shop.post(&body("sms", "order-1")).await;
     assert_eq!(
@@ -364,8 +365,11 @@ async fn what_was_cancelled_before_it_came_is_not_sent() {
     world
         .row_when("sent", "sms", "order-3", |row| row.phase == Sent)
         .await;
-    let begun = cancel("order-3").await;
-    assert_eq!((begun.status, &begun.json["phase"]), (409, &json!("sent")));
+    let too_late = cancel("order-3").await;
+    assert_eq!(
+        (too_late.status, &too_late.json["phase"]),
+        (409, &json!("sent"))
+    );
     let rows = world.rest(3).await;
     let cancelled = rows.iter().filter(|row| row.phase == Cancelled);
     assert_eq!(cancelled.count(), 2);
@@ -375,31 +379,31 @@ async fn what_was_cancelled_before_it_came_is_not_sent() {
 }
 
 #[tokio::test]
-async fn who_only_takes_notifications_leaves_them_to_a_worker() {
+async fn an_intake_only_process_queues_notifications_for_a_worker() {
     let world = World::new().await;
     let config = config(&world);
     let worker = world.start_as(&config, "worker,resolver").await;
-    let mut desk = world.start_as(&config, "intake").await;
-    let shop = Application::of(&mut desk, "secret").await;
+    let mut intake = world.start_as(&config, "intake").await;
+    let shop = Application::connect(&mut intake, "secret").await;
     assert_eq!(
         shop.post(&body("sms", "order-1")).await.json["phase"],
         "queued"
     );
     let rows = world.rest(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Sent, 1));
-    desk.stop().await;
+    intake.stop().await;
     worker.stop().await;
     world.audit(&config).await;
 }
 
 #[tokio::test]
-async fn the_interface_answers_as_its_description_says() {
+async fn the_api_conforms_to_its_openapi_description() {
     let world = World::new().await;
     let config = config(&world);
     let mut worker = world.start_as(&config, ROLES).await;
-    let shop = Application::of(&mut worker, "secret").await;
+    let shop = Application::connect(&mut worker, "secret").await;
     let address = shop.address.trim_end_matches("/v1/notifications");
-    let served = answer(shop.client.get(format!("{address}/v1/openapi.json")))
+    let served = send(shop.client.get(format!("{address}/v1/openapi.json")))
         .await
         .json;
     let description = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/openapi.json");
@@ -408,11 +412,11 @@ async fn the_interface_answers_as_its_description_says() {
         served,
         serde_json::from_slice::<Value>(&committed).expect("JSON")
     );
-    // What a schema allows may still be no phone number: so no check of which requests are taken.
+    // A string that matches the schema may not be a phone number, so acceptance of requests is not checked.
     let checks = "not_a_server_error,status_code_conformance,content_type_conformance,\
                   response_schema_conformance,response_headers_conformance,ignored_auth";
-    let mut tried = crate::harness::tools::python().await;
-    tried
+    let mut schemathesis = crate::harness::tools::python().await;
+    schemathesis
         .args([
             "-m",
             "schemathesis.cli",
@@ -430,11 +434,11 @@ async fn the_interface_answers_as_its_description_says() {
         .args(["--max-examples", "30", "--seed", "1", "--no-color"])
         .env("HYPOTHESIS_STORAGE_DIRECTORY", env!("CARGO_TARGET_TMPDIR"))
         .current_dir(env!("CARGO_TARGET_TMPDIR"));
-    let tried = tried.output().await.expect("python3 can be run");
+    let schemathesis = schemathesis.output().await.expect("python3 can be run");
     assert!(
-        tried.status.success(),
+        schemathesis.status.success(),
         "{}",
-        String::from_utf8_lossy(&tried.stdout)
+        String::from_utf8_lossy(&schemathesis.stdout)
     );
     worker.stop().await;
 }

@@ -1,4 +1,4 @@
-//! The three ways in, and what they refuse.
+//! Attachments by queue, HTTP and outbox, and their validation.
 
 use nuncio::domain::phase::Phase::Sent;
 use reqwest::header::CONTENT_TYPE;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{Service, config, file, invoice, stored_files};
 use crate::harness::{Worker, World, body, wait_until};
 
-/// More than a message without attachments may have.
+/// Exceeds the size limit of a message without attachments.
 const LARGE: usize = 300_000;
 
 async fn post(worker: &mut Worker, message: &Value) -> (u16, Value) {
@@ -129,7 +129,7 @@ async fn invalid_attachments_are_refused_with_their_cause_and_leave_no_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quarantined_message_keeps_its_file_and_is_sent_after_the_limit_is_raised() {
+async fn a_quarantined_attachment_is_sent_after_the_limit_is_raised() {
     let (world, service) = (World::new().await, Service::serve().await);
     let [low, high] = ["250KB", "1MB"].map(|max| config(&world, max, &[("resend", &service.url)]));
     let pdf = file(1, LARGE);

@@ -20,7 +20,7 @@ const FILE_BYTES: usize = 5_000_000;
 const IN_FLIGHT: usize = 13;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backlog_of_large_emails_passes_in_bounded_memory_while_codes_are_sent() {
+async fn large_emails_use_bounded_memory_and_do_not_block_other_channels() {
     let emails = std::env::var("NUNCIO_TEST_EMAILS").map_or(2, |n| n.parse().unwrap());
     let world = World::new().await;
     let (arrived, may_respond) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());

@@ -33,7 +33,7 @@ async fn triggers(world: &World) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_claims_and_takeovers_skip_rows_with_attachments_and_take_the_others() {
+async fn released_claims_and_takeovers_skip_only_rows_with_attachments() {
     let (world, service) = (World::new().await, Service::serve().await);
     let config = config(&world, "1MB", &[("resend", &service.url)]);
     let worker = world.start(&config).await;
@@ -50,11 +50,11 @@ async fn released_claims_and_takeovers_skip_rows_with_attachments_and_take_the_o
     worker.stop().await;
 
     execute(&world, "update entry set due_at = now()").await;
-    let of_second = format!("{CLAIM}, false, ledger_identity(), null");
+    let second_release_args = format!("{CLAIM}, false, ledger_identity(), null");
     for (release, start, arguments) in [
         ("082fca9", "with due as", CLAIM),
         ("082fca9", "with ready as", CLAIM),
-        ("0d731e0", "with due as", &of_second),
+        ("0d731e0", "with due as", &second_release_args),
     ] {
         assert_eq!(keys(&world, release, start, arguments).await, ["plain"]);
     }
@@ -65,8 +65,8 @@ async fn released_claims_and_takeovers_skip_rows_with_attachments_and_take_the_o
             doubt_since = now(), doubt_cause = 'timeout', doubt_generation = 1",
     )
     .await;
-    let of_second = format!("{TAKEOVER}, true, ledger_identity()");
-    for (release, arguments) in [("082fca9", TAKEOVER), ("0d731e0", &of_second)] {
+    let second_release_args = format!("{TAKEOVER}, true, ledger_identity()");
+    for (release, arguments) in [("082fca9", TAKEOVER), ("0d731e0", &second_release_args)] {
         assert_eq!(
             keys(&world, release, "with stale as", arguments).await,
             ["plain"]

@@ -66,7 +66,7 @@ async fn routing_and_failover_skip_a_provider_that_cannot_carry_the_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_notification_whose_file_is_missing_waits_until_it_is_published_again() {
+async fn a_missing_file_holds_its_notification_until_it_is_republished() {
     let (world, service) = (World::new().await, Service::serve().await);
     let config = config(&world, "1MB", &[("resend", &service.url)]);
     let worker = world.start(&config).await;

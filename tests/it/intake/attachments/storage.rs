@@ -63,7 +63,7 @@ async fn forget_and_prune_delete_the_files_that_no_other_notification_uses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_that_arrives_while_its_last_use_is_released_is_stored_again() {
+async fn a_file_that_arrives_during_its_deletion_is_stored_again() {
     let (world, service) = (World::new().await, Service::serve().await);
     let config = config(&world, "1MB", &[("resend", &service.url)]);
     let worker = world.start(&config).await;

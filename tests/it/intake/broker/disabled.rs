@@ -122,7 +122,7 @@ async fn scheduled_messages_and_gap_timeouts_do_not_wait_for_a_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_stores_valid_messages_in_the_ledger_and_keeps_the_others_held() {
+async fn a_release_stores_valid_messages_and_keeps_invalid_ones_held() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line("max_segments = 1");
     let before = world.config().channel(channel);
@@ -144,10 +144,13 @@ async fn a_release_stores_valid_messages_in_the_ledger_and_keeps_the_others_held
     let release = "quarantine release --all --yes --by ann";
     let released = run(&world, &config, release, 3).await;
     let quarantine = world.quarantine().await;
-    let held = quarantine.iter().find(|one| one.state == "held");
+    let held = quarantine.iter().find(|message| message.state == "held");
     let cause = &held.expect("one is held").detail;
     assert!(released.stdout.contains(cause), "{cause}: {released:?}");
-    let mut states: Vec<_> = (quarantine.iter().map(|one| (&*one.reason, &*one.state))).collect();
+    let mut states: Vec<_> = (quarantine
+        .iter()
+        .map(|message| (&*message.reason, &*message.state)))
+    .collect();
     states.sort_unstable();
     assert_eq!(
         states,

@@ -1,4 +1,4 @@
-//! RabbitMQ as it is on a bad day: not there, saying no, dropping connections, queues and channels.
+//! RabbitMQ failures: outages, refused logins, and lost connections, queues and channels.
 
 mod blocked;
 mod disabled;
@@ -26,13 +26,13 @@ use crate::harness::{
     Channel, Config, Depth, Flow, Gives, PATIENCE, Proxy, SLOTS_TO_SPARE, Worker, World, wait_until,
 };
 
-/// A world with a virtual host of its own, since what is done to it here would meet other tests.
-struct Alone {
+/// A world with its own virtual host, so that disrupting it does not affect other tests.
+struct IsolatedWorld {
     world: World,
     vhost: String,
 }
 
-impl Alone {
+impl IsolatedWorld {
     async fn new() -> Self {
         let mut world = World::new().await;
         let vhost = format!("{}alone", world.broker.prefix);
@@ -47,12 +47,12 @@ impl Alone {
     }
 }
 
-impl Drop for Alone {
+impl Drop for IsolatedWorld {
     fn drop(&mut self) {
-        let (program, words) = words_of_rabbitmqctl();
-        // Not waited for: nobody needs the name again.
+        let (program, command_line) = rabbitmqctl_command();
+        // No need to wait: the name is never reused.
         let _ = std::process::Command::new(program)
-            .args(words)
+            .args(command_line)
             .args(["-q", "delete_vhost", &self.vhost])
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -60,24 +60,27 @@ impl Drop for Alone {
     }
 }
 
-fn words_of_rabbitmqctl() -> (String, Vec<String>) {
-    let words =
+fn rabbitmqctl_command() -> (String, Vec<String>) {
+    let command_line =
         std::env::var("NUNCIO_RABBITMQCTL").expect("NUNCIO_RABBITMQCTL is set: run scripts/test");
-    let mut words = words.split_whitespace().map(str::to_owned);
-    (words.next().expect("a program"), words.collect())
+    let mut command_line = command_line.split_whitespace().map(str::to_owned);
+    (
+        command_line.next().expect("a program"),
+        command_line.collect(),
+    )
 }
 
 async fn rabbitmqctl(arguments: &[&str]) -> String {
-    let (program, words) = words_of_rabbitmqctl();
+    let (program, command_line) = rabbitmqctl_command();
     let done = tokio::process::Command::new(program)
-        .args(words)
+        .args(command_line)
         .arg("-q")
         .args(arguments)
         .output()
         .await
         .expect("rabbitmqctl can be run");
-    let said = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success(), "{arguments:?}: {said}");
+    let stderr = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success(), "{arguments:?}: {stderr}");
     String::from_utf8_lossy(&done.stdout).into_owned()
 }
 
@@ -97,8 +100,8 @@ async fn attached(worker: &mut Worker) -> Value {
     worker.readiness().await.json()["consumers"]["sms"].clone()
 }
 
-/// Waits until the queue has been opened again so often.
-async fn reopened(worker: &mut Worker, times: usize) {
+/// Waits until the consumer has reconnected `times` times.
+async fn wait_for_reconnects(worker: &mut Worker, times: usize) {
     wait_until(&format!("opened {times} times"), async || {
         let opened = worker.log().matches("reading channel=sms").count();
         (opened == times + 1).then_some(())
@@ -108,13 +111,13 @@ async fn reopened(worker: &mut Worker, times: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_with_other_arguments_stops_the_start_and_is_left_alone() {
+async fn a_queue_with_different_arguments_fails_startup_and_is_left_unchanged() {
     let world = World::new().await;
     let config = sms(&world);
     let (_connection, amqp) = world.broker.channel().await;
     let queue = config.queue("sms");
     let durable = QueueDeclareOptions::durable();
-    // As nuncio would declare it, but for its kind.
+    // The same arguments as nuncio's, except for the queue type.
     let mut arguments = FieldTable::default();
     let dead = format!("{}.dead", config.exchange());
     arguments.insert(
@@ -149,35 +152,35 @@ async fn a_queue_with_other_arguments_stops_the_start_and_is_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_refuses_us_is_said_to_and_never_ready() {
+async fn a_refused_connection_is_logged_and_the_worker_stays_unready() {
     let world = World::new().await;
-    let mut wrong = Vec::new();
+    let mut misconfigured = Vec::new();
     let mut config = sms(&world);
     config
         .broker_url()
         .set_password(Some("PWMARK"))
         .expect("a host");
-    wrong.push((config, "ACCESS_REFUSED"));
+    misconfigured.push((config, "ACCESS_REFUSED"));
     let mut config = sms(&world);
     config.broker_url().set_path("nowhere");
-    wrong.push((config, "vhost nowhere not found"));
-    for (config, words) in wrong {
+    misconfigured.push((config, "vhost nowhere not found"));
+    for (config, expected) in misconfigured {
         let mut worker = world.spawn(&config, &[]);
         let line = worker.says("waiting for the broker").await;
-        assert!(line.contains(words), "{line}");
-        let answer = worker.readiness().await;
+        assert!(line.contains(expected), "{line}");
+        let readiness = worker.readiness().await;
         assert_eq!(
-            (answer.status, &answer.json()["consumers"]["sms"]),
+            (readiness.status, &readiness.json()["consumers"]["sms"]),
             (503, &false.into())
         );
         let ended = worker.stop().await;
-        assert_eq!(ended.code, Some(0), "a stop is heard meanwhile");
+        assert_eq!(ended.code, Some(0), "it shuts down cleanly while it waits");
         assert!(!ended.stderr.contains("PWMARK"), "{}", ended.stderr);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_is_not_there_is_waited_for_at_start_and_later() {
+async fn a_worker_waits_for_an_unreachable_broker_at_startup_and_later() {
     let world = World::new().await;
     let proxy = Proxy::before_url(&world.broker.url).await;
     let config = sms(&world).broker_through(proxy.address);
@@ -220,17 +223,17 @@ const CLOSE_CHANNELS: &str = r#"
         rabbit_misc:pget(vhost, I) =:= <<"VHOST">>, rabbit_misc:pget(consumer_count, I) > 0]."#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_consumer_opens_again_after_everything_that_can_end_it() {
-    let alone = Alone::new().await;
-    let world = &alone.world;
+async fn the_consumer_recovers_from_a_lost_channel_queue_or_connection() {
+    let isolated = IsolatedWorld::new().await;
+    let world = &isolated.world;
     let config = sms(world);
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
     publisher.send("sms", "at first").await;
     world.rest(1).await;
 
-    rabbitmqctl(&["eval", &CLOSE_CHANNELS.replace("VHOST", &alone.vhost)]).await;
-    reopened(&mut worker, 1).await;
+    rabbitmqctl(&["eval", &CLOSE_CHANNELS.replace("VHOST", &isolated.vhost)]).await;
+    wait_for_reconnects(&mut worker, 1).await;
     publisher.send("sms", "after the channel was closed").await;
     world.rest(2).await;
 
@@ -238,18 +241,18 @@ async fn the_consumer_opens_again_after_everything_that_can_end_it() {
     amqp.queue_delete(config.queue("sms").into(), QueueDeleteOptions::default())
         .await
         .expect("deleted");
-    reopened(&mut worker, 2).await;
+    wait_for_reconnects(&mut worker, 2).await;
     publisher.send("sms", "after the queue was deleted").await;
     world.rest(3).await;
 
     rabbitmqctl(&[
         "close_all_connections",
         "--vhost",
-        &alone.vhost,
+        &isolated.vhost,
         "maintenance",
     ])
     .await;
-    reopened(&mut worker, 3).await;
+    wait_for_reconnects(&mut worker, 3).await;
     let publisher = world.publisher(&config).await;
     publisher
         .send("sms", "after the connection was closed")
@@ -261,16 +264,16 @@ async fn the_consumer_opens_again_after_everything_that_can_end_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_ack_crosses_to_the_next_connection() {
-    let alone = Alone::new().await;
-    let world = &alone.world;
+async fn a_delivery_is_never_acked_on_a_later_connection() {
+    let isolated = IsolatedWorld::new().await;
+    let world = &isolated.world;
     let mut channel = Channel::new("sms", AtMostOnce, Gives::Nothing).concurrency(SLOTS_TO_SPARE);
-    // A classic queue tells at any moment how much is unacked.
+    // A classic queue reports its unacked count without delay.
     channel.queue_type = "classic";
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
-    // Claims stand before their commit while the connection that their deliveries came on goes.
+    // Block the claims before their commit while the connection of their deliveries is closed.
     let mut barrier = world.database.pool.begin().await.expect("a session");
     for round in 1..=2 {
         sqlx::query("lock table entry in share mode")
@@ -289,17 +292,17 @@ async fn no_ack_crosses_to_the_next_connection() {
         rabbitmqctl(&[
             "close_all_connections",
             "--vhost",
-            &alone.vhost,
+            &isolated.vhost,
             "maintenance",
         ])
         .await;
         barrier.commit().await.expect("unlocked");
-        reopened(&mut worker, round).await;
+        wait_for_reconnects(&mut worker, round).await;
         world.rest(10 * round).await;
         barrier = world.database.pool.begin().await.expect("a session");
     }
     drop(barrier);
-    // All are sent, but what came again on the last connection may not be acked yet.
+    // All are sent, but redeliveries on the last connection may not be acked yet.
     wait_until("every message is acked", async || {
         let depths = world.broker.depths().await.expect("rabbitmqctl");
         (depths[&config.queue("sms")] == Depth::default()).then_some(())
@@ -311,26 +314,29 @@ async fn no_ack_crosses_to_the_next_connection() {
         counts.len() == 20 && counts.values().all(|sent| *sent == 1),
         "{counts:?}"
     );
-    let places = rabbitmqctl(&[
+    let log_paths = rabbitmqctl(&[
         "eval",
         "[io:format(\"~s~n\", [F]) || F <- rabbit:log_locations()].",
     ])
     .await;
-    let logs: Vec<String> = places
+    let logs: Vec<String> = log_paths
         .lines()
-        .filter_map(|place| std::fs::read_to_string(place).ok())
+        .filter_map(|path| std::fs::read_to_string(path).ok())
         .collect();
-    assert!(!logs.is_empty(), "the broker's log is in none of {places}");
-    let wrong = logs.iter().flat_map(|log| log.lines());
-    let wrong: Vec<&str> = wrong
-        .filter(|line| line.contains(&alone.vhost) && line.contains("unknown delivery tag"))
+    assert!(
+        !logs.is_empty(),
+        "the broker's log is in none of {log_paths}"
+    );
+    let errors = logs.iter().flat_map(|log| log.lines());
+    let errors: Vec<&str> = errors
+        .filter(|line| line.contains(&isolated.vhost) && line.contains("unknown delivery tag"))
         .collect();
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(errors.is_empty(), "{errors:#?}");
     world.audit(&config).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_no_queue_takes_is_not_published() {
+async fn publishing_fails_if_the_queue_is_full_or_missing() {
     let world = World::new().await;
     let config = sms(&world);
     let (_connection, amqp) = world.broker.channel().await;
@@ -375,28 +381,27 @@ async fn what_no_queue_takes_is_not_published() {
         let publishing = publisher.publish(channel, b"{}", None);
         tokio::time::timeout(PATIENCE, publishing)
             .await
-            .expect("answered")
+            .expect("the broker responds")
     };
-    publish("full").await.expect("there is room for one");
-    let error = publish("full").await.expect_err("it is full");
+    publish("full").await.expect("the first message fits");
+    let error = publish("full").await.expect_err("the queue is full");
     assert!(
         matches!(&error, PublishError::Refused(name) if name == "full"),
         "{error}"
     );
-    let error = publish("nobody").await.expect_err("nobody listens");
+    let error = publish("nobody").await.expect_err("no queue is bound");
     assert!(
         matches!(&error, PublishError::Unroutable(name) if name == "nobody"),
         "{error}"
     );
 }
 
-/// Adds a user who may do everything in the world's virtual host.
+/// Adds a user with full permissions on the world's virtual host.
 pub async fn add_user(world: &World, name: &str, password: &str) {
     rabbitmqctl(&["add_user", name, password]).await;
     ctl(world, &["set_permissions", name, ".*", ".*", ".*"]).await;
 }
 
-/// Removes it again.
 pub async fn delete_user(name: &str) {
     rabbitmqctl(&["delete_user", name]).await;
 }

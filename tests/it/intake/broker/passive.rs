@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use url::Url;
 
-use super::blocked::frame;
+use super::blocked::read_frame;
 use super::sms;
 use crate::harness::World;
 
@@ -40,7 +40,7 @@ async fn refusing_declares(broker: &Url) -> SocketAddr {
                 let mut header = [0; 8];
                 from_client.read_exact(&mut header).await?;
                 to_server.write_all(&header).await?;
-                while let Ok(mut frame) = frame(&mut from_client).await {
+                while let Ok(mut frame) = read_frame(&mut from_client).await {
                     spoil_declare(&mut frame);
                     to_server.write_all(&frame).await?;
                 }

@@ -3,13 +3,13 @@
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use super::{Alone, rabbitmqctl};
+use super::{IsolatedWorld, rabbitmqctl};
 use crate::harness::{Channel, Gives, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_channels_share_eight_connections_and_all_are_read_again_when_one_is_lost() {
-    let alone = Alone::new().await;
-    let world = &alone.world;
+async fn channels_share_eight_connections_and_all_recover_after_a_disconnect() {
+    let isolated = IsolatedWorld::new().await;
+    let world = &isolated.world;
     let names: Vec<String> = (1..=12).map(|n| format!("sms-{n:02}")).collect();
     let mut config = world.config();
     for name in &names {
@@ -18,10 +18,13 @@ async fn many_channels_share_eight_connections_and_all_are_read_again_when_one_i
         config = config.channel(channel);
     }
     let mut worker = world.start(&config).await;
-    // The one that declared the queues is gone a moment after the start.
+    // The connection that declared the queues closes shortly after startup.
     wait_until("it has eight connections", async || {
         let listed = rabbitmqctl(&["list_connections", "vhost"]).await;
-        let ours = listed.lines().filter(|line| *line == alone.vhost).count();
+        let ours = listed
+            .lines()
+            .filter(|line| *line == isolated.vhost)
+            .count();
         eprintln!("{ours} connections");
         (ours == 8).then_some(())
     })
@@ -35,7 +38,7 @@ async fn many_channels_share_eight_connections_and_all_are_read_again_when_one_i
     let close = [
         "close_all_connections",
         "--vhost",
-        &alone.vhost,
+        &isolated.vhost,
         "maintenance",
     ];
     rabbitmqctl(&close).await;

@@ -1,4 +1,4 @@
-//! A broker that speaks TLS, with certificates that no system knows.
+//! TLS to the broker, with a private certificate authority.
 
 use std::sync::{Arc, Mutex};
 
@@ -11,7 +11,7 @@ use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Config, Gives, World};
 use crate::intake::broker::hosts::with_hosts;
 
-/// The configuration, with the broker behind TLS, which lets only in whom the authority has certified.
+/// A configuration with the broker behind a TLS proxy that requires a client certificate from `authority`.
 async fn behind_tls(world: &World, authority: &Authority) -> Config {
     let server = Arc::new(Mutex::new(authority.server(2100, Clients::Certified)));
     let broker = world.broker.url.socket_addrs(|| Some(5672));
@@ -26,7 +26,7 @@ async fn behind_tls(world: &World, authority: &Authority) -> Config {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_is_reached_by_the_certificates_that_its_url_names() {
+async fn tls_uses_the_certificates_named_in_the_broker_url() {
     let world = World::new().await;
     let authority = Authority::new();
     let mut config = behind_tls(&world, &authority).await;
@@ -35,10 +35,10 @@ async fn a_broker_is_reached_by_the_certificates_that_its_url_names() {
     let file = |name: &str, pem: &str| {
         let path = folder.join(name);
         std::fs::write(&path, pem).expect("a file");
-        path.to_str().expect("the path is text").to_owned()
+        path.to_str().expect("a UTF-8 path").to_owned()
     };
     let ca = file("ca.pem", &authority.pem);
-    let own = file("client.pem", &authority.certificate(2100));
+    let client_certificate = file("client.pem", &authority.certificate(2100));
 
     let refused = world.nuncio(&config, &["check"]).await;
     assert!(refused.code != Some(0), "{refused:?}");
@@ -51,7 +51,7 @@ async fn a_broker_is_reached_by_the_certificates_that_its_url_names() {
         .broker_url()
         .query_pairs_mut()
         .append_pair("cacertfile", &ca)
-        .append_pair("certfile", &own);
+        .append_pair("certfile", &client_certificate);
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
     publisher.send("sms", "order-1").await;
@@ -62,7 +62,7 @@ async fn a_broker_is_reached_by_the_certificates_that_its_url_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_of_certificates_that_cannot_be_read_is_named() {
+async fn check_names_an_unreadable_certificate_file() {
     let world = World::new().await;
     let mut config = behind_tls(&world, &Authority::new()).await;
     let mut pairs = config.broker_url().query_pairs_mut();

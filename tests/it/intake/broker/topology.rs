@@ -1,11 +1,11 @@
-//! Queues that somebody else has declared, or an earlier version of nuncio.
+//! Queues declared by another program, or by an earlier release.
 
 use lapin::options::QueueDeclareOptions;
 use lapin::types::{AMQPValue, FieldTable};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use super::{Alone, ctl, delete_user, rabbitmqctl, sms};
+use super::{IsolatedWorld, ctl, delete_user, rabbitmqctl, sms};
 use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Config, Gives, Proxy, World};
 
@@ -23,7 +23,7 @@ async fn declare(world: &World, config: &Config, arguments: &[(&str, &str)]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_the_first_release_declared_is_read_and_right_for_check() {
+async fn a_queue_from_the_first_release_is_consumed_and_passes_check() {
     let world = World::new().await;
     let config = sms(&world);
     let queue = config.queue("sms");
@@ -45,24 +45,23 @@ async fn a_queue_that_the_first_release_declared_is_read_and_right_for_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_says_what_to_do_about_a_queue_that_the_application_declared_first_and_declares_none()
-{
+async fn check_explains_a_conflicting_queue_and_declares_nothing() {
     let world = World::new().await;
     let config = sms(&world);
     let checked = world.nuncio(&config, &["check"]).await;
     assert_eq!(checked.code, Some(0), "{}", checked.stdout);
     assert!(
         world.broker.queues().await.is_empty(),
-        "it declares nothing"
+        "check declared a queue"
     );
     declare(&world, &config, &[]).await;
     let checked = world.nuncio(&config, &["check"]).await;
     assert_eq!(checked.code, Some(1), "{}", checked.stdout);
-    let words = "failed   the queue of channel sms: ";
-    for part in [words, "inequivalent arg", "let that program only publish"] {
+    let failure = "failed   the queue of channel sms: ";
+    for part in [failure, "inequivalent arg", "let that program only publish"] {
         assert!(checked.stdout.contains(part), "{part}: {}", checked.stdout);
     }
-    // The way out.
+    // The remedy: delete the queue, and let the worker declare it.
     world.broker.delete_queue(&config.queue("sms")).await;
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
@@ -73,23 +72,23 @@ async fn check_says_what_to_do_about_a_queue_that_the_application_declared_first
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_ends_though_the_broker_falls_silent() {
+async fn check_times_out_if_the_broker_stops_responding() {
     let world = World::new().await;
     let config = sms(&world);
     drop(world.publisher(&config).await); // declares the queue
     let proxy = Proxy::before_url(&world.broker.url).await;
     proxy.hold_after(&config.queue("sms"));
-    let through = config.clone().broker_through(proxy.address);
-    let checked = world.nuncio(&through, &["check"]).await;
+    let proxied = config.clone().broker_through(proxy.address);
+    let checked = world.nuncio(&proxied, &["check"]).await;
     proxy.has_caught().await;
     assert_eq!(checked.code, Some(1), "{}", checked.stdout);
     insta::assert_snapshot!(lines_with(&checked.stdout, "the broker"), @"failed the broker: it accepts connections, but did not respond within 15 s");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_without_configure_permission_consumes_existing_queues_and_reports_missing_ones() {
-    let alone = Alone::new().await;
-    let world = &alone.world;
+async fn without_configure_permission_a_worker_waits_for_its_queue_to_exist() {
+    let isolated = IsolatedWorld::new().await;
+    let world = &isolated.world;
     let config = sms(world);
     let user = format!("{}reader", world.broker.prefix);
     rabbitmqctl(&["add_user", &user, "reader"]).await;
@@ -103,7 +102,7 @@ async fn a_user_without_configure_permission_consumes_existing_queues_and_report
     assert!(line.contains("ACCESS_REFUSED"), "{line}");
     let line = worker.says("the queue is not available").await;
     assert!(line.contains("NOT_FOUND"), "{line}");
-    // The operator makes it.
+    // An operator declares the queue.
     let publisher = world.publisher(&config).await;
     worker.ready().await;
     publisher.send("sms", "order-1").await;
@@ -114,13 +113,13 @@ async fn a_user_without_configure_permission_consumes_existing_queues_and_report
 }
 
 #[tokio::test]
-async fn a_queue_that_is_not_available_keeps_no_other_from_being_read() {
+async fn an_unavailable_queue_does_not_block_the_others() {
     let world = World::new().await;
     let only = sms(&world);
-    let taken = Channel::new("another", AtMostOnce, Gives::Nothing);
+    let locked = Channel::new("another", AtMostOnce, Gives::Nothing);
     let mut both = only.clone();
-    both.channels.insert(0, taken);
-    // Somebody else's alone, until this connection ends.
+    both.channels.insert(0, locked);
+    // The queue is exclusive to this connection until it closes.
     let (connection, amqp) = world.broker.channel().await;
     let exclusive = QueueDeclareOptions {
         exclusive: true,
@@ -128,14 +127,14 @@ async fn a_queue_that_is_not_available_keeps_no_other_from_being_read() {
     };
     let queue = both.queue("another");
     let declared = amqp.queue_declare(queue.into(), exclusive, FieldTable::default());
-    declared.await.expect("a queue of its own");
+    declared.await.expect("declared");
     let mut worker = world.spawn(&both, &[]);
     let line = worker.says("the queue is not available").await;
     assert!(line.contains("another"), "{line}");
     world.publisher(&only).await.send("sms", "order-1").await;
     assert_eq!(world.rest(1).await[0].phase, Phase::Sent);
     connection.close(200, "done".into()).await.expect("closed");
-    // Then it is declared, and read like the others.
+    // The worker now declares and consumes it.
     worker.ready().await;
     worker.stop().await;
 }

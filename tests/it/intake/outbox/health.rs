@@ -109,7 +109,7 @@ async fn an_unreachable_outbox_is_reported_and_leaves_the_http_api_ready() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_that_stay_in_the_outbox_are_reported_with_their_number_and_age() {
+async fn delayed_outbox_rows_are_reported_with_their_count_and_age() {
     let world = World::new().await;
     let config = set_up(&world).await;
     let undeletable = format!(

@@ -28,8 +28,8 @@ async fn set_up(world: &World) -> Config {
             .await;
         assert_eq!(installed.code, Some(0), "{}", installed.stderr);
     }
-    let there = world.nuncio(&config, &["check"]).await;
-    assert!(!there.stdout.contains(remedy), "{}", there.stdout);
+    let present = world.nuncio(&config, &["check"]).await;
+    assert!(!present.stdout.contains(remedy), "{}", present.stdout);
     config
 }
 
@@ -48,7 +48,7 @@ async fn send(
     Ok(())
 }
 
-async fn waiting(session: &mut PgConnection) -> i64 {
+async fn pending_rows(session: &mut PgConnection) -> i64 {
     let count = sqlx::query_scalar("select count(*) from shop.outbox where reason is null");
     count
         .fetch_one(session)
@@ -57,7 +57,7 @@ async fn waiting(session: &mut PgConnection) -> i64 {
 }
 
 #[tokio::test]
-async fn each_committed_row_becomes_one_notification_and_no_rolled_back_one_does() {
+async fn only_committed_rows_become_notifications_and_each_only_once() {
     let world = World::new().await;
     let config = set_up(&world).await;
     let mut session = world.database.session().await;
@@ -77,16 +77,16 @@ async fn each_committed_row_becomes_one_notification_and_no_rolled_back_one_does
             _ => transaction.commit().await.expect("committed"),
         }
         if n % 20 == 10 {
-            // Between its reading, its claim and its deletion of rows, wherever it is.
+            // The kill may land anywhere between reading, claiming and deleting rows.
             workers[0].kill().await;
             workers[0] = world.start_as(&config, ROLES).await;
         }
     }
     wait_until("the outbox is empty", async || {
-        (waiting(&mut session).await == 0).then_some(())
+        (pending_rows(&mut session).await == 0).then_some(())
     })
     .await;
-    // A claim of a killed worker's may be in doubt, which the policy leaves to a person.
+    // A killed worker's claim may be in doubt, and this policy leaves it to an operator.
     let rows = world.rows().await;
     assert_eq!(rows.len(), 40);
     assert!(rows.iter().all(|row| {
@@ -121,15 +121,16 @@ async fn an_invalid_row_is_set_aside_with_its_reason_and_blocks_nothing() {
     let worker = world.start_as(&config, ROLES).await;
     let rows = world.rest(1).await;
     assert_eq!((&*rows[0].key, rows[0].phase), ("order-1", Sent));
-    let aside = wait_until("all others are set aside", async || {
-        let aside = sqlx::query_as(
+    let set_aside = wait_until("all others are set aside", async || {
+        let set_aside = sqlx::query_as(
             "select key, reason from shop.outbox where reason is not null order by key",
         );
-        let aside: Vec<(String, String)> = aside.fetch_all(&mut session).await.expect("rows");
-        (aside.len() == 4).then_some(aside)
+        let set_aside: Vec<(String, String)> =
+            set_aside.fetch_all(&mut session).await.expect("rows");
+        (set_aside.len() == 4).then_some(set_aside)
     });
-    let aside = aside.await;
-    let reasons: Vec<&str> = aside.iter().map(|(_, reason)| &**reason).collect();
+    let set_aside = set_aside.await;
+    let reasons: Vec<&str> = set_aside.iter().map(|(_, reason)| &**reason).collect();
     assert_eq!(
         reasons,
         ["bad_recipient", "not_json", "unknown_channel", "bad_key"]
@@ -139,7 +140,7 @@ async fn an_invalid_row_is_set_aside_with_its_reason_and_blocks_nothing() {
 }
 
 #[tokio::test]
-async fn an_application_needs_the_right_to_send_and_no_other() {
+async fn an_application_needs_only_the_privilege_to_call_send() {
     let world = World::new().await;
     let config = set_up(&world).await;
     let mut session = world.database.session().await;
@@ -179,7 +180,7 @@ async fn an_application_needs_the_right_to_send_and_no_other() {
         session
             .execute(AssertSqlSafe(statement))
             .await
-            .expect("the role goes");
+            .expect("the role is dropped");
     }
     assert!(sent.is_ok(), "{sent:?}");
     assert!(sent_as_json.is_ok(), "{sent_as_json:?}");
@@ -192,7 +193,7 @@ async fn an_application_needs_the_right_to_send_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bulk_cancel_names_the_outbox_that_it_does_not_stop() {
+async fn a_bulk_cancel_warns_that_it_does_not_cover_the_outbox() {
     let world = World::new().await;
     let config = set_up(&world).await;
     let cancel = [
@@ -207,7 +208,7 @@ async fn a_bulk_cancel_names_the_outbox_that_it_does_not_stop() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reschedule_behind_the_backlog_of_an_outbox_wins_against_the_old_time() {
+async fn a_reschedule_behind_an_outbox_backlog_overrides_the_old_time() {
     let world = World::new().await;
     let config = set_up(&world).await;
     let mut session = world.database.session().await;
@@ -282,7 +283,7 @@ async fn without_a_broker_a_reschedule_in_the_outbox_wins_at_startup() {
     world.row_when("stored", "sms", "unmoved", |_| true).await;
     worker.stop().await;
 
-    // Their time comes while no worker runs, but they were moved before.
+    // They become due while no worker runs, but the outbox already holds their reschedules.
     crate::ledger::execute(&world, "update entry set send_at = now(), due_at = now()").await;
     let later = "2126-02-01T09:00:00Z";
     for key in &keys {

@@ -3,7 +3,7 @@
 use nuncio::domain::phase::Phase::{Queued, Sent};
 use url::Url;
 
-use super::{ROLES, send, set_up, waiting};
+use super::{ROLES, pending_rows, send, set_up};
 use crate::harness::{Config, Flow, PgBouncer, Proxy, Worker, World, body, wait_until};
 
 const READING: &str = "relaying the outbox";
@@ -34,7 +34,7 @@ async fn start_reader(world: &World, config: &Config) -> Worker {
 async fn wait_until_empty(world: &World) {
     let mut session = world.database.session().await;
     wait_until("the outbox is empty", async || {
-        (waiting(&mut session).await == 0).then_some(())
+        (pending_rows(&mut session).await == 0).then_some(())
     })
     .await;
 }
@@ -94,7 +94,7 @@ async fn a_frozen_reader_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standby_holds_scheduled_rows_until_it_has_replaced_a_hanging_reader() {
+async fn a_standby_holds_scheduled_rows_until_it_replaces_a_hung_reader() {
     let world = World::new().await;
     let config = set_up(&world).await;
     let mut session = world.database.session().await;

@@ -33,19 +33,22 @@ async fn release(world: &World, config: &Config, line: &[&str]) -> Ended {
     .await
 }
 
-/// Messages as an older worker has kept them, which knew less than this one: they are right.
-async fn kept(world: &World, config: &Config, messages: Vec<StoredMessage>) {
+/// Quarantines valid messages, as an older worker does that does not know their version.
+async fn insert_held(world: &World, config: &Config, messages: Vec<StoredMessage>) {
     drop(world.publisher(config).await); // declares the queues
     let ledger = Ledger::open(&world.database.url.to_string().into(), 1, false).expect("opened");
-    // One by one, so that their numbers follow each other.
+    // One at a time, so that their ids are consecutive.
     for message in messages {
-        let kept = Quarantined {
+        let quarantined = Quarantined {
             queue: config.queue("sms"),
             reason: "unknown_version",
             detail: "version 1; this program knows up to 0".to_owned(),
             message,
         };
-        ledger.quarantine(&[kept]).await.expect("kept");
+        ledger
+            .quarantine(&[quarantined])
+            .await
+            .expect("quarantined");
     }
     ledger.close().await;
 }
@@ -58,10 +61,11 @@ fn valid(key: &str) -> StoredMessage {
     }
 }
 
-/// Number, state, how often it came, and whether its bytes are there.
+/// Each message's id, state and arrival count, and whether its body is stored.
 async fn states(world: &World) -> Vec<(i64, String, i64, bool)> {
-    let kept = world.quarantine().await.into_iter();
-    kept.map(|m| (m.id, m.state, m.seen, !m.body.is_empty()))
+    let quarantined = world.quarantine().await.into_iter();
+    quarantined
+        .map(|m| (m.id, m.state, m.seen, !m.body.is_empty()))
         .collect()
 }
 
@@ -79,41 +83,41 @@ async fn history(world: &World) -> Vec<String> {
 async fn a_released_message_is_sent_once_however_often_it_is_released() {
     let world = World::new().await;
     let config = sms(&world);
-    let mut unnamed = body("sms", "x");
-    unnamed.as_object_mut().expect("an object").remove("key");
-    let unnamed = unnamed.to_string().into_bytes();
-    let named = |message_id: &str| StoredMessage {
-        body: unnamed.clone(),
+    let mut keyless = body("sms", "x");
+    keyless.as_object_mut().expect("an object").remove("key");
+    let keyless = keyless.to_string().into_bytes();
+    let with_message_id = |message_id: &str| StoredMessage {
+        body: keyless.clone(),
         message_id: Some(message_id.to_owned()),
         ..StoredMessage::default()
     };
     let event = StoredMessage {
-        body: unnamed.clone(),
+        body: keyless.clone(),
         cloud_event: Some(("/orders".to_owned(), "42".to_owned())),
         ..StoredMessage::default()
     };
     let structured = StoredMessage {
         body: format!(
             r#"{{"id":"43","source":"/orders","data":{}}}"#,
-            String::from_utf8_lossy(&unnamed)
+            String::from_utf8_lossy(&keyless)
         )
         .into_bytes(),
         content_type: Some("application/cloudevents+json".to_owned()),
         ..StoredMessage::default()
     };
-    // Equal bytes, and different messages: their keys stand beside the body.
+    // Equal bodies can be different messages, because their keys are in the properties.
     let messages = vec![
         valid("order-1"),
-        named("m-1"),
-        named("m-2"),
+        with_message_id("m-1"),
+        with_message_id("m-2"),
         event,
         structured,
     ];
-    kept(&world, &config, messages).await;
+    insert_held(&world, &config, messages).await;
     let dry = release(&world, &config, &["--all", "--dry-run"]).await;
     insta::assert_snapshot!(last_line(&dry.stdout), @"Would release 5 messages.");
-    let nobody = release(&world, &config, &["--all"]).await;
-    assert_eq!(nobody.code, Some(64), "{}", nobody.stderr);
+    let unconfirmed = release(&world, &config, &["--all"]).await;
+    assert_eq!(unconfirmed.code, Some(64), "{}", unconfirmed.stderr);
     assert_eq!(states(&world).await[0], (1, "held".to_owned(), 1, true));
 
     let done = release(&world, &config, &["1"]).await;
@@ -153,15 +157,15 @@ async fn a_released_message_is_sent_once_however_often_it_is_released() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_after_the_confirm_and_before_the_mark_it_is_still_held_and_sent_once() {
+async fn an_interrupted_release_leaves_the_message_held_and_sends_it_once() {
     let world = World::new().await;
     let config = sms(&world);
-    kept(&world, &config, vec![valid("order-1")]).await;
+    insert_held(&world, &config, vec![valid("order-1")]).await;
     let proxy = Proxy::before_postgres(&world.database.url).await;
-    let through = config.clone().database_through(proxy.address);
-    // Confirmed, and the ledger never hears of it.
+    let proxied = config.clone().database_through(proxy.address);
+    // The broker confirms the publish, but the ledger is not updated.
     proxy.cut_around(Cut::Before, "state = 'released'");
-    let cut = release(&world, &through, &["1", "--json"]).await;
+    let cut = release(&world, &proxied, &["1", "--json"]).await;
     assert_eq!(proxy.caught(), 1);
     assert_eq!(cut.code, Some(2), "{} {}", cut.stdout, cut.stderr);
     let cut = stdout_json(&cut);
@@ -173,11 +177,11 @@ async fn killed_after_the_confirm_and_before_the_mark_it_is_still_held_and_sent_
     assert_eq!(states(&world).await, [(1, "held".to_owned(), 1, true)]);
     assert_eq!(world.broker.ready(&config.queue("sms")).await.0, 1);
 
-    // Killed before it hears of the confirm.
+    // Killed before it receives the confirm.
     let proxy = Proxy::before_url(&world.broker.url).await;
-    let through = config.clone().broker_through(proxy.address);
+    let proxied = config.clone().broker_through(proxy.address);
     proxy.hold_after("content of order-1");
-    let mut killed = world.begin(&through, &["quarantine", "release", "1", "--by", "anna"]);
+    let mut killed = world.begin(&proxied, &["quarantine", "release", "1", "--by", "anna"]);
     proxy.has_caught().await;
     wait_until("the queue has it", async || {
         (world.broker.ready(&config.queue("sms")).await.0 == 2).then_some(())
@@ -208,7 +212,7 @@ async fn killed_after_the_confirm_and_before_the_mark_it_is_still_held_and_sent_
 async fn an_unroutable_release_stays_held_with_its_body() {
     let world = World::new().await;
     let config = sms(&world);
-    kept(&world, &config, vec![valid("order-1"), valid("order-2")]).await;
+    insert_held(&world, &config, vec![valid("order-1"), valid("order-2")]).await;
     world.broker.delete_queue(&config.queue("sms")).await;
     let done = release(&world, &config, &["--all", "--yes"]).await;
     assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
@@ -219,7 +223,7 @@ async fn an_unroutable_release_stays_held_with_its_body() {
     let held = |id| (id, "held".to_owned(), 1, true);
     assert_eq!(states(&world).await, [held(1), held(2)]);
 
-    let worker = world.start(&config).await; // declares it
+    let worker = world.start(&config).await; // declares the queue
     let done = release(&world, &config, &["--all", "--yes"]).await;
     assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
     world.rest(2).await;
@@ -228,7 +232,7 @@ async fn an_unroutable_release_stays_held_with_its_body() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_message_that_is_still_bad_returns_to_its_record() {
+async fn a_released_message_that_is_still_invalid_is_held_again() {
     let world = World::new().await;
     let config = sms(&world);
     let publisher = world.publisher(&config).await;
@@ -236,24 +240,28 @@ async fn a_released_message_that_is_still_bad_returns_to_its_record() {
     bad["to"] = json!("112");
     publisher.json("sms", &bad).await;
     let worker = world.start(&config).await;
-    wait_until("it is kept", async || world.quarantine().await.pop()).await;
+    wait_until("it is quarantined", async || world.quarantine().await.pop()).await;
     let held = |seen| (1, "held".to_owned(), seen, true);
 
-    // The worker is there first: it keeps it again while the confirm is on its way.
+    // The worker wins the race: it quarantines the message again before the confirm arrives.
     let proxy = Proxy::before_url(&world.broker.url).await;
-    let through = config.clone().broker_through(proxy.address);
+    let proxied = config.clone().broker_through(proxy.address);
     proxy.hold_after("content of order-1");
-    let mut released = world.begin(&through, &["quarantine", "release", "1", "--by", "anna"]);
+    let mut released = world.begin(&proxied, &["quarantine", "release", "1", "--by", "anna"]);
     proxy.has_caught().await;
-    wait_until("it is kept again", async || {
+    wait_until("it is quarantined again", async || {
         (states(&world).await == [held(2)]).then_some(())
     })
     .await;
     proxy.let_go();
     assert_eq!(released.ended().await.code, Some(3));
-    assert_eq!(states(&world).await, [held(2)], "a mark would hide it");
+    assert_eq!(
+        states(&world).await,
+        [held(2)],
+        "marking it as released would hide it"
+    );
 
-    // The mark is there first.
+    // The release wins the race.
     worker.stop().await;
     let done = release(&world, &config, &["1"]).await;
     assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
@@ -276,7 +284,7 @@ async fn a_message_without_a_stored_body_cannot_be_released() {
         large: Some(BodyDigest::of(&[b'x'; 300 * 1024])),
         ..StoredMessage::default()
     };
-    kept(&world, &config, vec![large]).await;
+    insert_held(&world, &config, vec![large]).await;
     let one = release(&world, &config, &["1"]).await;
     assert_eq!(one.code, Some(3), "{} {}", one.stdout, one.stderr);
     insta::assert_snapshot!(stable(&one.stdout), @r"
@@ -294,12 +302,17 @@ async fn a_message_without_a_stored_body_cannot_be_released() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drop_is_recorded_with_who_and_why_and_one_that_comes_again_is_held_again() {
+async fn a_drop_is_audited_and_a_repeat_is_held_again() {
     let world = World::new().await;
     let config = sms(&world);
-    kept(&world, &config, vec![valid("a"), valid("b")]).await;
-    let silent = quarantine(&world, &config, &["drop", "1", "--by", "anna"]).await;
-    assert_eq!(silent.code, Some(2), "clap's: {}", silent.stderr);
+    insert_held(&world, &config, vec![valid("a"), valid("b")]).await;
+    let without_reason = quarantine(&world, &config, &["drop", "1", "--by", "anna"]).await;
+    assert_eq!(
+        without_reason.code,
+        Some(2),
+        "a usage error: {}",
+        without_reason.stderr
+    );
     let drop = ["drop", "--by", "anna", "--reason", "ticket 7"];
     let one = quarantine(&world, &config, &[&drop[..], &["1"]].concat()).await;
     assert_eq!((one.code, &*one.stdout), (Some(0), "Dropped 1 message.\n"));
@@ -332,20 +345,20 @@ async fn a_drop_is_recorded_with_who_and_why_and_one_that_comes_again_is_held_ag
     Released 0 messages.
     ");
 
-    kept(&world, &config, vec![valid("a")]).await;
+    insert_held(&world, &config, vec![valid("a")]).await;
     assert_eq!(states(&world).await[0], (1, "held".to_owned(), 2, true));
-    assert_eq!(history(&world).await.len(), 2, "and what was done stays");
+    assert_eq!(history(&world).await.len(), 2, "the history is kept");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_list_is_newest_first_and_bodies_are_shown_only_on_an_audited_request() {
+async fn the_list_is_newest_first_and_showing_a_body_is_audited() {
     let world = World::new().await;
     let config = sms(&world);
-    kept(&world, &config, vec![valid("a"), valid("b"), valid("a")]).await;
+    insert_held(&world, &config, vec![valid("a"), valid("b"), valid("a")]).await;
     let publisher = world.publisher(&config).await;
     publisher.raw("sms", b"content of \x1b[2J\xff", None).await;
     let worker = world.start(&config).await;
-    wait_until("it is kept", async || {
+    wait_until("it is quarantined", async || {
         (world.quarantine().await.len() == 3).then_some(())
     })
     .await;
@@ -359,13 +372,13 @@ async fn the_list_is_newest_first_and_bodies_are_shown_only_on_an_audited_reques
         let ids: Vec<i64> = rows
             .map(|row| row["id"].as_i64().expect("a number"))
             .collect();
-        (ids, listed["more"].as_bool().expect("a truth"))
+        (ids, listed["more"].as_bool().expect("a boolean"))
     };
     let newest = world.quarantine().await.last().expect("one").id;
     assert_eq!(
         ids(&[]).await,
         (vec![newest, 1, 2], false),
-        "1 came again after 2"
+        "1 arrived again after 2"
     );
     assert_eq!(ids(&["--limit", "1"]).await, (vec![newest], true));
     assert_eq!(ids(&["--for", "not_json"]).await.0, [newest]);
@@ -385,14 +398,14 @@ async fn the_list_is_newest_first_and_bodies_are_shown_only_on_an_audited_reques
     assert!(!table.contains("content of"), "{table}");
 
     let shown = newest.to_string();
-    let facts = quarantine(&world, &config, &["show", &shown]).await.stdout;
-    insta::assert_snapshot!(lines_with(&facts, "--body"), @"body kept; use --body to show it");
-    assert!(!facts.contains("content of"), "{facts}");
+    let details = quarantine(&world, &config, &["show", &shown]).await.stdout;
+    insta::assert_snapshot!(lines_with(&details, "--body"), @"body kept; use --body to show it");
+    assert!(!details.contains("content of"), "{details}");
     assert_eq!(history(&world).await, [""; 0]);
     let line = ["show", &shown, "--body", "--by", "anna"];
-    let facts = quarantine(&world, &config, &line).await.stdout;
-    assert!(facts.contains(r#""content of \x1b[2J\xff""#), "{facts}");
-    insta::assert_snapshot!(lines_with(&facts, "anna"), @"TIME anna shown: content shown to anna");
+    let details = quarantine(&world, &config, &line).await.stdout;
+    assert!(details.contains(r#""content of \x1b[2J\xff""#), "{details}");
+    insta::assert_snapshot!(lines_with(&details, "anna"), @"TIME anna shown: content shown to anna");
     assert_eq!(history(&world).await.len(), 1);
     let missing = quarantine(&world, &config, &["show", "99"]).await;
     assert_eq!(missing.code, Some(1));

@@ -1,26 +1,26 @@
 //! The quarantine quota: a faulty producer cannot fill the disk.
 
-use super::{StoredMessage, World, kept, quarantine, release, sms, states, valid};
+use super::{StoredMessage, World, insert_held, quarantine, release, sms, states, valid};
 use crate::harness::wording::{stdout_json, transcript};
 
 /// Uses up the quota.
-async fn fill(world: &World) {
+async fn fill_quota(world: &World) {
     sqlx::query("update quarantine_kept set bytes = 1024 * 1024 * 1024")
         .execute(&world.database.pool)
         .await
-        .expect("the database is the test's own");
+        .expect("the SQL succeeds");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_over_the_quota_are_counted_in_one_row_and_stored_ones_can_be_released() {
+async fn messages_over_the_quota_are_only_counted_in_one_row() {
     let world = World::new().await;
     let config = sms(&world);
-    kept(&world, &config, vec![valid("a")]).await;
-    fill(&world).await;
+    insert_held(&world, &config, vec![valid("a")]).await;
+    fill_quota(&world).await;
     let empty = StoredMessage::default();
-    let came = vec![valid("b"), valid("c"), valid("a"), valid("b"), empty];
-    kept(&world, &config, came).await;
-    let held = |id, seen, is_whole| (id, "held".to_owned(), seen, is_whole);
+    let arrivals = vec![valid("b"), valid("c"), valid("a"), valid("b"), empty];
+    insert_held(&world, &config, arrivals).await;
+    let held = |id, seen, has_body| (id, "held".to_owned(), seen, has_body);
     assert_eq!(states(&world).await, [held(1, 2, true), held(2, 4, false)]);
     let list = quarantine(&world, &config, &["list", "--json"]).await;
     insta::assert_snapshot!(stdout_json(&list)["rows"].as_array().expect("rows").iter().find(|row| row["id"] == 2).and_then(|row| row["detail"].as_str()).expect("a detail"), @"only counted, because the quota of 1 GiB for this queue and reason is full: release or drop some. Last message: version 1; this program knows up to 0");
@@ -37,9 +37,9 @@ async fn messages_over_the_quota_are_counted_in_one_row_and_stored_ones_can_be_r
     1 message cannot be released: body not stored. See `nuncio quarantine list`.
     ");
 
-    // It is still bad, and comes back.
-    fill(&world).await;
-    kept(&world, &config, vec![valid("a")]).await;
+    // The released message is still invalid, and returns.
+    fill_quota(&world).await;
+    insert_held(&world, &config, vec![valid("a")]).await;
     assert_eq!(states(&world).await, [held(1, 3, true), held(2, 4, false)]);
 }
 
@@ -47,19 +47,19 @@ async fn messages_over_the_quota_are_counted_in_one_row_and_stored_ones_can_be_r
 async fn dropping_messages_frees_quota() {
     let world = World::new().await;
     let config = sms(&world);
-    kept(&world, &config, vec![valid("a"), valid("b")]).await;
-    fill(&world).await;
+    insert_held(&world, &config, vec![valid("a"), valid("b")]).await;
+    fill_quota(&world).await;
     let drop = ["drop", "1", "--by", "anna", "--reason", "ticket 7"];
     quarantine(&world, &config, &drop).await;
-    kept(&world, &config, vec![valid("c")]).await;
+    insert_held(&world, &config, vec![valid("c")]).await;
     let held = |id| (id, "held".to_owned(), 1, true);
     assert_eq!(states(&world).await[1..], [held(2), held(3)]);
-    let (noted, all): (i64, i64) = sqlx::query_as(
+    let (recorded, actual): (i64, i64) = sqlx::query_as(
         "select bytes, (select sum(octet_length(body) + 500) from quarantine where state = 'held')::bigint
          from quarantine_kept",
     )
     .fetch_one(&world.database.pool)
     .await
     .expect("the ledger can be read");
-    assert_eq!(noted, all);
+    assert_eq!(recorded, actual);
 }

@@ -1,4 +1,4 @@
-//! Wrong messages leave a channel's own queue, and the others keep their places.
+//! `nuncio quarantine take`: moving messages out of a channel's queue without reordering the rest.
 
 use lapin::options::{BasicAckOptions, BasicGetOptions};
 use serde_json::json;
@@ -9,7 +9,7 @@ use super::{
 use crate::harness::wording::{lines_with, stable};
 use crate::ops::audit::audit_entries;
 
-/// Of this campaign, if it is one.
+/// A message with an optional campaign in its metadata.
 fn message(key: &str, campaign: Option<&str>) -> Value {
     let mut message = body("sms", key);
     if let Some(campaign) = campaign {
@@ -23,20 +23,20 @@ async fn take(world: &World, config: &Config, more: &[&str]) -> Ended {
     quarantine(world, config, &[&line, more].concat()).await
 }
 
-async fn ready_when(world: &World, config: &Config, messages: u32) {
+async fn wait_for_depth(world: &World, config: &Config, messages: u32) {
     wait_until(&format!("{messages} messages wait"), async || {
         (world.broker.ready(&config.queue("sms")).await.0 == messages).then_some(())
     })
     .await;
 }
 
-/// The keys in the queue, which is empty afterwards.
+/// Drains the queue, and returns the keys in order.
 async fn keys(world: &World, config: &Config) -> Vec<String> {
     let (_connection, amqp) = world.broker.channel().await;
     let (queue, mut keys) = (config.queue("sms"), Vec::new());
     loop {
         let got = amqp.basic_get(queue.as_str().into(), BasicGetOptions::default());
-        let Some(message) = got.await.expect("the queue is there") else {
+        let Some(message) = got.await.expect("the queue exists") else {
             return keys;
         };
         let body: Value = serde_json::from_slice(&message.delivery.data).expect("JSON");
@@ -47,7 +47,7 @@ async fn keys(world: &World, config: &Config) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_campaign_leaves_the_queue_and_the_others_stay_in_their_order() {
+async fn take_removes_a_campaign_and_keeps_the_order_of_the_rest() {
     let world = World::new().await;
     let config = sms(&world);
     let publisher = world.publisher(&config).await;
@@ -68,31 +68,36 @@ async fn a_campaign_leaves_the_queue_and_the_others_stay_in_their_order() {
     let line = ["--metadata", "campaign=spring"];
     let dry = take(&world, &config, &[&line[..], &["--dry-run"]].concat()).await;
     insta::assert_snapshot!(stable(dry.stdout.lines().next().expect("a summary")), @"275 of the 400 messages in WORLD.nuncio.sms match. For example:");
-    ready_when(&world, &config, 400).await;
-    let other = take(
+    wait_for_depth(&world, &config, 400).await;
+    let mismatch = take(
         &world,
         &config,
         &[&line[..], &["--yes", "--expect", "7"]].concat(),
     )
     .await;
-    assert_eq!(other.code, Some(64), "{other:?}");
-    ready_when(&world, &config, 400).await;
+    assert_eq!(mismatch.code, Some(64), "{mismatch:?}");
+    wait_for_depth(&world, &config, 400).await;
     let taken = take(&world, &config, &[&line[..], &["--yes", "--json"]].concat()).await;
     assert_eq!(taken.code, Some(0), "{taken:?}");
-    let said: Value = serde_json::from_str(&taken.stdout).expect("JSON");
+    let report: Value = serde_json::from_str(&taken.stdout).expect("JSON");
     assert_eq!(
-        (&said["looked_at"], &said["taken"]),
+        (&report["looked_at"], &report["taken"]),
         (&json!(400), &json!(spring))
     );
-    ready_when(&world, &config, 400 - u32::try_from(spring).expect("few")).await;
+    wait_for_depth(
+        &world,
+        &config,
+        400 - u32::try_from(spring).expect("fits in u32"),
+    )
+    .await;
     assert_eq!(keys(&world, &config).await, others);
     let held = world.quarantine().await;
     assert_eq!(held.len(), spring);
-    assert!(held.iter().all(|one| one.reason == "taken_out"));
+    assert!(held.iter().all(|message| message.reason == "taken_out"));
 
-    // They can be told apart there too, and go out once they are released.
-    let some = ["--all", "--yes", "--key-prefix", "m/00", "--channel", "sms"];
-    let released = release(&world, &config, &some).await;
+    // The same filters work in the quarantine, and released messages are sent.
+    let filter = ["--all", "--yes", "--key-prefix", "m/00", "--channel", "sms"];
+    let released = release(&world, &config, &filter).await;
     assert_eq!(released.stdout, "Released 7 messages.\n", "{released:?}");
     assert_eq!(
         audit_entries(&world.database.url).await,
@@ -116,8 +121,8 @@ async fn a_take_killed_before_its_ack_leaves_messages_in_both_places() {
         publisher.json("sms", &message(key, Some("spring"))).await;
     }
     let proxy = Proxy::before_url(&world.database.url).await;
-    let through = config.clone().database_through(proxy.address);
-    // The answer to the commit stays in the proxy, and the ack waits for it.
+    let proxied = config.clone().database_through(proxy.address);
+    // The proxy holds the response to the commit, so the ack is never sent.
     proxy.hold_after("content of c");
     let line = [
         "quarantine",
@@ -128,7 +133,7 @@ async fn a_take_killed_before_its_ack_leaves_messages_in_both_places() {
         "campaign=spring",
     ];
     let line = [&line[..], &["--by", "anna", "--yes"]].concat();
-    let mut killed = world.begin(&through, &line);
+    let mut killed = world.begin(&proxied, &line);
     proxy.has_caught().await;
     wait_until("they are in quarantine", async || {
         (world.quarantine().await.len() == 3).then_some(())
@@ -136,12 +141,12 @@ async fn a_take_killed_before_its_ack_leaves_messages_in_both_places() {
     .await;
     killed.kill().await;
     proxy.cut();
-    ready_when(&world, &config, 3).await;
+    wait_for_depth(&world, &config, 3).await;
     let again = take(&world, &config, &["--metadata", "campaign=spring", "--yes"]).await;
     assert_eq!(again.code, Some(0), "{again:?}");
-    ready_when(&world, &config, 0).await;
+    wait_for_depth(&world, &config, 0).await;
     let held = world.quarantine().await;
-    let seen: Vec<i64> = held.iter().map(|one| one.seen).collect();
+    let seen: Vec<i64> = held.iter().map(|message| message.seen).collect();
     assert_eq!(seen, [2, 2, 2]);
     let released = release(&world, &config, &["--all", "--yes"]).await;
     assert_eq!(released.stdout, "Released 3 messages.\n", "{released:?}");
@@ -160,10 +165,10 @@ async fn inspections_are_refused_before_they_exhaust_the_delivery_limit() {
     for key in ["a", "b", "c"] {
         publisher.send("sms", key).await;
     }
-    let run = async |options: &[&str], code, left| {
+    let run = async |options: &[&str], code, remaining| {
         let ended = take(&world, &config, &[&["--key-prefix", "a"], options].concat()).await;
         assert_eq!(ended.code, Some(code), "{options:?}: {ended:?}");
-        ready_when(&world, &config, left).await;
+        wait_for_depth(&world, &config, remaining).await;
     };
     run(&["--yes", "--expect", "9"], 64, 3).await;
     for code in [0, 0, 2, 2, 2, 2] {

@@ -1,4 +1,4 @@
-//! A deleted queue, whether the broker tells its consumers or not.
+//! Recovery from a deleted queue, whether or not the broker notifies its consumers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,18 +15,18 @@ use url::Url;
 use crate::harness::{Channel, Gives, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_is_deleted_without_a_word_is_declared_again_and_read() {
+async fn a_silently_deleted_queue_is_redeclared_and_consumed() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
-    let silent = between(&world.broker.url, Cancels::Swallow).await;
+    let silent = cancel_proxy(&world.broker.url, CancelMode::Swallow).await;
     let worker = world
         .start(&config.clone().broker_through(silent.address))
         .await;
     publisher.send("sms", "before").await;
     world.rest(1).await;
-    wait_until("it subscribes again, since nothing comes", async || {
+    wait_until("the idle consumer resubscribes", async || {
         (silent.subscribed.load(Ordering::Relaxed) == 2).then_some(())
     })
     .await;
@@ -35,7 +35,7 @@ async fn a_queue_that_is_deleted_without_a_word_is_declared_again_and_read() {
 
     let queue = config.queue("sms");
     world.broker.delete_queue(&queue).await;
-    wait_until("it is there again, with a consumer", async || {
+    wait_until("the queue exists again and has a consumer", async || {
         let queues = world.broker.queues().await;
         (queues.get(&queue)?.1 == 1).then_some(())
     })
@@ -49,30 +49,30 @@ async fn a_queue_that_is_deleted_without_a_word_is_declared_again_and_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_is_deleted_while_its_deliveries_wait_for_a_slot_is_declared_again() {
+async fn a_queue_deleted_while_deliveries_wait_for_a_slot_is_redeclared() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).concurrency(1);
     let config = world.config().channel(channel);
-    let told = between(&world.broker.url, Cancels::Pass).await;
+    let proxy = cancel_proxy(&world.broker.url, CancelMode::Pass).await;
     let first = World::reference("sms", "order-1");
     world.sandbox.script([(first, vec![Fault::Hang])]).await;
     let publisher = world.publisher(&config).await;
     let keys = (1..=3).map(|n| ("sms".to_owned(), format!("order-{n}")));
     publisher.send_all(keys).await;
     let worker = world
-        .start(&config.clone().broker_through(told.address))
+        .start(&config.clone().broker_through(proxy.address))
         .await;
-    // The first holds the slot; the end of the stream comes behind the two that wait for it.
+    // The first holds the slot. The cancellation arrives behind the two deliveries that wait for it.
     world.sandbox.sent(first, 1).await;
     let queue = config.queue("sms");
     world.broker.delete_queue(&queue).await;
-    wait_until("the worker is told", async || {
-        (told.cancelled.load(Ordering::Relaxed) == 1).then_some(())
+    wait_until("the worker receives the cancellation", async || {
+        (proxy.cancelled.load(Ordering::Relaxed) == 1).then_some(())
     })
     .await;
     world.sandbox.release().await;
     world.rest(3).await;
-    wait_until("it is there again, with a consumer", async || {
+    wait_until("the queue exists again and has a consumer", async || {
         let queues = world.broker.queues().await;
         (queues.get(&queue)?.1 == 1).then_some(())
     })
@@ -81,78 +81,78 @@ async fn a_queue_that_is_deleted_while_its_deliveries_wait_for_a_slot_is_declare
     assert_eq!(
         world.said("cannot subscribe to the queue again"),
         0,
-        "the broker had said it"
+        "the broker had reported the deletion"
     );
     worker.stop().await;
     world.audit(&config).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_comes_while_a_subscription_is_being_renewed_is_sent() {
+async fn a_message_delivered_during_resubscription_is_sent() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
-    let told = between(&world.broker.url, Cancels::Hold).await;
+    let proxy = cancel_proxy(&world.broker.url, CancelMode::Hold).await;
     let worker = world
-        .start(&config.clone().broker_through(told.address))
+        .start(&config.clone().broker_through(proxy.address))
         .await;
-    let reaches = async |what: &str, counter: &AtomicU32, times: u32| {
+    let wait_for_count = async |what: &str, counter: &AtomicU32, times: u32| {
         wait_until(what, async || {
             (counter.load(Ordering::Relaxed) >= times).then_some(())
         })
         .await;
     };
-    reaches("it leaves, to subscribe again", &told.leaving, 1).await;
+    wait_for_count("the worker begins to resubscribe", &proxy.unsubscribing, 1).await;
     publisher.send("sms", "between").await;
-    reaches("it is delivered all the same", &told.delivered, 1).await;
-    told.may_leave.cancel();
+    wait_for_count("the message is delivered", &proxy.delivered, 1).await;
+    proxy.may_unsubscribe.cancel();
     let rows = world.rest(1).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     worker.stop().await;
     world.audit(&config).await;
 }
 
-/// What becomes of a `basic.cancel`.
+/// What the proxy does with a `basic.cancel`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Cancels {
+enum CancelMode {
     Pass,
-    /// The broker's does not arrive.
+    /// Drops the broker's.
     Swallow,
-    /// The worker's arrives when it may.
+    /// Holds the worker's until `may_unsubscribe` fires.
     Hold,
 }
 
-/// A proxy before the broker, and what it has seen.
-struct Between {
+/// A proxy in front of the broker that counts consumer frames.
+struct CancelProxy {
     address: SocketAddr,
     subscribed: Arc<AtomicU32>,
     cancelled: Arc<AtomicU32>,
     delivered: Arc<AtomicU32>,
-    leaving: Arc<AtomicU32>,
-    may_leave: CancellationToken,
+    unsubscribing: Arc<AtomicU32>,
+    may_unsubscribe: CancellationToken,
 }
 
-async fn between(broker: &Url, cancels: Cancels) -> Between {
+async fn cancel_proxy(broker: &Url, mode: CancelMode) -> CancelProxy {
     let broker = broker.socket_addrs(|| Some(5672)).expect("an address")[0];
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let between = Between {
+    let proxy = CancelProxy {
         address: listener.local_addr().expect("bound"),
         subscribed: Arc::default(),
         cancelled: Arc::default(),
         delivered: Arc::default(),
-        leaving: Arc::default(),
-        may_leave: CancellationToken::new(),
+        unsubscribing: Arc::default(),
+        may_unsubscribe: CancellationToken::new(),
     };
-    let (subscribed, cancelled) = (between.subscribed.clone(), between.cancelled.clone());
-    let (delivered, leaving) = (between.delivered.clone(), between.leaving.clone());
-    let may_leave = between.may_leave.clone();
+    let (subscribed, cancelled) = (proxy.subscribed.clone(), proxy.cancelled.clone());
+    let (delivered, unsubscribing) = (proxy.delivered.clone(), proxy.unsubscribing.clone());
+    let may_unsubscribe = proxy.may_unsubscribe.clone();
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
             let (subscribed, cancelled) = (subscribed.clone(), cancelled.clone());
-            let (delivered, leaving) = (delivered.clone(), leaving.clone());
-            let may_leave = may_leave.clone();
-            let server = TcpStream::connect(broker).await.expect("it is there");
+            let (delivered, unsubscribing) = (delivered.clone(), unsubscribing.clone());
+            let may_unsubscribe = may_unsubscribe.clone();
+            let server = TcpStream::connect(broker).await.expect("connected");
             let (mut from_client, mut to_client) = client.into_split();
             let (mut from_server, mut to_server) = server.into_split();
             tokio::spawn(async move {
@@ -160,21 +160,22 @@ async fn between(broker: &Url, cancels: Cancels) -> Between {
                 from_client.read_exact(&mut header).await?;
                 to_server.write_all(&header).await?;
                 loop {
-                    let frame = frame(&mut from_client).await?;
-                    if is(&frame, 30) && cancels == Cancels::Hold {
-                        leaving.fetch_add(1, Ordering::Relaxed);
-                        may_leave.cancelled().await;
+                    let frame = read_frame(&mut from_client).await?;
+                    if is_basic_method(&frame, 30) && mode == CancelMode::Hold {
+                        unsubscribing.fetch_add(1, Ordering::Relaxed);
+                        may_unsubscribe.cancelled().await;
                     }
                     to_server.write_all(&frame).await?;
                 }
-                #[expect(unreachable_code, reason = "it says what kind of error ends the loop")]
+                #[expect(unreachable_code, reason = "it sets the error type of the block")]
                 std::io::Result::Ok(())
             });
             tokio::spawn(async move {
-                while let Ok(frame) = frame(&mut from_server).await {
-                    let (consume_ok, cancel) = (is(&frame, 21), is(&frame, 30));
-                    delivered.fetch_add(u32::from(is(&frame, 60)), Ordering::Relaxed);
-                    let swallowed = cancel && cancels == Cancels::Swallow;
+                while let Ok(frame) = read_frame(&mut from_server).await {
+                    let (consume_ok, cancel) =
+                        (is_basic_method(&frame, 21), is_basic_method(&frame, 30));
+                    delivered.fetch_add(u32::from(is_basic_method(&frame, 60)), Ordering::Relaxed);
+                    let swallowed = cancel && mode == CancelMode::Swallow;
                     if !swallowed && to_client.write_all(&frame).await.is_err() {
                         return;
                     }
@@ -184,16 +185,16 @@ async fn between(broker: &Url, cancels: Cancels) -> Between {
             });
         }
     });
-    between
+    proxy
 }
 
 /// Whether a frame is this method of the class `basic`.
-fn is(frame: &[u8], method: u8) -> bool {
+fn is_basic_method(frame: &[u8], method: u8) -> bool {
     frame[0] == 1 && frame[7..11] == [0, 60, 0, method]
 }
 
-/// One whole frame of AMQP 0-9-1: kind, channel, size, payload, end.
-async fn frame(from: &mut (impl AsyncReadExt + Unpin)) -> std::io::Result<Vec<u8>> {
+/// Reads one AMQP 0-9-1 frame: type, channel, size, payload and end marker.
+async fn read_frame(from: &mut (impl AsyncReadExt + Unpin)) -> std::io::Result<Vec<u8>> {
     let mut frame = vec![0; 7];
     from.read_exact(&mut frame).await?;
     let size = u32::from_be_bytes([frame[3], frame[4], frame[5], frame[6]]);

@@ -1,4 +1,4 @@
-//! Messages that are compressed, or begin with a mark.
+//! Messages that are compressed, or begin with a byte order mark.
 
 use std::io::Write as _;
 
@@ -12,7 +12,7 @@ use super::sms;
 use crate::harness::{World, body, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn compressed_messages_are_sent_and_those_in_quarantine_can_be_read_and_released() {
+async fn compressed_messages_are_sent_or_quarantined_decompressed() {
     let world = World::new().await;
     let config = sms(&world);
     let _declares = world.publisher(&config).await;
@@ -22,20 +22,20 @@ async fn compressed_messages_are_sent_and_those_in_quarantine_can_be_read_and_re
         let (exchange, options) = (config.exchange(), Default::default());
         amqp.basic_publish(exchange.into(), "sms".into(), options, &bytes, properties)
             .await
-            .expect("the broker takes a message");
+            .expect("published");
     };
     let deflate = |text: &str| {
-        let mut packed = DeflateEncoder::new(Vec::new(), Compression::default());
-        packed.write_all(text.as_bytes()).expect("in memory");
-        packed.finish().expect("in memory")
+        let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
+        encoder.write_all(text.as_bytes()).expect("in memory");
+        encoder.finish().expect("in memory")
     };
     let mut gzip = GzEncoder::new(Vec::new(), Compression::default());
     gzip.write_all(body("sms", "gzip").to_string().as_bytes())
         .expect("in memory");
     publish("gzip", gzip.finish().expect("in memory")).await;
     publish("deflate", deflate(&body("sms", "deflate").to_string())).await;
-    let marked = format!("\u{feff}{}", body("sms", "marked"));
-    publish("utf-8", marked.into_bytes()).await;
+    let with_bom = format!("\u{feff}{}", body("sms", "marked"));
+    publish("utf-8", with_bom.into_bytes()).await;
     let mut national = body("sms", "national");
     national["to"] = json!("020 7946 0018");
     publish("deflate", deflate(&national.to_string())).await;
@@ -43,19 +43,19 @@ async fn compressed_messages_are_sent_and_those_in_quarantine_can_be_read_and_re
     let worker = world.start(&config).await;
     let rows = world.rest(3).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
-    let kept = wait_until("the bad one is kept", async || {
+    let quarantined = wait_until("the invalid message is quarantined", async || {
         world.quarantine().await.pop()
     })
     .await;
-    assert_eq!(kept.reason, "bad_recipient");
-    assert_eq!(kept.body, national.to_string().into_bytes());
+    assert_eq!(quarantined.reason, "bad_recipient");
+    assert_eq!(quarantined.body, national.to_string().into_bytes());
     worker.stop().await;
 
     let mut config = sms(&world);
     let british = config.channels.remove(0).line("default_region = \"GB\"");
     config.channels.push(british);
     let worker = world.start(&config).await;
-    let id = kept.id.to_string();
+    let id = quarantined.id.to_string();
     let line = ["quarantine", "release", &id, "--by", "ann"];
     let released = world.nuncio(&config, &line).await;
     assert_eq!(released.code, Some(0), "{released:?}");

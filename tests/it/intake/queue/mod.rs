@@ -1,5 +1,5 @@
-//! From RabbitMQ into the ledger: what is bad is kept once, what is good is sent once, and nothing
-//! is acked before the ledger has it.
+//! Intake from RabbitMQ: invalid messages are quarantined once, valid ones are sent once, and nothing is acked before
+//! it is committed.
 
 mod deleted;
 mod encoded;
@@ -21,23 +21,23 @@ use crate::harness::{
     Channel, Config, Depth, Flow, Gives, Proxy, SLOTS_TO_SPARE, World, body, wait_until,
 };
 
-/// One channel. Its queue is a classic one, which tells at any moment how much is unacked.
+/// One channel with a classic queue, which reports its unacked count without delay.
 fn sms(world: &World) -> Config {
     let mut channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     channel.queue_type = "classic";
     world.config().channel(channel)
 }
 
-/// Every kind of message that cannot become a row, with the reason that is expected.
-fn bad() -> Vec<(&'static str, Vec<u8>)> {
+/// Every kind of invalid message, with its expected quarantine reason.
+fn invalid_messages() -> Vec<(&'static str, Vec<u8>)> {
     let with = |name: &str, value: serde_json::Value| {
         let mut message = body("sms", &format!("bad {name} {value}"));
         message[name] = value;
         message.to_string().into_bytes()
     };
-    let right = body("sms", "bad").to_string();
-    let twice = right.replacen('{', r#"{"to":"+15550001234","#, 1);
-    let deep = right.replacen('{', &format!(r#"{{"metadata":{}1,"#, "[".repeat(200)), 1);
+    let valid = body("sms", "bad").to_string();
+    let twice = valid.replacen('{', r#"{"to":"+15550001234","#, 1);
+    let deep = valid.replacen('{', &format!(r#"{{"metadata":{}1,"#, "[".repeat(200)), 1);
     let mut list = vec![
         ("not_json", br#"{"to":"+1"#.to_vec()),
         ("not_json", b"\xff\xfe\x00".to_vec()),
@@ -77,37 +77,40 @@ fn bad() -> Vec<(&'static str, Vec<u8>)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_bad_message_is_quarantined_once_and_the_good_one_behind_it_is_sent() {
+async fn every_invalid_message_is_quarantined_once_and_blocks_nothing() {
     let world = World::new().await;
     let config = sms(&world);
     let publisher = world.publisher(&config).await;
-    let bad = bad();
-    for (i, (_, message)) in bad.iter().enumerate() {
+    let invalid = invalid_messages();
+    for (i, (_, message)) in invalid.iter().enumerate() {
         publisher.raw("sms", message, None).await;
         publisher.send("sms", &format!("good {i:02}")).await;
     }
-    let again = 3;
-    for i in 0..again {
+    let duplicates = 3;
+    for i in 0..duplicates {
         publisher.send("sms", &format!("good {i:02}")).await;
     }
     let mut worker = world.start(&config).await;
-    let rows = world.rest(bad.len()).await;
+    let rows = world.rest(invalid.len()).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
 
-    let everything = (2 * bad.len() + again) as f64;
-    let kept = wait_until("all are quarantined", async || {
-        let kept = world.quarantine().await;
-        (kept.len() == bad.len()).then_some(kept)
+    let published = (2 * invalid.len() + duplicates) as f64;
+    let quarantined = wait_until("all are quarantined", async || {
+        let quarantined = world.quarantine().await;
+        (quarantined.len() == invalid.len()).then_some(quarantined)
     })
     .await;
-    for (reason, message) in &bad {
+    for (reason, message) in &invalid {
         let digest = Sha256::digest(message).to_vec();
-        let found: Vec<_> = kept.iter().filter(|q| q.body_sha256 == digest).collect();
+        let found: Vec<_> = quarantined
+            .iter()
+            .filter(|q| q.body_sha256 == digest)
+            .collect();
         assert_eq!(found.len(), 1, "{reason}: {found:?}");
         assert_eq!((&*found[0].reason, found[0].seen), (*reason, 1));
         assert_eq!(found[0].body_size, message.len() as i64);
         if *reason == "too_large" {
-            assert!(found[0].body.is_empty(), "its bytes are kept");
+            assert!(found[0].body.is_empty(), "the body was stored");
         } else {
             assert_eq!(found[0].body, *message);
         }
@@ -121,21 +124,21 @@ async fn every_bad_message_is_quarantined_once_and_the_good_one_behind_it_is_sen
     .await;
     let metrics = worker.metrics().await;
     let total = |name: &str| metrics.sum(name, "");
-    assert_eq!(total("nuncio_received_total"), everything);
-    assert_eq!(total("nuncio_quarantined_total"), bad.len() as f64);
-    assert_eq!(total("nuncio_duplicates_dropped_total"), again as f64);
+    assert_eq!(total("nuncio_received_total"), published);
+    assert_eq!(total("nuncio_quarantined_total"), invalid.len() as f64);
+    assert_eq!(total("nuncio_duplicates_dropped_total"), duplicates as f64);
     let ended = worker.stop().await;
     assert_eq!(ended.code, Some(0));
-    for (reason, _) in &bad {
-        let told = format!("reason={reason:?}");
-        let line = ended.stderr.lines().find(|line| line.contains(&told));
-        assert!(line.is_some(), "{told}: {}", ended.stderr);
+    for (reason, _) in &invalid {
+        let field = format!("reason={reason:?}");
+        let line = ended.stderr.lines().find(|line| line.contains(&field));
+        assert!(line.is_some(), "{field}: {}", ended.stderr);
     }
     world.audit(&config).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hundreds_of_bad_messages_are_all_counted_and_make_one_line_in_ten_seconds() {
+async fn a_flood_of_invalid_messages_is_counted_but_logging_is_throttled() {
     let world = World::new().await;
     let config = sms(&world);
     let publisher = world.publisher(&config).await;
@@ -159,13 +162,13 @@ async fn hundreds_of_bad_messages_are_all_counted_and_make_one_line_in_ten_secon
     assert_eq!(seen.pop(), Some(same.into()));
     assert_eq!(seen, vec![1; others as usize]);
     let ended = worker.stop().await;
-    let told = ended
+    let log_lines = ended
         .stderr
         .lines()
         .filter(|line| line.contains("not_json"));
-    let most = 1 + began.elapsed().as_secs() / 10;
+    let max_lines = 1 + began.elapsed().as_secs() / 10;
     assert!(
-        (1..=most).contains(&(told.count() as u64)),
+        (1..=max_lines).contains(&(log_lines.count() as u64)),
         "{}",
         ended.stderr
     );
@@ -173,14 +176,14 @@ async fn hundreds_of_bad_messages_are_all_counted_and_make_one_line_in_ten_secon
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn odd_headers_are_as_good_as_none_and_an_event_gives_a_key() {
+async fn malformed_headers_are_ignored_and_cloudevents_supply_a_key() {
     let world = World::new().await;
     let config = sms(&world);
     let _declares = world.publisher(&config).await;
-    // Headers must fit into one frame, which other connections of tests have smaller.
+    // Headers must fit into one frame, and the harness's connections use a smaller frame size.
     let url = world.broker.url.as_str();
     let connection = lapin::Connection::connect(url, ConnectionProperties::default()).await;
-    let connection = connection.expect("the broker answers");
+    let connection = connection.expect("connected");
     let amqp = connection.create_channel().await.expect("a channel");
     let text = |text: &str| AMQPValue::LongString(text.into());
     let death = |count: AMQPValue| {
@@ -250,7 +253,7 @@ async fn publish(
     let bytes = message.to_string().into_bytes();
     amqp.basic_publish(exchange.into(), "sms".into(), options, &bytes, properties)
         .await
-        .expect("the broker takes a message");
+        .expect("published");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -266,7 +269,7 @@ async fn a_known_key_with_other_content_is_quarantined_once_with_both_hashes() {
     publisher.send("sms", "order-1").await;
     let mut worker = world.start(&config).await;
     world.rest(1).await;
-    // Each other content once, however often it comes.
+    // Each conflicting content is quarantined once, however often it arrives.
     for _ in 0..3 {
         publisher
             .json("sms", &changed("to", json!("+442079460018")))
@@ -278,14 +281,14 @@ async fn a_known_key_with_other_content_is_quarantined_once_with_both_hashes() {
     publisher
         .json("sms", &changed("metadata", json!({"trace": "9"})))
         .await;
-    let kept = wait_until("the conflicts are kept", async || {
-        let kept = world.quarantine().await;
-        let seen: i64 = kept.iter().map(|q| q.seen).sum();
-        (seen == 6).then_some(kept)
+    let quarantined = wait_until("the conflicts are quarantined", async || {
+        let quarantined = world.quarantine().await;
+        let seen: i64 = quarantined.iter().map(|q| q.seen).sum();
+        (seen == 6).then_some(quarantined)
     })
     .await;
-    assert_eq!(kept.len(), 2, "{kept:#?}");
-    for message in &kept {
+    assert_eq!(quarantined.len(), 2, "{quarantined:#?}");
+    for message in &quarantined {
         assert_eq!(message.reason, "key_conflict");
         let is_hash = |word: &&str| word.len() == 16 && word.bytes().all(|b| b.is_ascii_hexdigit());
         let hashes: Vec<_> = message.detail.split([' ', ',']).filter(is_hash).collect();
@@ -307,7 +310,7 @@ async fn a_known_key_with_other_content_is_quarantined_once_with_both_hashes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_contents_that_wait_under_one_key_one_is_sent_and_the_other_is_quarantined() {
+async fn of_two_conflicting_messages_one_is_sent_and_one_quarantined() {
     let world = World::new().await;
     let config = sms(&world);
     let publisher = world.publisher(&config).await;
@@ -319,21 +322,22 @@ async fn of_two_contents_that_wait_under_one_key_one_is_sent_and_the_other_is_qu
         publisher.json("sms", &other).await;
     }
     let worker = world.start(&config).await;
-    // Two claims are under way at once, and either message may be in the one that commits first.
+    // Two claims run at once, and either message may be in the one that commits first.
     let rows = world.rest(keys.len()).await;
     assert!(
         rows.iter()
             .all(|row| (row.phase, row.sends) == (Phase::Sent, 1))
     );
-    let kept = wait_until("the others are kept", async || {
-        let kept = world.quarantine().await;
-        (kept.len() == keys.len()).then_some(kept)
+    let quarantined = wait_until("the conflicts are quarantined", async || {
+        let quarantined = world.quarantine().await;
+        (quarantined.len() == keys.len()).then_some(quarantined)
     })
     .await;
     assert!(
-        kept.iter()
+        quarantined
+            .iter()
             .all(|q| (q.reason.as_str(), q.seen) == ("key_conflict", 1)),
-        "{kept:#?}"
+        "{quarantined:#?}"
     );
     worker.stop().await;
     world.audit(&config).await;
@@ -353,10 +357,9 @@ async fn twenty_publishes_of_one_key_to_four_workers_are_one_send() {
     for worker in &mut workers {
         worker.ready().await;
     }
-    // All four stand before their claims (each may have two under way), each with five of the
-    // messages, until they may go on.
+    // The lock blocks the claims of all four workers (up to two each), with five messages per worker.
     let mut barrier = world.database.session().await;
-    run(&mut barrier, "begin; lock table entry in share mode").await;
+    execute(&mut barrier, "begin; lock table entry in share mode").await;
     for _ in 0..20 {
         publisher.send("sms", "order-1").await;
     }
@@ -376,9 +379,9 @@ async fn twenty_publishes_of_one_key_to_four_workers_are_one_send() {
         .await;
     }
     world.database.claims_wait(4).await;
-    run(&mut barrier, "commit").await;
+    execute(&mut barrier, "commit").await;
     let mut dropped = 0.0;
-    wait_until("all twenty are known", async || {
+    wait_until("nineteen are dropped as duplicates", async || {
         dropped = 0.0;
         for worker in &mut workers {
             dropped += worker
@@ -417,7 +420,7 @@ async fn nothing_is_acked_before_its_row_is_committed() {
         (depth(&world, &config).await == all_unacked).then_some(())
     })
     .await;
-    assert!(needs_acks(&world).await, "consumes without acks");
+    assert!(uses_manual_acks(&world).await, "consumes without acks");
     worker.kill().await;
     let all_ready = Depth {
         ready: 20,
@@ -442,13 +445,13 @@ async fn nothing_is_acked_before_its_row_is_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_whose_commit_was_not_confirmed_is_found_to_be_ours() {
+async fn a_worker_recognizes_its_own_claim_after_an_unconfirmed_commit() {
     let world = World::new().await;
     let proxy = Proxy::before_url(&world.database.url).await;
     let config = sms(&world).database_through(proxy.address);
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
-    // The key is a parameter of the INSERT: when the server answers, the row is committed.
+    // The key is a parameter of the INSERT, so the row is committed when the server responds.
     proxy.cut_after("order-lost-commit");
     publisher.send("sms", "order-lost-commit").await;
     proxy.has_caught().await;
@@ -459,7 +462,7 @@ async fn a_claim_whose_commit_was_not_confirmed_is_found_to_be_ours() {
     assert_eq!(
         row.settled_by.as_deref(),
         Some("answer"),
-        "and nobody had to look it up"
+        "no lookup was needed"
     );
     let metrics = worker.metrics().await;
     assert_eq!(metrics.sum("nuncio_claims_total", "claimed"), 1.0);
@@ -478,13 +481,13 @@ async fn a_batch_with_data_that_postgres_refuses_sends_the_rest_once() {
     let publisher = world.publisher(&config).await;
     let mut barrier = world.database.session().await;
     let worker = world.start(&config).await;
-    run(&mut barrier, "begin; lock table entry in share mode").await;
-    // A worker has two claims under way at most, and reads no further until the first has ended.
+    execute(&mut barrier, "begin; lock table entry in share mode").await;
+    // A worker runs at most two claims at once, and reads no further until the first has finished.
     for claims in 1..=2 {
         publisher.send("sms", &format!("plug {claims}")).await;
         world.database.claims_wait(claims).await;
     }
-    // So the next batch is all of this. It is tried in halves, and "twice" is in both of them.
+    // These therefore form one batch. It is retried in halves, and "twice" is in both.
     let mut poison = body("sms", "poison");
     poison["send_at"] = json!("-9999-01-01T00:00:00Z");
     publisher.send("sms", "twice").await;
@@ -495,14 +498,18 @@ async fn a_batch_with_data_that_postgres_refuses_sends_the_rest_once() {
         (depth(&world, &config).await.unacked == 6).then_some(())
     })
     .await;
-    run(&mut barrier, "commit").await;
+    execute(&mut barrier, "commit").await;
     world.rest(4).await;
-    let kept = wait_until("the refused one is kept", async || {
+    let quarantined = wait_until("the unstorable message is quarantined", async || {
         world.quarantine().await.pop()
     })
     .await;
-    assert_eq!((&*kept.reason, kept.seen), ("unstorable", 1));
-    assert!(kept.detail.contains("22008"), "{}", kept.detail);
+    assert_eq!((&*quarantined.reason, quarantined.seen), ("unstorable", 1));
+    assert!(
+        quarantined.detail.contains("22008"),
+        "{}",
+        quarantined.detail
+    );
     wait_until("the queue is empty", async || {
         (depth(&world, &config).await == Depth::default()).then_some(())
     })
@@ -522,7 +529,7 @@ async fn depth(world: &World, config: &Config) -> Depth {
     depths[&config.queue("sms")]
 }
 
-async fn needs_acks(world: &World) -> bool {
+async fn uses_manual_acks(world: &World) -> bool {
     let listed =
         crate::intake::broker::ctl(world, &["list_consumers", "queue_name", "ack_required"]).await;
     let mut ours = listed
@@ -531,9 +538,9 @@ async fn needs_acks(world: &World) -> bool {
     ours.clone().count() == 1 && ours.all(|line| line.ends_with("true"))
 }
 
-async fn run(session: &mut sqlx::PgConnection, statements: &'static str) {
+async fn execute(session: &mut sqlx::PgConnection, statements: &'static str) {
     sqlx::raw_sql(statements)
         .execute(session)
         .await
-        .expect("the database takes it");
+        .expect("the SQL succeeds");
 }

@@ -27,11 +27,11 @@ async fn a_reminder_moves_only_with_reschedule_and_other_repeats_are_counted() {
             &format!("result=\"{result}\""),
         )
     };
-    let from_the_start = format!("{:?}", worker.metrics().await);
+    let initial_metrics = format!("{:?}", worker.metrics().await);
     for result in ["moved", "not_asked", "outdated", "too_late"] {
         let zero = format!("nuncio_changed_times_total{{channel=\"sms\",result=\"{result}\"}}");
         let zero = format!("{zero:?}: 0.0");
-        assert!(from_the_start.contains(&zero), "{zero}: {from_the_start}");
+        assert!(initial_metrics.contains(&zero), "{zero}: {initial_metrics}");
     }
     let (soon, late) = (
         Utc::now() - TimeDelta::minutes(1),
@@ -43,28 +43,28 @@ async fn a_reminder_moves_only_with_reschedule_and_other_repeats_are_counted() {
     world.row_when("waits", "sms", "visit", is_queued).await;
 
     publisher.json("sms", &at("visit", soon)).await;
-    wait_until("the change is noted", async || {
+    wait_until("the changed time is counted", async || {
         (changed(&mut worker, "not_asked").await == 1.0).then_some(())
     })
     .await;
     assert_eq!(world.row("sms", "visit").await.phase, Phase::Queued);
 
-    let mut moves = at("visit", soon);
-    moves["reschedule"] = json!(true);
-    publisher.json("sms", &moves).await;
+    let mut rescheduled = at("visit", soon);
+    rescheduled["reschedule"] = json!(true);
+    publisher.json("sms", &rescheduled).await;
     let row = world.row_when("is sent", "sms", "visit", is_sent).await;
     // One request, under the first send key.
     assert_eq!((row.sends, row.generation), (1, 1));
     assert_eq!(changed(&mut worker, "moved").await, 1.0);
 
-    moves["send_at"] = json!(late);
-    publisher.json("sms", &moves).await;
-    wait_until("it comes too late", async || {
+    rescheduled["send_at"] = json!(late);
+    publisher.json("sms", &rescheduled).await;
+    wait_until("the reschedule is counted as too late", async || {
         (changed(&mut worker, "too_late").await == 1.0).then_some(())
     })
     .await;
-    let told = world.nuncio(&config, &["explain", "visit"]).await.stdout;
-    insta::assert_snapshot!(lines_with(&told, "moved"), @r#"
+    let explained = world.nuncio(&config, &["explain", "visit"]).await.stdout;
+    insta::assert_snapshot!(lines_with(&explained, "moved"), @r#"
     TIME worker repeat: received again with send_at TIME: not moved, because the message does not set "reschedule"
     TIME worker repeat: received again with send_at TIME and "reschedule": moved from TIME
     TIME attempt 1 worker repeat: received again with send_at TIME: not moved, because it was no longer waiting to be sent
@@ -75,13 +75,13 @@ async fn a_reminder_moves_only_with_reschedule_and_other_repeats_are_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_many_messages_that_wait_the_one_that_happened_last_sets_the_time() {
+async fn the_reschedule_with_the_latest_occurred_at_wins() {
     let world = World::new().await;
     let config = sms(&world);
     let publisher = world.publisher(&config).await;
-    // Whole seconds: Postgres keeps no more than millionths.
+    // Whole seconds, because Postgres stores only microseconds.
     let began = Utc::now().trunc_subsecs(0);
-    // All are in the queue before anybody reads it.
+    // All are published before a worker starts.
     for (key, order) in [("visit-1", [3, 5, 1, 4, 2]), ("visit-2", [5, 1, 4, 2, 3])] {
         for hours in order {
             let mut message = at(key, began + TimeDelta::hours(hours));
@@ -97,11 +97,11 @@ async fn of_many_messages_that_wait_the_one_that_happened_last_sets_the_time() {
         (all_known && depth(&world, &config).await == Depth::default()).then_some(())
     })
     .await;
-    let moments: Vec<DateTime<Utc>> = sqlx::query_scalar("select send_at from notification")
+    let send_times: Vec<DateTime<Utc>> = sqlx::query_scalar("select send_at from notification")
         .fetch_all(&world.database.pool)
         .await
         .expect("the ledger can be read");
-    let in_hours = moments.iter().map(|at| (*at - began).num_hours());
+    let in_hours = send_times.iter().map(|at| (*at - began).num_hours());
     assert_eq!(in_hours.collect::<Vec<_>>(), [5, 5]);
     worker.stop().await;
 }
