@@ -10,10 +10,14 @@ async fn retry_after_is_given_in_seconds_or_as_a_date() {
     let provider = Provider::with_plan(script).await;
     let after = |reply: &Reply| reply.header("retry-after").unwrap().to_owned();
     assert_eq!(after(&provider.send("a", None).await.unwrap()), "2");
+    let start = chrono::Utc::now();
     let date = after(&provider.send("b", None).await.unwrap());
+    let end = chrono::Utc::now();
     let date = chrono::NaiveDateTime::parse_from_str(&date, "%a, %d %b %Y %H:%M:%S GMT").unwrap();
-    let ahead = date.and_utc() - chrono::Utc::now();
-    assert!((3_590..=3_600).contains(&ahead.num_seconds()), "{ahead}");
+    // The date is rounded to whole seconds.
+    let issued = date.and_utc().timestamp() - 3_600;
+    let during_request = start.timestamp()..=end.timestamp() + 1;
+    assert!(during_request.contains(&issued), "{date}");
     assert_eq!(after(&provider.send("c", None).await.unwrap()), "1");
 }
 
