@@ -1,4 +1,4 @@
-//! The database's clock decides, and no other.
+//! Only the database's clock is used for scheduling.
 
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase;
@@ -8,7 +8,7 @@ use serde_json::json;
 use super::execute;
 use crate::harness::{Channel, Gives, World, body};
 
-/// Every program's `now()` in this database is two hours ahead of every other clock here.
+/// Moves `now()` in this database two hours ahead of the system clock.
 const AHEAD: &str = "
     create function public.now() returns timestamptz stable language sql
         as $$ select pg_catalog.now() + interval '2 hours' $$;
@@ -17,7 +17,7 @@ const AHEAD: &str = "
     end $$;";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_databases_clock_decides_what_is_due_and_what_is_too_late() {
+async fn the_database_clock_decides_when_rows_are_due_and_expire() {
     let world = World::new().await;
     execute(&world, AHEAD).await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);

@@ -1,4 +1,4 @@
-//! Bad rows are impossible, from both sides of every rule.
+//! Check constraints reject invalid rows, on both sides of each condition.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::harness::World;
 
 const NOW: &str = "2027-01-31T09:00:00Z";
 
-/// A right row in some phase, with changes.
+/// A valid row in `phase`, with `changes` applied.
 fn row(phase: &str, changes: Value) -> Value {
     let mut row = json!({
         "id": uuid::Uuid::new_v4(), "channel": "sms", "key": "k", "recipient": "+442079460018",
@@ -39,18 +39,18 @@ fn row(phase: &str, changes: Value) -> Value {
     row
 }
 
-/// What makes a queued row wait for its turn, with changes.
-fn in_line(changes: Value) -> Value {
-    let mut waits = json!({
+/// The fields of a queued row that waits for its turn in a stream, with `changes` applied.
+fn waiting_in_stream(changes: Value) -> Value {
+    let mut fields = json!({
         "waits_since": NOW, "stream": "s", "seq": 1, "attempt": 0, "owner": null, "due_at": null,
     });
     for (name, value) in changes.as_object().expect("an object") {
-        waits[name] = value.clone();
+        fields[name] = value.clone();
     }
-    waits
+    fields
 }
 
-fn bad_rows() -> Vec<(&'static str, Value)> {
+fn invalid_rows() -> Vec<(&'static str, Value)> {
     let doubt = json!({"doubt_since": NOW, "doubt_cause": "timeout", "doubt_generation": 1});
     let mut list = vec![
         ("key_has_a_size", row("sent", json!({"key": ""}))),
@@ -83,7 +83,7 @@ fn bad_rows() -> Vec<(&'static str, Value)> {
             "due_exactly_while_open",
             row("sent", json!({"due_at": NOW})),
         ),
-        // Only a first claim does without, and only before there is doubt.
+        // Only a first claim that is not in doubt may have no due time.
         (
             "due_exactly_while_open",
             row(
@@ -109,17 +109,20 @@ fn bad_rows() -> Vec<(&'static str, Value)> {
         ),
         (
             "due_exactly_while_open",
-            row("queued", in_line(json!({"due_at": NOW}))),
-        ),
-        (
-            "waits_before_the_first_attempt",
-            row("queued", in_line(json!({"stream": null, "seq": null}))),
+            row("queued", waiting_in_stream(json!({"due_at": NOW}))),
         ),
         (
             "waits_before_the_first_attempt",
             row(
                 "queued",
-                in_line(json!({"attempt": 1, "owner": uuid::Uuid::new_v4()})),
+                waiting_in_stream(json!({"stream": null, "seq": null})),
+            ),
+        ),
+        (
+            "waits_before_the_first_attempt",
+            row(
+                "queued",
+                waiting_in_stream(json!({"attempt": 1, "owner": uuid::Uuid::new_v4()})),
             ),
         ),
         (
@@ -236,7 +239,7 @@ fn bad_rows() -> Vec<(&'static str, Value)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_constraint_refuses_its_bad_row_from_both_sides() {
+async fn every_constraint_rejects_invalid_rows_on_both_sides() {
     let world = World::new().await;
     for phase in [
         "queued",
@@ -262,13 +265,21 @@ async fn every_constraint_refuses_its_bad_row_from_both_sides() {
     insert(&world, "entry", &row("sent", longest))
         .await
         .expect("the longest key");
-    insert(&world, "entry", &row("queued", in_line(json!({}))))
-        .await
-        .expect("one that waits for its turn");
-    let mut tried = BTreeSet::new();
-    for (constraint, bad) in bad_rows() {
-        assert_eq!(refused_by(&world, "entry", &bad).await, constraint, "{bad}");
-        tried.insert(constraint.to_owned());
+    insert(
+        &world,
+        "entry",
+        &row("queued", waiting_in_stream(json!({}))),
+    )
+    .await
+    .expect("a row that waits in a stream");
+    let mut covered = BTreeSet::new();
+    for (constraint, bad) in invalid_rows() {
+        assert_eq!(
+            violated_constraint(&world, "entry", &bad).await,
+            constraint,
+            "{bad}"
+        );
+        covered.insert(constraint.to_owned());
     }
     let message = |changes: Value| {
         let mut message = json!({
@@ -284,7 +295,7 @@ async fn every_constraint_refuses_its_bad_row_from_both_sides() {
     };
     insert(&world, "quarantine", &message(json!({})))
         .await
-        .expect("a right one");
+        .expect("a valid row");
     for (constraint, changes) in [
         (
             "seen_at_least_once",
@@ -308,24 +319,24 @@ async fn every_constraint_refuses_its_bad_row_from_both_sides() {
             json!({"id": 2, "reason": "s", "state": "dropped", "body": "\\x00"}),
         ),
     ] {
-        let refused = refused_by(&world, "quarantine", &message(changes)).await;
+        let refused = violated_constraint(&world, "quarantine", &message(changes)).await;
         assert_eq!(refused, constraint);
-        tried.insert(constraint.to_owned());
+        covered.insert(constraint.to_owned());
     }
     let stream = json!({"channel": "sms", "name": "s", "taken_at": NOW, "seq": 1});
-    let refused = refused_by(&world, "stream", &stream).await;
+    let refused = violated_constraint(&world, "stream", &stream).await;
     assert_eq!(refused, "place_is_whole");
-    tried.insert(refused);
+    covered.insert(refused);
     let accepted = |provider_ids: Value| {
         json!({"token": uuid::Uuid::new_v4(), "at": NOW, "ids": [uuid::Uuid::new_v4()],
             "provider_ids": provider_ids})
     };
     insert(&world, "acceptance", &accepted(json!([null])))
         .await
-        .expect("a right one");
-    let refused = refused_by(&world, "acceptance", &accepted(json!([]))).await;
+        .expect("a valid row");
+    let refused = violated_constraint(&world, "acceptance", &accepted(json!([]))).await;
     assert_eq!(refused, "every_one_has_a_place");
-    tried.insert(refused);
+    covered.insert(refused);
     let receipt = |provider_id: Value| {
         json!({
             "id": 1, "provider": "p", "provider_id": provider_id, "delivery": "delivered",
@@ -334,10 +345,10 @@ async fn every_constraint_refuses_its_bad_row_from_both_sides() {
     };
     insert(&world, "receipt", &receipt(json!("id")))
         .await
-        .expect("a right one");
-    let refused = refused_by(&world, "receipt", &receipt(Value::Null)).await;
+        .expect("a valid row");
+    let refused = violated_constraint(&world, "receipt", &receipt(Value::Null)).await;
     assert_eq!(refused, "receipt_names_a_message");
-    tried.insert(refused);
+    covered.insert(refused);
     let all: Vec<String> = sqlx::query_scalar(
         "select (regexp_matches(prosrc, 'then ''(\\w+)''', 'g'))[1] from pg_proc
          where oid = 'entry_is_sound'::regproc
@@ -347,27 +358,27 @@ async fn every_constraint_refuses_its_bad_row_from_both_sides() {
     )
     .fetch_all(&world.database.pool)
     .await
-    .expect("the catalogue can be read");
+    .expect("the catalog can be read");
     assert_eq!(
-        tried,
+        covered,
         all.into_iter().collect(),
-        "each has its bad row here"
+        "every constraint needs an invalid row in this test"
     );
 }
 
-/// The constraint that holds a row's due time to its phase.
-async fn rules(world: &World) -> String {
+/// The names of the check constraints on `entry`.
+async fn check_constraints(world: &World) -> String {
     sqlx::query_scalar(
         "select string_agg(conname::text, ' ') from pg_constraint
          where contype = 'c' and conrelid = 'entry'::regclass",
     )
     .fetch_one(&world.database.pool)
     .await
-    .expect("the catalogue can be read")
+    .expect("the catalog can be read")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_puts_the_rules_of_rows_into_one_constraint_and_keeps_no_writer_waiting() {
+async fn startup_merges_row_constraints_without_blocking_writers() {
     let world = World::new().await;
     execute(
         &world,
@@ -381,14 +392,17 @@ async fn a_start_puts_the_rules_of_rows_into_one_constraint_and_keeps_no_writer_
         .await
         .expect("locked");
     let ledger = open(&world, 1);
-    ledger.migrate().await.expect("it goes on without");
-    assert_eq!(rules(&world).await, "due_exactly_while_open");
+    ledger
+        .migrate()
+        .await
+        .expect("startup skips the locked step");
+    assert_eq!(check_constraints(&world).await, "due_exactly_while_open");
     sqlx::raw_sql("commit")
         .execute(&mut writer)
         .await
         .expect("ended");
-    ledger.migrate().await.expect("brought up to date");
-    assert_eq!(rules(&world).await, "row_is_sound");
+    ledger.migrate().await.expect("migrated");
+    assert_eq!(check_constraints(&world).await, "row_is_sound");
 }
 
 async fn insert(world: &World, table: &str, row: &Value) -> Result<(), sqlx::Error> {
@@ -403,9 +417,9 @@ async fn insert(world: &World, table: &str, row: &Value) -> Result<(), sqlx::Err
         .map(|_| ())
 }
 
-async fn refused_by(world: &World, table: &str, row: &Value) -> String {
+async fn violated_constraint(world: &World, table: &str, row: &Value) -> String {
     let refused = insert(world, table, row).await;
-    let error = refused.err().unwrap_or_else(|| panic!("taken: {row}"));
-    let error = error.as_database_error().expect("the database's own");
+    let error = refused.err().unwrap_or_else(|| panic!("accepted: {row}"));
+    let error = error.as_database_error().expect("a database error");
     error.constraint().unwrap_or("none").to_owned()
 }

@@ -13,12 +13,12 @@ use nuncio::receipts::record::ReceiptRecorder;
 use nuncio::telemetry::metrics::Metrics;
 use uuid::Uuid;
 
-use super::plans::sessions_left;
+use super::plans::wait_for_sessions;
 use super::{claim, execute, open, terms};
 use crate::harness::{Channel, Gives, World, wait_until};
 use crate::ops::harness::due;
 
-async fn number(world: &World, query: &'static str) -> i64 {
+async fn query_count(world: &World, query: &'static str) -> i64 {
     let found = sqlx::query_scalar(query).fetch_one(&world.database.pool);
     found.await.expect("the database responds")
 }
@@ -77,7 +77,7 @@ async fn polls_and_single_receipts_reuse_their_plans() {
         poll.await.expect("polled");
     }
     // Postgres plans the first five executions in any case.
-    let most = number(&world, "select max(custom_plans) from planned").await;
+    let most = query_count(&world, "select max(custom_plans) from planned").await;
     assert_eq!(most, 5);
     recorder.ledger.close().await;
 }
@@ -93,7 +93,7 @@ async fn a_running_worker_deletes_a_finished_batch_without_waiting_for_more() {
     publisher.send("sms", "a").await;
     world.rest(1).await;
     wait_until("the batch is deleted", async || {
-        (number(&world, "select count(*) from claim_batch").await == 0).then_some(())
+        (query_count(&world, "select count(*) from claim_batch").await == 0).then_some(())
     })
     .await;
     worker.stop().await;
@@ -109,20 +109,20 @@ async fn workers_that_read_ahead_in_one_backlog_send_each_row_once() {
     let config = world.config().channel(channel);
     let workers = tokio::join!(world.start(&config), world.start(&config));
     wait_until("all are sent", async || {
-        let sent = number(&world, "select count(*) from entry where phase = 'sent'").await;
+        let sent = query_count(&world, "select count(*) from entry where phase = 'sent'").await;
         (sent == i64::from(ROWS)).then_some(())
     })
     .await;
     tokio::join!(workers.0.stop(), workers.1.stop());
     assert_eq!(
-        number(&world, "select max(attempt)::bigint from entry").await,
+        query_count(&world, "select max(attempt)::bigint from entry").await,
         1
     );
     assert_eq!(world.sandbox.summary().await["requests"], ROWS);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_that_are_claimed_together_change_their_provider_in_one_commit() {
+async fn rows_claimed_together_switch_provider_in_one_commit() {
     let world = World::new().await;
     let former = ClaimTerms {
         provider: "former".into(),
@@ -146,13 +146,13 @@ async fn rows_that_are_claimed_together_change_their_provider_in_one_commit() {
     worker.stop().await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent));
     let new_keys = "select count(*) from entry where generation = 2 and provider = 'sms'";
-    assert_eq!(number(&world, new_keys).await, 50);
+    assert_eq!(query_count(&world, new_keys).await, 50);
     let commits = "select count(distinct transaction) from moved";
-    assert_eq!(number(&world, commits).await, 1);
+    assert_eq!(query_count(&world, commits).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backlog_beside_a_long_transaction_is_not_searched_from_its_start_for_each_claim() {
+async fn claims_do_not_rescan_a_backlog_during_a_long_transaction() {
     let world = World::new().await;
     // They have expired, so that no requests are needed.
     execute(
@@ -169,7 +169,7 @@ async fn a_backlog_beside_a_long_transaction_is_not_searched_from_its_start_for_
     let config = world.config().channel(channel);
     let worker = world.start_as(&config, "worker").await;
     wait_until("all have expired", async || {
-        let left = number(
+        let left = query_count(
             &world,
             "select count(*) from entry where settled_at is null",
         )
@@ -178,10 +178,10 @@ async fn a_backlog_beside_a_long_transaction_is_not_searched_from_its_start_for_
     })
     .await;
     worker.stop().await;
-    sessions_left(&world, 0).await;
+    wait_for_sessions(&world, 0).await;
     // 300 claims that each pass the rows before them read 900,000. An idle poll or a gauge reads 6,000.
     let read = "select idx_tup_read from pg_stat_user_indexes where indexrelname = 'entry_open'";
-    let read = number(&world, read).await;
+    let read = query_count(&world, read).await;
     assert!(read < 700_000, "{read} index entries");
 }
 
@@ -215,7 +215,7 @@ async fn a_claim_among_listed_rows_takes_the_first_that_are_still_due() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn content_is_switched_to_lz4_without_a_rewrite_and_never_waits_for_a_backup() {
+async fn content_switches_to_lz4_without_a_rewrite_or_waiting_for_backups() {
     const USES_LZ4: &str = "select count(*) from pg_attribute
         where attrelid = 'entry'::regclass and attname = 'content' and attcompression = 'l'";
     const FILE: &str = "select pg_relation_filenode('entry')::bigint";
@@ -226,21 +226,21 @@ async fn content_is_switched_to_lz4_without_a_rewrite_and_never_waits_for_a_back
         "alter table entry alter content set compression default",
     )
     .await;
-    let file = number(&world, FILE).await;
+    let file = query_count(&world, FILE).await;
     let mut backup = world.database.session().await;
     let lock = sqlx::raw_sql("begin; lock table entry in access share mode");
     lock.execute(&mut backup).await.expect("locked");
     ledger.migrate().await.expect("starts");
-    assert_eq!(number(&world, USES_LZ4).await, 0);
+    assert_eq!(query_count(&world, USES_LZ4).await, 0);
 
     let end = sqlx::raw_sql("commit");
     end.execute(&mut backup).await.expect("ended");
-    wait_until("a start gets the lock", async || {
+    wait_until("startup gets the lock", async || {
         ledger.migrate().await.expect("starts");
-        (number(&world, USES_LZ4).await == 1).then_some(())
+        (query_count(&world, USES_LZ4).await == 1).then_some(())
     })
     .await;
-    assert_eq!(number(&world, FILE).await, file);
+    assert_eq!(query_count(&world, FILE).await, file);
 
     execute(
         &world,
@@ -248,6 +248,10 @@ async fn content_is_switched_to_lz4_without_a_rewrite_and_never_waits_for_a_back
     )
     .await;
     ledger.migrate().await.expect("starts");
-    assert_eq!(number(&world, USES_LZ4).await, 0, "the operator's choice");
+    assert_eq!(
+        query_count(&world, USES_LZ4).await,
+        0,
+        "the operator's choice"
+    );
     ledger.close().await;
 }

@@ -1,4 +1,4 @@
-//! The database as it is on a bad day: empty, newer, read-only, with one connection.
+//! Adverse database conditions: empty, newer schema, read-only, a single connection.
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
@@ -18,7 +18,7 @@ async fn count(world: &World, query: &'static str) -> i64 {
     sqlx::query_scalar(query)
         .fetch_one(&world.database.pool)
         .await
-        .expect("the database answers")
+        .expect("the query succeeds")
 }
 
 const WAITING: &str = "select count(*) from pg_stat_activity
@@ -77,7 +77,7 @@ async fn a_recipient_can_be_suppressed_before_the_first_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn four_processes_apply_the_schema_once_also_when_one_is_killed_over_it() {
+async fn concurrent_processes_migrate_once_even_if_one_is_killed() {
     let world = World::new().await;
     let config = sms(&world);
     let tables = count(
@@ -86,7 +86,7 @@ async fn four_processes_apply_the_schema_once_also_when_one_is_killed_over_it() 
     )
     .await;
     execute(&world, "drop schema public cascade; create schema public").await;
-    // The migration stops where it makes its first type, until this is gone.
+    // Blocks the migration at its first `create type` until this transaction ends.
     let mut barrier = world.database.pool.begin().await.expect("a session");
     sqlx::query("create type phase as enum ('in the way')")
         .execute(&mut *barrier)
@@ -95,7 +95,7 @@ async fn four_processes_apply_the_schema_once_also_when_one_is_killed_over_it() 
     let mut killed = world.spawn(&config, &[]);
     world
         .database
-        .waiter("the first one is in the middle")
+        .waiter("the first process is migrating")
         .await;
     let mut workers = [0; 3].map(|_| world.spawn(&config, &[]));
     wait_until("the others wait for it", async || {
@@ -103,7 +103,7 @@ async fn four_processes_apply_the_schema_once_also_when_one_is_killed_over_it() 
     })
     .await;
     killed.kill().await;
-    barrier.rollback().await.expect("out of the way");
+    barrier.rollback().await.expect("rolled back");
     for worker in &mut workers {
         worker.ready().await;
     }
@@ -122,7 +122,7 @@ async fn four_processes_apply_the_schema_once_also_when_one_is_killed_over_it() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_schema_that_is_newer_than_the_program_is_refused() {
+async fn a_schema_newer_than_the_program_is_refused() {
     let world = World::new().await;
     let config = sms(&world);
     execute(
@@ -134,23 +134,23 @@ async fn a_schema_that_is_newer_than_the_program_is_refused() {
     let mut worker = world.spawn(&config, &[]);
     let ended = worker.ended().await;
     assert_eq!(ended.code, Some(1));
-    let said = ended.stderr.lines().last().unwrap_or_default();
+    let error = ended.stderr.lines().last().unwrap_or_default();
     assert!(
-        said.contains("9001") && said.contains("newer"),
+        error.contains("9001") && error.contains("newer"),
         "{}",
         ended.stderr
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_connection_is_enough_and_none_is_held_while_a_request_is_under_way() {
+async fn one_connection_suffices_and_is_not_held_during_a_request() {
     let world = World::new().await;
     let mut channel = Channel::new("sms", AtLeastOnce, Gives::ReplayAndLookUp);
     channel.settle = "1s".into();
     let config = world.config().channel(channel).pool(1);
     let publisher = world.publisher(&config).await;
     let mut script = vec![(recipient("held"), vec![Fault::HangBefore])];
-    // Some in doubt, so that the resolver works beside the sender.
+    // Put some in doubt, so that the resolver also uses the connection.
     for i in 0..10 {
         script.push((
             recipient(&format!("order-{i}")),
@@ -165,7 +165,7 @@ async fn one_connection_is_enough_and_none_is_held_while_a_request_is_under_way(
     publisher
         .send_all((0..100).map(|i| ("sms".into(), format!("order-{i}"))))
         .await;
-    wait_until("the others are sent past it", async || {
+    wait_until("the other messages are sent", async || {
         let rows = world.rows().await;
         let sent = rows.iter().filter(|row| row.phase == Phase::Sent).count();
         let open = count(
@@ -181,8 +181,8 @@ async fn one_connection_is_enough_and_none_is_held_while_a_request_is_under_way(
     let locks = "select count(*) from pg_locks l join pg_stat_activity a using (pid)
         where a.application_name = 'nuncio' and a.datname = current_database()
         and a.state <> 'active'";
-    // Postgres reads the locks and the sessions a moment apart. A lock that is really held stays.
-    wait_until("no session at rest holds a lock", async || {
+    // pg_locks and pg_stat_activity are not read atomically, so poll. A leaked lock would persist.
+    wait_until("no idle session holds a lock", async || {
         (count(&world, locks).await == 0).then_some(())
     })
     .await;
@@ -201,14 +201,14 @@ async fn one_connection_is_enough_and_none_is_held_while_a_request_is_under_way(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_database_that_turned_read_only_acks_nothing_and_loses_nothing() {
+async fn a_read_only_database_causes_no_acks_and_no_loss() {
     let world = World::new().await;
     let mut channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     channel.queue_type = "classic";
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
-    // Opened while it was writable, as this one stays.
+    // This session is opened first, so it stays writable.
     let mut session = world.database.session().await;
     execute(
         &world,
@@ -218,23 +218,23 @@ async fn a_database_that_turned_read_only_acks_nothing_and_loses_nothing() {
         end $$;",
     )
     .await;
-    // After the commit: a session that starts before it would be writable.
+    // A separate transaction: a session that reconnected before the commit would be writable.
     execute(
         &world,
         "select pg_terminate_backend(pid) from pg_stat_activity
         where datname = current_database() and application_name = 'nuncio'",
     )
     .await;
-    // One that only ever asks, on its only session.
-    let asks = super::open(&world, 1);
-    assert!(!asks.writable().await.expect("answered"));
+    // A single-session ledger that only runs the writability probe.
+    let probe = super::open(&world, 1);
+    assert!(!probe.writable().await.expect("the query succeeds"));
     for i in 0..10 {
         publisher.send("sms", &format!("order-{i}")).await;
     }
     worker.says("read-only transaction").await;
     let readiness = wait_until("it is not ready", async || {
-        let answer = worker.readiness().await;
-        (answer.status == 503).then_some(answer)
+        let response = worker.readiness().await;
+        (response.status == 503).then_some(response)
     })
     .await;
     assert_eq!(readiness.json()["ledger"], Value::Bool(false));
@@ -250,10 +250,10 @@ async fn a_database_that_turned_read_only_acks_nothing_and_loses_nothing() {
     )
     .execute(&mut session)
     .await
-    .expect("it may be written again");
+    .expect("the database is writable again");
     assert!(
-        asks.writable().await.expect("answered"),
-        "asked in the old session"
+        probe.writable().await.expect("the query succeeds"),
+        "the probe reused its read-only session"
     );
     worker.ready().await;
     world.rest(10).await;

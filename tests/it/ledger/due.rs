@@ -1,4 +1,4 @@
-//! Rows that wait in the ledger: kept, sent once when due, given up at the cap or when too old.
+//! Queued rows are sent once when due, and end at `max_sends` or on expiry.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ async fn a_scheduled_message_is_stored_and_sent_once_when_due() {
     ] {
         let mut message = body("sms", key);
         message["send_at"] = at;
-        // More than once: a scheduled row is known like every other.
+        // Scheduled rows are deduplicated like any other.
         publisher.json("sms", &message).await;
         publisher.json("sms", &message).await;
     }
@@ -59,7 +59,7 @@ async fn a_scheduled_message_is_stored_and_sent_once_when_due() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn attempts_end_at_the_cap_and_age_ends_them_earlier() {
+async fn retries_stop_at_max_sends_or_on_expiry() {
     let world = World::new().await;
     // Its retries wait until the test makes them due.
     let slow = Channel::new("slow", AtMostOnce, Gives::Nothing);
@@ -74,7 +74,7 @@ async fn attempts_end_at_the_cap_and_age_ends_them_earlier() {
             (recipient("in doubt"), vec![Fault::CutAfterAccept]),
         ])
         .await;
-    // No resolver: what is in doubt stays so until the test says.
+    // Without a resolver, rows stay in doubt until the test reconciles.
     let mut worker = world.start_as(&config, "worker").await;
     publisher.send("sms", "capped").await;
     publisher.send("sms", "in doubt").await;
@@ -88,7 +88,7 @@ async fn attempts_end_at_the_cap_and_age_ends_them_earlier() {
         .row_when("failed", "sms", "capped", |r| r.phase == Phase::Failed)
         .await;
     assert_eq!(failed.sends, 3);
-    assert!(failed.last_text.expect("what it said").contains("503"));
+    assert!(failed.last_text.expect("an error text").contains("503"));
     let arrived = world
         .sandbox
         .so_far(World::reference("sms", "capped"))
@@ -126,7 +126,7 @@ async fn attempts_end_at_the_cap_and_age_ends_them_earlier() {
     let row = world.row("sms", "in doubt").await;
     assert_eq!(row.phase, Phase::Unconfirmed);
     assert!(row.doubt_since.is_some(), "the doubt is kept");
-    let told = world.history("sms", "in doubt").await;
-    insta::assert_snapshot!(told.last().expect("a history").detail, @"in doubt, the connection was lost after the request had begun: not sent again, since it has expired; the first request may have sent it");
+    let history = world.history("sms", "in doubt").await;
+    insta::assert_snapshot!(history.last().expect("a history").detail, @"in doubt, the connection was lost after the request had begun: not sent again, since it has expired; the first request may have sent it");
     world.audit(&config).await;
 }

@@ -1,4 +1,4 @@
-//! First claims are in no index until somebody has to look at them: cheap to settle, and never lost.
+//! First claims are not indexed until a resolver needs them: they are cheap to settle and never lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,19 +28,19 @@ fn accepted(id: Uuid, token: Uuid) -> Move {
 
 fn sent(claim: OwnClaim) -> Move {
     let provider_id = Some(format!("provider's {}", claim.id));
-    let sent = Move::accepted(claim, provider_id).expect("legal");
+    let sent = Move::accepted(claim, provider_id).expect("a legal transition");
     sent.known_by_our_key()
 }
 
-async fn records(world: &World) -> i64 {
+async fn batch_count(world: &World) -> i64 {
     sqlx::query_scalar("select count(*) from claim_batch")
         .fetch_one(&world.database.pool)
         .await
-        .expect("the database answers")
+        .expect("the query succeeds")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writing_that_they_were_accepted_changes_no_entry_and_is_one_row_a_statement() {
+async fn acceptances_insert_one_row_per_batch_and_update_no_entry() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     for batch in 0..10 {
@@ -54,13 +54,13 @@ async fn writing_that_they_were_accepted_changes_no_entry_and_is_one_row_a_state
     }
     let filter = Filter::default();
     let rows = ledger.rows(&filter, 2000).await.expect("listed");
-    let is_whole = |row: &&Row| {
+    let is_fully_settled = |row: &&Row| {
         row.phase == Phase::Sent
             && row.provider_id == Some(format!("provider's {}", row.id))
             && row.settled_by.as_deref() == Some("answer")
             && row.settled_at.is_some()
     };
-    assert_eq!(rows.iter().filter(is_whole).count(), 1000);
+    assert_eq!(rows.iter().filter(is_fully_settled).count(), 1000);
     ledger.close().await;
     let (written, unchanged): (i64, i64) = sqlx::query_as(
         "select (select count(*) from acceptance), count(*) from entry where phase = 'sending'",
@@ -71,9 +71,9 @@ async fn writing_that_they_were_accepted_changes_no_entry_and_is_one_row_a_state
     assert_eq!((written, unchanged), (10, 1000));
 }
 
-/// An outcome that comes when the lease is over, and a resolver that does.
+/// Outcomes that arrive after the lease has expired race with the resolver.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_acceptance_counts_until_somebody_has_taken_the_claim_over() {
+async fn an_acceptance_applies_until_the_claim_is_taken_over() {
     let world = World::new().await;
     let ledger = open(&world, 2);
     let token = Uuid::new_v4();
@@ -81,23 +81,23 @@ async fn an_acceptance_counts_until_somebody_has_taken_the_claim_over() {
     let ids = claims.each_ref().map(|claim| claim.notification.id);
     let claimed = ledger.claim(&terms(), &claims, token).await;
     claimed.expect("claimed");
-    let settle = async |place: usize| {
-        let settled = ledger.apply(&[accepted(ids[place], token)]).await;
-        settled.expect("answered").len()
+    let settle = async |index: usize| {
+        let settled = ledger.apply(&[accepted(ids[index], token)]).await;
+        settled.expect("the query succeeds").len()
     };
     world.let_pass(Duration::from_secs(61)).await;
     assert_eq!(settle(0).await, 1);
-    // The first look ends the record, takes none of them, and leaves them their attempt.
+    // The grace period deletes the batch, takes over no claim, and leaves the attempt numbers unchanged.
     let channels = [("sms".to_owned(), None)];
     let lease = Duration::from_secs(60);
-    let looked = ledger.grant_lease_grace(&channels, lease).await;
-    assert_eq!(looked.expect("answered"), 2);
-    assert_eq!(records(&world).await, 0);
+    let extended = ledger.grant_lease_grace(&channels, lease).await;
+    assert_eq!(extended.expect("the query succeeds"), 2);
+    assert_eq!(batch_count(&world).await, 0);
     let all: Vec<Uuid> = world.rows().await.iter().map(|row| row.id).collect();
     let taken = ledger
         .take_over(&channels, &all, lease, Uuid::new_v4())
         .await;
-    assert!(taken.expect("answered").is_empty());
+    assert!(taken.expect("the query succeeds").is_empty());
     assert_eq!(settle(1).await, 1);
     world.let_pass(lease).await;
     let taken = take_over(&ledger, "sms", 10, Uuid::new_v4()).await;
@@ -126,7 +126,7 @@ async fn no_resolver_takes_a_claim_while_its_acceptance_is_being_written() {
     let claimed = ledger.claim(&terms(), &claims, token).await;
     claimed.expect("claimed");
     world.let_pass(Duration::from_secs(61)).await;
-    // The statement has locked the record when it writes, and cannot go on.
+    // Blocks the insert, at which point the statement has locked the batch.
     execute(
         &world,
         "create function waits() returns trigger language plpgsql as
@@ -145,7 +145,7 @@ async fn no_resolver_takes_a_claim_while_its_acceptance_is_being_written() {
     let meanwhile = async {
         world.database.waiter("the acceptance waits").await;
         let taken = take_over(&ledger, "sms", 10, Uuid::new_v4()).await;
-        barrier.rollback().await.expect("let go");
+        barrier.rollback().await.expect("unlocked");
         taken.len()
     };
     let (settled, taken) = tokio::join!(ledger.apply(&moves), meanwhile);
@@ -154,7 +154,7 @@ async fn no_resolver_takes_a_claim_while_its_acceptance_is_being_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn past_their_lease_they_are_on_the_stuck_list_before_and_after_a_resolver_looks() {
+async fn expired_claims_are_listed_as_stuck_before_and_after_takeover() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let claims = [claim("answered"), claim("lost")];
@@ -184,23 +184,23 @@ async fn past_their_lease_they_are_on_the_stuck_list_before_and_after_a_resolver
     let channels = [("sms".to_owned(), None)];
     let lease = Duration::from_secs(60);
     let seen = ledger.peek_stale(&channels, 10, lease).await;
-    assert_eq!(seen.expect("seen").len(), 1);
-    assert_eq!(stuck().await, (1, 1, vec![lost]), "looking changes nothing");
+    assert_eq!(seen.expect("peeked").len(), 1);
+    assert_eq!(stuck().await, (1, 1, vec![lost]), "peeking changes nothing");
     let taken = take_over(&ledger, "sms", 10, Uuid::new_v4()).await;
     let taken: Vec<_> = taken
         .iter()
         .map(|r| (r.notification.id, r.attempt))
         .collect();
     assert_eq!(taken, [(lost, 2)]);
-    assert_eq!(records(&world).await, 0);
+    assert_eq!(batch_count(&world).await, 0);
     assert_eq!(stuck().await, (1, 0, vec![]), "held by the resolver");
     world.let_pass(lease).await;
     assert_eq!(stuck().await, (1, 1, vec![lost]));
     ledger.close().await;
 }
 
-/// Has a writer of its own write one outcome, to the end.
-async fn write(ledger: &Ledger, change: Move) {
+/// Records one outcome through a new settler, and waits for it to finish.
+async fn record_outcome(ledger: &Ledger, change: Move) {
     let abort = CancellationToken::new();
     let (settler, writer) = Settler::new(ledger.clone(), Arc::new(Metrics::new()), abort);
     let slots = Arc::new(Semaphore::new(1));
@@ -219,7 +219,7 @@ async fn write(ledger: &Ledger, change: Move) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_record_of_a_claim_stays_until_its_last_outcome_is_committed() {
+async fn a_claim_batch_is_kept_until_its_last_outcome_commits() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let token = Uuid::new_v4();
@@ -230,14 +230,14 @@ async fn the_record_of_a_claim_stays_until_its_last_outcome_is_committed() {
         .expect("claimed");
     let ids = claims.each_ref().map(|claim| claim.notification.id);
     for (claim, left) in OwnClaim::first_claims(token, ids.into_iter()).zip([1, 0]) {
-        write(&ledger, sent(claim)).await;
-        assert_eq!(records(&world).await, left);
+        record_outcome(&ledger, sent(claim)).await;
+        assert_eq!(batch_count(&world).await, left);
     }
     ledger.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outcome_that_does_not_take_place_leaves_the_claim_to_be_found() {
+async fn a_rejected_transition_leaves_the_claim_for_the_resolver() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let token = Uuid::new_v4();
@@ -245,8 +245,8 @@ async fn an_outcome_that_does_not_take_place_leaves_the_claim_to_be_found() {
     let id = new.notification.id;
     let claimed = ledger.claim(&terms(), &[new], token).await;
     claimed.expect("claimed");
-    // With a receipt it is as good as sent, and not put back to be sent again.
-    let told = DeliveryUpdate {
+    // A receipt proves that it was sent, so it must not be requeued.
+    let update = DeliveryUpdate {
         id,
         provider: "sms",
         provider_id: None,
@@ -255,10 +255,11 @@ async fn an_outcome_that_does_not_take_place_leaves_the_claim_to_be_found() {
         error_code: None,
         text: "",
     };
-    ledger.record_deliveries(&[told]).await.expect("written");
-    let back = Move::of_claim(first(token, id), Change::to(Phase::Queued)).expect("legal");
-    write(&ledger, back.wait(Duration::ZERO)).await;
-    assert_eq!(records(&world).await, 1);
+    ledger.record_deliveries(&[update]).await.expect("written");
+    let requeue =
+        Move::of_claim(first(token, id), Change::to(Phase::Queued)).expect("a legal transition");
+    record_outcome(&ledger, requeue.wait(Duration::ZERO)).await;
+    assert_eq!(batch_count(&world).await, 1);
     world.let_pass(Duration::from_secs(61)).await;
     assert_eq!(take_over(&ledger, "sms", 10, Uuid::new_v4()).await.len(), 1);
     ledger.close().await;

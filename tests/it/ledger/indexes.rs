@@ -1,4 +1,4 @@
-//! Indexes that come to ledgers which are large by then.
+//! Adding indexes to ledgers that are already large.
 
 use nuncio::domain::policy::Policy::AtMostOnce;
 use sqlx::PgConnection;
@@ -7,7 +7,7 @@ use super::{execute, open};
 use crate::harness::wording::{last_line, stable};
 use crate::harness::{Channel, Config, Gives, World, wait_until};
 
-/// More than a start builds an index for. No tuple is long enough to be compressed.
+/// Too large for startup to build an index. No tuple is long enough to be compressed.
 const LARGE: &str = "
     drop index entry_tried;
     insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, due_at)
@@ -20,25 +20,25 @@ fn sms(world: &World) -> Config {
     world.config().channel(channel)
 }
 
-/// Whether the index is whole; `None` when there is none.
+/// Whether the index is valid, or `None` if it does not exist.
 async fn is_valid(world: &World) -> Option<bool> {
     sqlx::query_scalar(
         "select indisvalid from pg_index where indexrelid = to_regclass('entry_tried')",
     )
     .fetch_optional(&world.database.pool)
     .await
-    .expect("the database answers")
+    .expect("the query succeeds")
 }
 
-/// A build waits for every transaction that has written to the table.
-async fn write(session: &mut PgConnection) {
+/// Opens a write transaction, which blocks a concurrent index build.
+async fn begin_write(session: &mut PgConnection) {
     sqlx::raw_sql("begin; update entry set last_text = 'x' where key = 'later/1'")
         .execute(session)
         .await
         .expect("written");
 }
 
-async fn is_being_built(world: &World) {
+async fn wait_for_build(world: &World) {
     wait_until("the index is being built", async || {
         (is_valid(world).await == Some(false)).then_some(())
     })
@@ -50,18 +50,18 @@ async fn startup_builds_the_missing_and_invalid_indexes_of_a_small_ledger() {
     let world = World::new().await;
     assert_eq!(is_valid(&world).await, Some(true));
     let ledger = open(&world, 1);
-    for lacks in [
+    for damage in [
         "drop index entry_tried",
         "update pg_index set indisvalid = false where indexrelid = 'entry_tried'::regclass",
     ] {
-        execute(&world, lacks).await;
-        ledger.migrate().await.expect("brought up to date");
-        assert_eq!(is_valid(&world).await, Some(true), "{lacks}");
+        execute(&world, damage).await;
+        ledger.migrate().await.expect("migrated");
+        assert_eq!(is_valid(&world).await, Some(true), "{damage}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_keeps_no_writer_waiting_for_an_index() {
+async fn startup_does_not_block_writers_to_build_an_index() {
     let world = World::new().await;
     execute(&world, "drop index entry_tried").await;
     let mut writer = world.database.session().await;
@@ -69,29 +69,32 @@ async fn a_start_keeps_no_writer_waiting_for_an_index() {
         .execute(&mut writer)
         .await
         .expect("locked");
-    open(&world, 1).migrate().await.expect("it goes on without");
+    open(&world, 1)
+        .migrate()
+        .await
+        .expect("startup skips the locked step");
     assert_eq!(is_valid(&world).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_index_of_a_large_ledger_is_built_by_migrate_while_a_worker_sends() {
+async fn migrate_indexes_a_large_ledger_while_a_worker_sends() {
     let world = World::new().await;
     let config = sms(&world);
     execute(&world, LARGE).await;
     let mut worker = world.start(&config).await;
     let warned = worker.says("entry_tried").await;
     insta::assert_snapshot!(stable(&warned), @r#"WARN nuncio::ledger::schema::indexes: the ledger lacks an index, which slows lists, gauges and resolvers when many notifications are scheduled: run `nuncio migrate` to build it without stopping workers missing="entry_tried""#);
-    let mentions = async || {
+    let check_reports_it = async || {
         let check = world.nuncio(&config, &["check"]).await;
         assert_eq!(check.code, Some(0), "{check:?}");
         check.stdout.contains("lacks the index entry_tried")
     };
-    assert!(mentions().await);
+    assert!(check_reports_it().await);
 
     let mut writer = world.database.session().await;
-    write(&mut writer).await;
+    begin_write(&mut writer).await;
     let mut migrate = world.begin(&config, &["migrate"]);
-    is_being_built(&world).await;
+    wait_for_build(&world).await;
     world.publisher(&config).await.send("sms", "order-1").await;
     world
         .sandbox
@@ -103,21 +106,21 @@ async fn the_index_of_a_large_ledger_is_built_by_migrate_while_a_worker_sends() 
         .expect("written");
     assert_eq!(migrate.ended().await.code, Some(0));
     assert_eq!(is_valid(&world).await, Some(true));
-    assert!(!mentions().await);
+    assert!(!check_reports_it().await);
     let again = world.nuncio(&config, &["migrate"]).await;
     insta::assert_snapshot!(stable(&again.stdout), @"The schema is up to date, and no index is missing.");
     worker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_whose_build_was_interrupted_is_built_anew() {
+async fn an_interrupted_index_build_is_restarted() {
     let world = World::new().await;
     let config = sms(&world);
     execute(&world, LARGE).await;
     let mut writer = world.database.session().await;
-    write(&mut writer).await;
+    begin_write(&mut writer).await;
     let mut migrate = world.begin(&config, &["migrate"]);
-    is_being_built(&world).await;
+    wait_for_build(&world).await;
     execute(
         &world,
         "select pg_terminate_backend(pid) from pg_stat_progress_create_index
@@ -139,26 +142,26 @@ async fn an_index_whose_build_was_interrupted_is_built_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_that_build_at_once_one_waits_and_neither_fails() {
+async fn concurrent_index_builds_are_serialized_and_both_succeed() {
     let world = World::new().await;
     let config = sms(&world);
     execute(&world, LARGE).await;
     let mut writer = world.database.session().await;
-    write(&mut writer).await;
+    begin_write(&mut writer).await;
     let mut first = world.begin(&config, &["migrate"]);
-    is_being_built(&world).await;
+    wait_for_build(&world).await;
     let mut second = world.begin(&config, &["migrate"]);
     wait_until(
-        "the second one has asked whether it may build",
+        "the second process has tried the advisory lock",
         async || {
-            let asked: i64 = sqlx::query_scalar(
+            let attempts: i64 = sqlx::query_scalar(
                 "select count(*) from pg_stat_activity where datname = current_database()
              and application_name = 'nuncio' and query like '%pg_try_advisory_lock(%'",
             )
             .fetch_one(&world.database.pool)
             .await
-            .expect("the database answers");
-            (asked > 0).then_some(())
+            .expect("the query succeeds");
+            (attempts > 0).then_some(())
         },
     )
     .await;
@@ -172,7 +175,7 @@ async fn of_two_that_build_at_once_one_waits_and_neither_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn behind_pgbouncer_migrate_asks_for_the_server_itself() {
+async fn behind_pgbouncer_migrate_requires_a_direct_connection() {
     let world = World::new().await;
     let config = sms(&world);
     execute(&world, LARGE).await;
@@ -193,9 +196,9 @@ async fn behind_pgbouncer_migrate_asks_for_the_server_itself() {
 #[tokio::test]
 async fn no_index_covers_a_column_that_an_outcome_or_a_receipt_changes() {
     let world = World::new().await;
-    // Postgres would write every index of a row again at each such change, for a condition too. One names the phase, and
-    // nothing else of these: neither an acceptance changes it in this table nor a receipt.
-    let named: Vec<String> = sqlx::query_scalar(
+    // Indexing these columns, even in a predicate, would prevent HOT updates. `entry_phase` is exempt, because neither
+    // an acceptance nor a receipt changes `entry.phase`.
+    let offending: Vec<String> = sqlx::query_scalar(
         "select indexdef from pg_indexes where tablename = 'entry'
          and (indexdef ~ '\\m(delivery|provider_id|settled_at|settled_by|last_text|sends)\\M'
             or (indexdef ~ '\\mphase\\M' and indexname <> 'entry_phase'))",
@@ -203,5 +206,5 @@ async fn no_index_covers_a_column_that_an_outcome_or_a_receipt_changes() {
     .fetch_all(&world.database.pool)
     .await
     .expect("the catalog can be read");
-    assert!(named.is_empty(), "{named:#?}");
+    assert!(offending.is_empty(), "{offending:#?}");
 }

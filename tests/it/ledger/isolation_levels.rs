@@ -1,4 +1,4 @@
-//! A database that isolates more strictly than we ask for.
+//! A database whose default isolation level is serializable.
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -6,7 +6,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use crate::harness::{Channel, Gives, World, wait_until};
 
 #[tokio::test]
-async fn serialization_failures_are_repeated_and_nothing_is_sent_twice() {
+async fn serialization_failures_are_retried_and_nothing_is_sent_twice() {
     let world = World::new().await;
     sqlx::raw_sql(
         "do $$ begin execute format(
@@ -20,7 +20,7 @@ async fn serialization_failures_are_repeated_and_nothing_is_sent_twice() {
         .config()
         .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
     let publisher = world.publisher(&config).await;
-    // Every key four times, from the moment at which four workers race for them.
+    // Publish each key four times before the workers start, so that they race.
     let keys = |_| (0..60).map(|n| ("sms".to_owned(), format!("order-{n}")));
     publisher.send_all((0..4).flat_map(keys)).await;
     let workers = tokio::join!(
@@ -39,13 +39,13 @@ async fn serialization_failures_are_repeated_and_nothing_is_sent_twice() {
         "nothing is wrong with the data"
     );
     let mut workers = <[_; 4]>::from(workers);
-    // All rows may rest while copies still wait in the queue.
-    wait_until("every copy was brought to the ledger", async || {
-        let mut brought = 0.0;
+    // All rows can be final while duplicates are still in the queue.
+    wait_until("every duplicate has reached the ledger", async || {
+        let mut claims = 0.0;
         for worker in &mut workers {
-            brought += worker.metrics().await.sum("nuncio_claims_total", "");
+            claims += worker.metrics().await.sum("nuncio_claims_total", "");
         }
-        (brought >= 240.0).then_some(())
+        (claims >= 240.0).then_some(())
     })
     .await;
     for worker in workers {

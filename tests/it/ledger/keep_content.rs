@@ -52,7 +52,7 @@ async fn json_of(world: &World, config: &Config, line: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn final_content_is_erased_and_duplicates_conflicts_and_metadata_are_still_known() {
+async fn erased_content_still_supports_deduplication_conflicts_and_metadata_search() {
     let world = World::with_sandbox(Settings {
         keep_bodies: true,
         ..Settings::default()
@@ -97,7 +97,7 @@ async fn final_content_is_erased_and_duplicates_conflicts_and_metadata_are_still
     .await;
     assert_eq!(found["rows"][0]["content_erased"], true, "{found}");
 
-    // One that waited is sent whole, and erased afterwards.
+    // A scheduled row is sent with its content, and erased afterwards.
     execute(
         &world,
         "update entry set due_at = now() where key = 'later'",
@@ -114,7 +114,7 @@ async fn final_content_is_erased_and_duplicates_conflicts_and_metadata_are_still
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_time_counts_from_the_end_and_applies_to_older_rows() {
+async fn keep_content_counts_from_settlement_and_applies_to_existing_rows() {
     let world = World::new().await;
     let config = config(&world, "1h");
     let worker = world.start(&config).await;
@@ -138,7 +138,7 @@ async fn the_time_counts_from_the_end_and_applies_to_older_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_erased_notification_is_resent_neither_by_an_operator_nor_by_an_older_version() {
+async fn neither_an_operator_nor_an_older_version_can_resend_erased_content() {
     let world = World::new().await;
     let config = config(&world, "0s");
     let worker = world.start(&config).await;

@@ -1,4 +1,4 @@
-//! What the ledger promises to everybody who writes to it.
+//! The ledger's guarantees to its writers.
 
 mod clock;
 mod comments;
@@ -13,11 +13,11 @@ mod isolation_levels;
 mod keep_content;
 mod pgbouncer;
 mod plans;
+mod privileges;
 mod races;
 mod rate_schedule;
 mod reschedule;
 mod retention;
-mod rights;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ use uuid::Uuid;
 
 use crate::harness::{World, recipient};
 
-/// A ledger of its own, with its own sessions.
+/// Opens a ledger with a separate connection pool.
 pub fn open(world: &World, pool: u32) -> Ledger {
     Ledger::open(&world.database.url.to_string().into(), pool, false).expect("the URL can be read")
 }
@@ -60,13 +60,13 @@ fn claim(key: &str) -> NewClaim {
     }
 }
 
-/// What the claims on channel `sms` have in common.
-/// The claim of `id` that the statement with this token made.
+/// The first claim of `id` under `token`.
 pub fn first(token: Uuid, id: Uuid) -> OwnClaim {
     let mut claims = OwnClaim::first_claims(token, [id].into_iter());
-    claims.next().expect("one")
+    claims.next().expect("one element")
 }
 
+/// The claim terms of channel `sms`.
 fn terms() -> ClaimTerms {
     ClaimTerms {
         channel: "sms".into(),
@@ -78,24 +78,24 @@ fn terms() -> ClaimTerms {
     }
 }
 
-/// Takes rows of a channel over whose lease is past, after the first look has given their workers no time.
+/// Takes over a channel's expired claims, with no grace period.
 async fn take_over(ledger: &Ledger, channel: &str, limit: u32, token: Uuid) -> Vec<StaleRow> {
     let channels = [(channel.to_owned(), None)];
-    let looked = ledger.grant_lease_grace(&channels, Duration::ZERO).await;
-    looked.expect("the database answers");
+    let extended = ledger.grant_lease_grace(&channels, Duration::ZERO).await;
+    extended.expect("the query succeeds");
     let lease = Duration::from_secs(60);
     let due = ledger
         .peek_stale(&channels, limit, lease)
         .await
-        .expect("the database answers");
+        .expect("the query succeeds");
     let ids: Vec<Uuid> = due.iter().map(|row| row.notification.id).collect();
     let taken = ledger.take_over(&channels, &ids, lease, token).await;
-    taken.expect("the database answers")
+    taken.expect("the query succeeds")
 }
 
 pub(crate) async fn execute(world: &World, statement: &'static str) {
     sqlx::raw_sql(statement)
         .execute(&world.database.pool)
         .await
-        .expect("the database takes it");
+        .expect("the statement succeeds");
 }

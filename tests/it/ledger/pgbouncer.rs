@@ -1,4 +1,4 @@
-//! A PgBouncer in transaction mode, which gives a client another session for each transaction.
+//! PgBouncer in transaction mode, where each transaction may get a different session.
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -12,7 +12,7 @@ fn sms(world: &World) -> Config {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn behind_pgbouncer_workers_set_up_the_ledger_and_send_each_message_once() {
+async fn workers_migrate_and_send_each_message_once_behind_pgbouncer() {
     let world = World::new().await;
     let direct = sms(&world);
     let pgbouncer = PgBouncer::serve(&world, "max_prepared_statements = 50\n").await;
@@ -35,9 +35,9 @@ async fn behind_pgbouncer_workers_set_up_the_ledger_and_send_each_message_once()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pgbouncer_that_nuncio_cannot_work_with_ends_the_start_and_the_reason_says_what_to_do() {
+async fn an_incompatible_pgbouncer_fails_startup_with_a_remedy() {
     let world = World::new().await;
-    // As every version before 1.21.
+    // Behaves like versions before 1.21.
     let pgbouncer = PgBouncer::serve(&world, "max_prepared_statements = 0\n").await;
     let mut remedies = Vec::new();
     for is_configured in [true, false] {

@@ -1,4 +1,4 @@
-//! How Postgres carries out the statements that run all the time, on a ledger with a past.
+//! Query plans of the frequent statements on a populated ledger.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +14,8 @@ use uuid::Uuid;
 use super::{claim, execute, first, open, terms};
 use crate::harness::{World, wait_until};
 
-/// Most rows are at rest; of the open ones most wait for their time, and nothing was tried yet.
-const PAST: &str = "
+/// Most rows are final. Most open rows are scheduled and have not been attempted.
+const POPULATE: &str = "
     insert into entry (id, channel, key, recipient, content, phase, attempt, sends,
         provider, request_hash, owner, due_at, settled_at, settled_by)
     select gen_random_uuid(), 'sms', 'k' || n, '+44', '{}',
@@ -29,11 +29,11 @@ const PAST: &str = "
     cross join lateral (select (p.phase <> 'queued')::int as tried) t;
     analyze entry;";
 
-/// A statement of the product, found by a part of its text that no other has.
+/// Finds a statement in `.sqlx` by a unique substring.
 fn statement(part: &str) -> String {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/.sqlx");
     let found: Vec<String> = std::fs::read_dir(folder)
-        .expect(".sqlx is there")
+        .expect(".sqlx exists")
         .filter_map(|file| {
             let text = std::fs::read_to_string(file.ok()?.path()).ok()?;
             let saved: Value = serde_json::from_str(&text).ok()?;
@@ -42,14 +42,13 @@ fn statement(part: &str) -> String {
         })
         .collect();
     assert_eq!(found.len(), 1, "statements with {part:?}");
-    found.into_iter().next().expect("one")
+    found.into_iter().next().expect("one element")
 }
 
-/// The indexes that a statement reads through. An array parameter gets `rows`
-/// elements.
+/// The indexes that a statement uses. Each array parameter gets `rows` elements.
 async fn indexes(session: &mut PgConnection, statement: &str, rows: usize) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
-    collect(&plan(session, statement, rows).await, &mut found);
+    collect_scans(&plan(session, statement, rows).await, &mut found);
     found
 }
 
@@ -61,7 +60,7 @@ async fn plan(session: &mut PgConnection, statement: &str, rows: usize) -> Value
     .await
 }
 
-/// The plan for certain arguments, given the types that the statement wants.
+/// The plan for the arguments that `arguments` builds from the parameter types.
 async fn plan_for(
     session: &mut PgConnection,
     statement: &str,
@@ -71,7 +70,7 @@ async fn plan_for(
         sqlx::raw_sql(AssertSqlSafe(text))
             .execute(session)
             .await
-            .expect("the database takes it")
+            .expect("the statement succeeds")
     };
     run(session, format!("prepare asked as {statement}")).await;
     let types: Vec<String> = sqlx::query_scalar(
@@ -112,7 +111,7 @@ fn argument(kind: &str, rows: usize) -> String {
     }
 }
 
-fn collect(plan: &Value, found: &mut BTreeSet<String>) {
+fn collect_scans(plan: &Value, found: &mut BTreeSet<String>) {
     let kind = plan["Node Type"].as_str().unwrap_or_default();
     if kind == "Seq Scan" {
         found.insert(format!("all of {}", plan["Relation Name"]));
@@ -121,21 +120,21 @@ fn collect(plan: &Value, found: &mut BTreeSet<String>) {
         found.insert(index.to_owned());
     }
     for part in plan["Plans"].as_array().into_iter().flatten() {
-        collect(part, found);
+        collect_scans(part, found);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settling_goes_through_the_key_and_due_rows_through_the_index_of_open_rows() {
+async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
     let world = World::new().await;
-    execute(&world, PAST).await;
+    execute(&world, POPULATE).await;
     let mut session = world.database.session().await;
     let settle = statement("phase = u.becomes,");
     let accept = statement("insert into acceptance");
     let stale = statement("with stale as");
     let due = statement("with due as");
-    let lines = statement("as parked_for");
-    let standing = statement("as \"attempt!\", owner,");
+    let streams = statement("as parked_for");
+    let status = statement("as \"attempt!\", owner,");
     let claims = ["select at from ordinary", "select at as"].map(statement);
     let decide = statement("null::bigint as plain");
     let behind = statement("n.owner = $2 and n.attempt = 1");
@@ -151,7 +150,7 @@ async fn settling_goes_through_the_key_and_due_rows_through_the_index_of_open_ro
     ]);
     let by_both: BTreeSet<String> = set(&["entry_open", "entry_pkey", "suppression_pkey"]);
     let by_lists: BTreeSet<String> = set(&["forgotten_pkey", "suppression_pkey"]);
-    // As the ledger's own sessions have it: these lists are too short for an index to pay otherwise.
+    // As in the ledger's sessions. Otherwise these tables are too small for an index scan.
     sqlx::raw_sql("set enable_seqscan = off")
         .execute(&mut session)
         .await
@@ -165,7 +164,7 @@ async fn settling_goes_through_the_key_and_due_rows_through_the_index_of_open_ro
             let moves = vec![format!(r#"{{"id":"{}"}}"#, Uuid::new_v4()); rows].join(",");
             let plan = plan_for(&mut session, &settle, |_| format!("'[{moves}]', null")).await;
             let mut found = BTreeSet::new();
-            collect(&plan, &mut found);
+            collect_scans(&plan, &mut found);
             assert_eq!(found, by_key_record_or_line, "settling {rows} rows, {mode}");
             for claim in &claims {
                 let found = indexes(&mut session, claim, rows).await;
@@ -181,8 +180,11 @@ async fn settling_goes_through_the_key_and_due_rows_through_the_index_of_open_ro
             );
             let found = indexes(&mut session, &behind, rows).await;
             let by_stream = &by_key | &set(&["stream_pkey"]);
-            assert_eq!(found, by_stream, "who of {rows} is behind, {mode}");
-            let found = indexes(&mut session, &standing, rows).await;
+            assert_eq!(
+                found, by_stream,
+                "finding superseded rows among {rows}, {mode}"
+            );
+            let found = indexes(&mut session, &status, rows).await;
             let by_key_and_claim = &by_key | &set(&["acceptance_token"]);
             assert_eq!(found, by_key_and_claim, "reading {rows} rows, {mode}");
         }
@@ -204,7 +206,7 @@ async fn settling_goes_through_the_key_and_due_rows_through_the_index_of_open_ro
             "ranking the backlog, {mode}"
         );
         assert_eq!(
-            indexes(&mut session, &lines, 20).await,
+            indexes(&mut session, &streams, 20).await,
             set(&[
                 "acceptance_token",
                 "entry_line",
@@ -212,7 +214,7 @@ async fn settling_goes_through_the_key_and_due_rows_through_the_index_of_open_ro
                 "stream_look",
                 "stream_pkey"
             ]),
-            "who waits in streams, {mode}"
+            "rows waiting in streams, {mode}"
         );
         assert_eq!(
             indexes(&mut session, &due, 1).await,
@@ -223,24 +225,24 @@ async fn settling_goes_through_the_key_and_due_rows_through_the_index_of_open_ro
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_waits_for_its_time_is_in_nobodys_way() {
+async fn queries_for_attempted_rows_do_not_scan_scheduled_rows() {
     let world = World::new().await;
-    execute(&world, PAST).await;
+    execute(&world, POPULATE).await;
     let mut session = world.database.session().await;
     sqlx::raw_sql("set enable_seqscan = off")
         .execute(&mut session)
         .await
         .expect("set");
-    let nothing = |parameters| vec!["null"; parameters].join(", ");
+    let unset = |parameters| vec!["null"; parameters].join(", ");
     for (part, arguments) in [
-        ("as \"past_lease!\"", nothing(8)),
+        ("as \"past_lease!\"", unset(8)),
         (
             "where phase = any($1::phase[]) and ($2::bool or attempt > 0)",
             format!(
                 "'{{parked,sending}}', false, true, {}, 51, {}, '{{}}', {}, false",
-                nothing(7),
-                nothing(3),
-                nothing(9)
+                unset(7),
+                unset(3),
+                unset(9)
             ),
         ),
         (
@@ -258,14 +260,14 @@ async fn what_waits_for_its_time_is_in_nobodys_way() {
     ] {
         let plan = plan_for(&mut session, &statement(part), |_| arguments).await;
         let mut found = BTreeSet::new();
-        collect(&plan, &mut found);
-        let through = |index: &str| found.contains(index);
+        collect_scans(&plan, &mut found);
+        let uses = |index: &str| found.contains(index);
         assert!(
-            through("entry_tried") && !through("entry_open"),
+            uses("entry_tried") && !uses("entry_open"),
             "{part}: {found:?}"
         );
     }
-    // They are counted, without a look at any.
+    // Scheduled rows are counted without heap access.
     let counts = plan(&mut session, &statement("as \"oldest_sending!\""), 1).await;
     let text = counts.to_string();
     let counted = r#""Index Name":"entry_open""#;
@@ -275,9 +277,9 @@ async fn what_waits_for_its_time_is_in_nobodys_way() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_finds_the_senders_of_its_recipient_by_index() {
+async fn a_stop_keyword_finds_its_recipients_senders_by_index() {
     let world = World::new().await;
-    execute(&world, PAST).await;
+    execute(&world, POPULATE).await;
     let mut session = world.database.session().await;
     let search = statement("select channel, content from entry");
     let plan = plan_for(&mut session, &search, |_| "'+44', null".into()).await;
@@ -286,7 +288,7 @@ async fn a_stop_finds_the_senders_of_its_recipient_by_index() {
 
 /// Through `entry_phase`, each search would read every scheduled row of every channel.
 #[tokio::test(flavor = "multi_thread")]
-async fn searches_for_due_rows_ignore_the_phase_index_when_statistics_show_no_queued_rows() {
+async fn due_row_queries_avoid_the_phase_index_despite_stale_statistics() {
     let world = World::new().await;
     execute(
         &world,
@@ -299,8 +301,8 @@ async fn searches_for_due_rows_ignore_the_phase_index_when_statistics_show_no_qu
     )
     .await;
     let mut session = world.database.session().await;
-    let as_the_ledger = sqlx::raw_sql("set enable_seqscan = off");
-    as_the_ledger.execute(&mut session).await.expect("set");
+    let ledger_settings = sqlx::raw_sql("set enable_seqscan = off");
+    ledger_settings.execute(&mut session).await.expect("set");
     for part in [
         "as \"has_due_rows!\"",
         "with due as",
@@ -319,56 +321,56 @@ async fn searches_for_due_rows_ignore_the_phase_index_when_statistics_show_no_qu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_statistics_collector_finds_the_end_of_a_step_without_sorting_all_new_rows() {
+async fn the_statistics_collector_bounds_a_step_without_sorting() {
     let world = World::new().await;
-    execute(&world, PAST.trim_end_matches("analyze entry;")).await;
+    execute(&world, POPULATE.trim_end_matches("analyze entry;")).await;
     let mut session = world.database.session().await;
-    let as_the_ledger = sqlx::raw_sql("set enable_seqscan = off");
-    as_the_ledger.execute(&mut session).await.expect("set");
+    let ledger_settings = sqlx::raw_sql("set enable_seqscan = off");
+    ledger_settings.execute(&mut session).await.expect("set");
     let step = statement("where accepted_at > $1 and accepted_at < $2");
     let arguments = |_| "'2020-01-01', '2020-01-02', 2000".to_owned();
     let plan = plan_for(&mut session, &step, arguments).await;
     assert!(!plan.to_string().contains(r#""Sort""#), "{plan:#}");
 }
 
-/// Says which indexes a user may build.
+/// Documents the optional indexes.
 const BENCHMARK: &str = include_str!("../../../docs/operations/benchmark.md");
 
-/// What `nuncio list` asks for, as the arguments of its statement: which of them says what, beside those that say nothing.
-fn asked_for(these: &[(usize, &str)]) -> String {
+/// The arguments of the `nuncio list` statement: defaults, with `overrides` by parameter number.
+fn list_arguments(overrides: &[(usize, &str)]) -> String {
     let mut all = ["null"; 26];
-    for (place, nothing) in [
+    for (position, unset) in [
         (2, "false"),
         (3, "'{}'"),
         (11, "51"),
         (12, "'{}'"),
         (15, "'{}'"),
     ] {
-        all[place - 1] = nothing;
+        all[position - 1] = unset;
     }
-    for (place, value) in these {
-        all[place - 1] = value;
+    for (position, value) in overrides {
+        all[position - 1] = value;
     }
     all.join(", ")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_a_list_is_asked_for_goes_through_an_index() {
+async fn every_list_filter_uses_an_index() {
     let world = World::new().await;
-    execute(&world, PAST).await;
+    execute(&world, POPULATE).await;
     let mut session = world.database.session().await;
     let run = async |session: &mut PgConnection, statements: &str| {
         sqlx::raw_sql(AssertSqlSafe(statements.to_owned()))
             .execute(session)
             .await
-            .expect("the database takes it");
+            .expect("the statement succeeds");
     };
-    let as_the_ledger =
+    let ledger_settings =
         "set enable_seqscan = off; set enable_hashjoin = off; set enable_mergejoin = off";
-    run(&mut session, as_the_ledger).await;
+    run(&mut session, ledger_settings).await;
     let rows = statement(r#"turn.stands as "turn_stands?: Phase""#);
     let newest = "entry_accepted";
-    for (asked, index) in [
+    for (filters, index) in [
         (vec![], newest),
         (vec![(3, "'{queued}'")], "entry_phase"),
         (vec![(3, "'{failed}'")], "entry_phase"),
@@ -393,19 +395,19 @@ async fn whatever_a_list_is_asked_for_goes_through_an_index() {
         (vec![(25, "'30005'"), (26, "'30005'")], newest),
         (vec![(1, "array[gen_random_uuid()]")], "entry_pkey"),
     ] {
-        let plan = plan_for(&mut session, &rows, |_| asked_for(&asked)).await;
+        let plan = plan_for(&mut session, &rows, |_| list_arguments(&filters)).await;
         let mut found = BTreeSet::new();
-        collect(&plan, &mut found);
-        let whole = found.iter().find(|index| index.starts_with("all of"));
+        collect_scans(&plan, &mut found);
+        let seq_scan = found.iter().find(|index| index.starts_with("all of"));
         assert!(
-            found.contains(index) && whole.is_none(),
-            "{asked:?}: {found:?}"
+            found.contains(index) && seq_scan.is_none(),
+            "{filters:?}: {found:?}"
         );
     }
     let (_, chosen) = BENCHMARK
         .split_once("## Indexes of your choice")
         .and_then(|(_, section)| section.split_once("```sql"))
-        .expect("the page has them");
+        .expect("the page lists optional indexes");
     let (chosen, _) = chosen.split_once("```").expect("the block ends");
     run(&mut session, &chosen.replace(" concurrently", "")).await;
     let by_details = statement("with found as materialized");
@@ -425,7 +427,7 @@ async fn whatever_a_list_is_asked_for_goes_through_an_index() {
     ] {
         let plan = plan_for(&mut session, &by_details, |_| arguments.to_owned()).await;
         let mut found = BTreeSet::new();
-        collect(&plan, &mut found);
+        collect_scans(&plan, &mut found);
         assert_eq!(found, BTreeSet::from([index.to_owned()]), "{arguments}");
     }
     let by_metadata = statement("metadata_hashes(content) @>");
@@ -434,19 +436,19 @@ async fn whatever_a_list_is_asked_for_goes_through_an_index() {
             .to_owned()
     });
     let mut found = BTreeSet::new();
-    collect(&plan.await, &mut found);
+    collect_scans(&plan.await, &mut found);
     assert_eq!(found, BTreeSet::from(["entry_metadata".to_owned()]));
     let receipts = statement("where event = 'receipt'");
     let plan = plan_for(&mut session, &receipts, |_| {
         "null, 86400, 50, '{bounced}', '{%bounced%}'".to_owned()
     });
     let mut found = BTreeSet::new();
-    collect(&plan.await, &mut found);
+    collect_scans(&plan.await, &mut found);
     assert!(found.contains("history_receipt"), "{found:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_has_an_index_for_all_that_it_reads() {
+async fn a_claim_needs_no_sequential_scan() {
     let world = World::new().await;
     let mut session = world.database.session().await;
     sqlx::raw_sql("set enable_seqscan = off")
@@ -459,15 +461,15 @@ async fn a_claim_has_an_index_for_all_that_it_reads() {
         "null::bigint as plain",
     ] {
         let plan = plan(&mut session, &statement(part), 200).await;
-        // A table that has to be read whole is at 10,000,000,000.
+        // With `enable_seqscan = off`, a sequential scan costs 10,000,000,000.
         let cost = plan["Total Cost"].as_f64().expect("a cost");
         assert!(cost < 100_000.0, "{plan:#}");
     }
 }
 
-/// Waits until only so many sessions of the ledger are there. One tells the statistics what it did before
-/// it is gone, and that is a moment after its client has left.
-pub(super) async fn sessions_left(world: &World, sessions: i64) {
+/// Waits until this many ledger sessions remain. A session flushes its statistics on exit, shortly after its client
+/// disconnects.
+pub(super) async fn wait_for_sessions(world: &World, sessions: i64) {
     wait_until(&format!("{sessions} sessions are left"), async || {
         let left: i64 = sqlx::query_scalar(
             "select count(*) from pg_stat_activity
@@ -475,15 +477,15 @@ pub(super) async fn sessions_left(world: &World, sessions: i64) {
         )
         .fetch_one(&world.database.pool)
         .await
-        .expect("the database answers");
+        .expect("the query succeeds");
         (left == sessions).then_some(())
     })
     .await;
 }
 
-/// How often all of the ledger was read, by sessions that have ended.
-async fn whole_reads(world: &World) -> i64 {
-    sessions_left(world, 0).await;
+/// The number of sequential scans of the main tables by finished sessions.
+async fn seq_scans(world: &World) -> i64 {
+    wait_for_sessions(world, 0).await;
     sqlx::query_scalar(
         "select sum(seq_scan)::bigint from pg_stat_user_tables
          where relname in ('entry', 'acceptance', 'provider_message')",
@@ -494,11 +496,11 @@ async fn whole_reads(world: &World) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_statement_that_was_planned_on_an_empty_ledger_reads_all_of_it_later() {
+async fn plans_cached_on_an_empty_ledger_use_no_sequential_scan() {
     let world = World::new().await;
-    let before = whole_reads(&world).await;
+    let before = seq_scans(&world).await;
     let ledger = open(&world, 1);
-    // Postgres settles for one plan after five executions.
+    // Postgres may switch to a generic plan after five executions.
     for batch in 0..10 {
         let claims: Vec<_> = (0..20).map(|i| claim(&format!("{batch}-{i}"))).collect();
         let token = Uuid::new_v4();
@@ -508,7 +510,8 @@ async fn no_statement_that_was_planned_on_an_empty_ledger_reads_all_of_it_later(
             .iter()
             .map(|claim| {
                 let provider_id = Some(claim.notification.key.clone());
-                Move::accepted(first(token, claim.notification.id), provider_id).expect("legal")
+                Move::accepted(first(token, claim.notification.id), provider_id)
+                    .expect("a legal transition")
             })
             .collect();
         let noted = moves.pop().expect("20");
@@ -518,10 +521,10 @@ async fn no_statement_that_was_planned_on_an_empty_ledger_reads_all_of_it_later(
         again.expect("found to be duplicates");
     }
     ledger.close().await;
-    assert_eq!(whole_reads(&world).await, before);
+    assert_eq!(seq_scans(&world).await, before);
 }
 
-/// Entries of the suppression list that were read so far, by sessions that have ended.
+/// The number of suppression index entries read by finished sessions.
 async fn entries_read(world: &World) -> i64 {
     sqlx::query_scalar(
         "select idx_tup_read from pg_stat_user_indexes where indexrelname = 'suppression_pkey'",
@@ -532,7 +535,7 @@ async fn entries_read(world: &World) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_that_was_planned_on_an_empty_suppression_list_does_not_read_all_of_a_long_one() {
+async fn a_claim_planned_on_an_empty_suppression_list_never_scans_it() {
     let world = World::new().await;
     let (ledger, other) = (open(&world, 1), open(&world, 1));
     let terms = ClaimTerms {
@@ -544,9 +547,9 @@ async fn a_claim_that_was_planned_on_an_empty_suppression_list_does_not_read_all
         told_by: "anna",
         detail: "a test",
     };
-    let on_it = |n: u32| format!("+4420{n:08}");
+    let phone_number = |n: u32| format!("+4420{n:08}");
     let suppress = async |numbers: std::ops::Range<u32>| {
-        let numbers: Vec<String> = numbers.map(on_it).collect();
+        let numbers: Vec<String> = numbers.map(phone_number).collect();
         let added = other.suppress(Kind::Sms, &numbers, cause).await;
         assert_eq!(added.expect("added"), numbers.len() as u64);
     };
@@ -563,7 +566,7 @@ async fn a_claim_that_was_planned_on_an_empty_suppression_list_does_not_read_all
     }
     suppress(1..20_000).await;
     other.close().await;
-    sessions_left(&world, 1).await;
+    wait_for_sessions(&world, 1).await;
     let before = entries_read(&world).await;
     let claims: Vec<_> = (0..20).map(|i| claim(&format!("late-{i}"))).collect();
     let claimed = ledger.claim(&terms, &claims, Uuid::new_v4()).await;
@@ -574,7 +577,7 @@ async fn a_claim_that_was_planned_on_an_empty_suppression_list_does_not_read_all
             .all(|c| matches!(c, Claim::Claimed { .. }))
     );
     ledger.close().await;
-    sessions_left(&world, 0).await;
+    wait_for_sessions(&world, 0).await;
     let read = entries_read(&world).await - before;
     assert!(read <= 20, "20 claims read {read} entries");
 }

@@ -1,4 +1,4 @@
-//! Two who want the same row: one wins, and the other changes nothing.
+//! Concurrent writes to one row: one wins, and the other changes nothing.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -18,21 +18,20 @@ use crate::harness::World;
 
 fn sent(id: Uuid, attempt: u32) -> Move {
     Move::new(id, attempt, Phase::Sending, Phase::Sent)
-        .expect("legal")
+        .expect("a legal transition")
         .proof(Source::Response, Some("provider's".into()))
         .note("worker", "outcome", "the first".into())
 }
 
 fn queued(id: Uuid, attempt: u32) -> Move {
     Move::new(id, attempt, Phase::Sending, Phase::Queued)
-        .expect("legal")
+        .expect("a legal transition")
         .wait(Duration::from_secs(60))
         .note("resolver", "decision", "the second".into())
 }
 
-/// Has two sessions write at the same moment: both stand at these rows when the lock goes. Says which
-/// moves took place.
-async fn at_once(
+/// Blocks two sessions on `rows`, and releases them together. Returns the ids that each one changed.
+async fn apply_concurrently(
     world: &World,
     rows: &[Uuid],
     (one, first): (&Ledger, Move),
@@ -46,18 +45,21 @@ async fn at_once(
         .expect("locked");
     let (first, second) = ([first], [second]);
     let race = async { tokio::join!(one.apply(&first), two.apply(&second)) };
-    let go = async {
+    let release = async {
         world.database.waiters(2).await;
         barrier.commit().await.expect("unlocked");
     };
-    let ((first, second), ()) = tokio::join!(race, go);
-    (first.expect("answered"), second.expect("answered"))
+    let ((first, second), ()) = tokio::join!(race, release);
+    (
+        first.expect("the query succeeds"),
+        second.expect("the query succeeds"),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_key_that_two_claim_at_the_same_moment_goes_to_one_and_holds_up_no_other() {
+async fn a_contested_key_has_one_winner_and_blocks_no_other_key() {
     let world = World::new().await;
-    // Both have found all of theirs to be new when they write.
+    // Blocks both inserts, after each claim has found all its keys to be new.
     execute(
         &world,
         "create function waits() returns trigger language plpgsql as
@@ -80,24 +82,24 @@ async fn a_new_key_that_two_claim_at_the_same_moment_goes_to_one_and_holds_up_no
             two.claim(&terms, &second, Uuid::new_v4())
         )
     };
-    let go = async {
+    let release = async {
         world.database.waiters(2).await;
         barrier.commit().await.expect("unlocked");
     };
-    let ((first, second), ()) = tokio::join!(race, go);
+    let ((first, second), ()) = tokio::join!(race, release);
     let (first, second) = (first.expect("claimed"), second.expect("claimed"));
     let claimed = Claim::Claimed { expires: None };
-    let known = Claim::Duplicate(Phase::Sending);
+    let duplicate = Claim::Duplicate(Phase::Sending);
     assert_eq!((&first[0], &second[1]), (&claimed, &claimed));
     let shared = (&first[1], &second[0]);
     assert!(
-        shared == (&claimed, &known) || shared == (&known, &claimed),
+        shared == (&claimed, &duplicate) || shared == (&duplicate, &claimed),
         "{shared:?}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_record_that_looks_like_two_notifications_settles_one_of_them() {
+async fn a_record_matching_two_notifications_settles_only_one() {
     let world = World::new().await;
     let (one, two) = (open(&world, 1), open(&world, 1));
     let new = ["order-1", "order-2"].map(claim);
@@ -105,15 +107,16 @@ async fn one_record_that_looks_like_two_notifications_settles_one_of_them() {
     let claimed = one.claim(&terms(), &new, Uuid::new_v4()).await;
     assert_eq!(claimed.expect("claimed").len(), 2);
     let found = |id| {
-        let sent = Move::new(id, 1, Phase::Sending, Phase::Sent).expect("legal");
+        let sent = Move::new(id, 1, Phase::Sending, Phase::Sent).expect("a legal transition");
         sent.proof(Source::Inferred, Some("SM-1".into()))
     };
-    let (first, second) = at_once(&world, &ids, (&one, found(ids[0])), (&two, found(ids[1]))).await;
+    let (first, second) =
+        apply_concurrently(&world, &ids, (&one, found(ids[0])), (&two, found(ids[1]))).await;
     assert_eq!(first.len() + second.len(), 1, "{first:?} {second:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_sessions_that_settle_one_attempt_one_wins() {
+async fn only_one_of_two_sessions_settles_an_attempt() {
     let world = World::new().await;
     let (one, two) = (open(&world, 1), open(&world, 1));
     for round in 0..10 {
@@ -126,10 +129,10 @@ async fn of_two_sessions_that_settle_one_attempt_one_wins() {
             .expect("claimed");
         assert_eq!(claimed, [Claim::Claimed { expires: None }]);
         let (first, second) =
-            at_once(&world, &[id], (&one, sent(id, 1)), (&two, queued(id, 1))).await;
+            apply_concurrently(&world, &[id], (&one, sent(id, 1)), (&two, queued(id, 1))).await;
         assert_eq!(first.len() + second.len(), 1, "{first:?} {second:?}");
         let row = world.row("sms", &key).await;
-        let (phase, told) = if first.contains(&id) {
+        let (phase, detail) = if first.contains(&id) {
             (Phase::Sent, "the first")
         } else {
             (Phase::Queued, "the second")
@@ -138,7 +141,7 @@ async fn of_two_sessions_that_settle_one_attempt_one_wins() {
         assert_eq!(row.provider_id.is_some(), phase == Phase::Sent);
         let history = world.history("sms", &key).await;
         assert!(
-            history.len() == 1 && history[0].detail == told,
+            history.len() == 1 && history[0].detail == detail,
             "{history:?}"
         );
     }
@@ -159,7 +162,7 @@ async fn a_stale_attempt_or_another_phase_changes_nothing() {
     assert_eq!(taken[0].attempt, 2);
 
     let before = world.snapshot().await;
-    let of = |attempt, from, to| Move::new(id, attempt, from, to).expect("legal");
+    let of = |attempt, from, to| Move::new(id, attempt, from, to).expect("a legal transition");
     let parked = |attempt| {
         of(attempt, Phase::Sending, Phase::Parked).doubt(DoubtAfter::Because(Doubt::Timeout))
     };
@@ -178,7 +181,7 @@ async fn a_stale_attempt_or_another_phase_changes_nothing() {
         let done = ledger
             .apply(std::slice::from_ref(&change))
             .await
-            .expect("answered");
+            .expect("the query succeeds");
         assert!(done.is_empty(), "{change:?}");
         assert_eq!(world.snapshot().await, before, "{change:?}");
     }
@@ -189,13 +192,19 @@ async fn a_stale_attempt_or_another_phase_changes_nothing() {
         hash: [9; 32],
         new_key: true,
     };
-    let stamped = ledger.record_requests(&[request]).await.expect("answered");
+    let recorded = ledger
+        .record_requests(&[request])
+        .await
+        .expect("the query succeeds");
     assert!(
-        stamped.is_empty() && world.snapshot().await == before,
-        "a stale stamp"
+        recorded.is_empty() && world.snapshot().await == before,
+        "a stale attempt recorded its request"
     );
-    let done = ledger.apply(&[sent(id, 2)]).await.expect("answered");
-    assert!(done.contains(&id), "the present one wins");
+    let done = ledger
+        .apply(&[sent(id, 2)])
+        .await
+        .expect("the query succeeds");
+    assert!(done.contains(&id), "the current attempt wins");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,15 +213,18 @@ async fn claims_of_the_same_keys_in_opposite_order_do_not_deadlock() {
     let (one, two) = (open(&world, 1), open(&world, 1));
     let terms = terms();
     for round in 0..200 {
-        let there: Vec<_> = (0..10).map(|i| claim(&format!("{round} {i}"))).collect();
-        let back: Vec<_> = there.iter().rev().cloned().collect();
-        let (there, back) = tokio::join!(
-            one.claim(&terms, &there, Uuid::new_v4()),
-            two.claim(&terms, &back, Uuid::new_v4())
+        let forward: Vec<_> = (0..10).map(|i| claim(&format!("{round} {i}"))).collect();
+        let reversed: Vec<_> = forward.iter().rev().cloned().collect();
+        let (forward, reversed) = tokio::join!(
+            one.claim(&terms, &forward, Uuid::new_v4()),
+            two.claim(&terms, &reversed, Uuid::new_v4())
         );
-        let (there, mut back) = (there.expect("no deadlock"), back.expect("no deadlock"));
-        back.reverse();
-        for pair in there.iter().zip(&back) {
+        let (forward, mut reversed) = (
+            forward.expect("no deadlock"),
+            reversed.expect("no deadlock"),
+        );
+        reversed.reverse();
+        for pair in forward.iter().zip(&reversed) {
             match pair {
                 (Claim::Claimed { expires: None }, Claim::Duplicate(Phase::Sending))
                 | (Claim::Duplicate(Phase::Sending), Claim::Claimed { expires: None }) => {}
@@ -224,69 +236,78 @@ async fn claims_of_the_same_keys_in_opposite_order_do_not_deadlock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_claim_is_ours_under_its_token_and_for_as_long_as_it_is_the_first_attempt() {
+async fn a_retried_claim_succeeds_only_with_its_token_and_first_attempt() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let batch = [claim("a"), claim("b"), claim("a")];
     let (ours, other) = (Uuid::new_v4(), Uuid::new_v4());
-    let known = Claim::Duplicate(Phase::Sending);
+    let duplicate = Claim::Duplicate(Phase::Sending);
     for _ in 0..3 {
-        let answers = ledger
+        let results = ledger
             .claim(&terms(), &batch, ours)
             .await
-            .expect("answered");
+            .expect("the query succeeds");
         assert_eq!(
-            answers,
+            results,
             [
                 Claim::Claimed { expires: None },
                 Claim::Claimed { expires: None },
-                known.clone()
+                duplicate.clone()
             ]
         );
     }
-    let answers = ledger
+    let results = ledger
         .claim(&terms(), &batch, other)
         .await
-        .expect("answered");
-    assert_eq!(answers, [known.clone(), known.clone(), known.clone()]);
+        .expect("the query succeeds");
+    assert_eq!(
+        results,
+        [duplicate.clone(), duplicate.clone(), duplicate.clone()]
+    );
 
-    // What has gone on since is not taken back: "a" is sent, "b" somebody else's by now.
+    // A retry does not undo later progress: "a" is sent, and "b" has been taken over.
     let id = batch[0].notification.id;
-    ledger.apply(&[sent(id, 1)]).await.expect("answered");
+    ledger
+        .apply(&[sent(id, 1)])
+        .await
+        .expect("the query succeeds");
     world.let_pass(Duration::from_secs(61)).await;
     assert_eq!(take_over(&ledger, "sms", 10, ours).await.len(), 1);
-    let answers = ledger
+    let results = ledger
         .claim(&terms(), &batch, ours)
         .await
-        .expect("answered");
+        .expect("the query succeeds");
     let is_sent = Claim::Duplicate(Phase::Sent);
-    assert_eq!(answers, [is_sent.clone(), known, is_sent]);
+    assert_eq!(results, [is_sent.clone(), duplicate, is_sent]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_message_of_a_batch_is_compared_with_what_stands() {
+async fn each_message_of_a_batch_is_compared_with_the_stored_row() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     ledger
         .claim(&terms(), &[claim("a")], Uuid::new_v4())
         .await
-        .expect("answered");
+        .expect("the query succeeds");
     let mut other = claim("a");
     let mut changed = (*other.notification).clone();
     changed.content.text = Some("another".into());
     other.notification = changed.into();
     let batch = [other.clone(), claim("a"), other];
-    let answers = ledger
+    let results = ledger
         .claim(&terms(), &batch, Uuid::new_v4())
         .await
-        .expect("answered");
-    assert!(matches!(answers[0], Claim::Conflict { .. }), "{answers:?}");
-    assert_eq!(answers[1], Claim::Duplicate(Phase::Sending));
-    assert_eq!(answers[2], answers[0], "the one before it does not stand");
+        .expect("the query succeeds");
+    assert!(matches!(results[0], Claim::Conflict { .. }), "{results:?}");
+    assert_eq!(results[1], Claim::Duplicate(Phase::Sending));
+    assert_eq!(
+        results[2], results[0],
+        "a conflicting message is not stored"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_claim_that_is_plainly_sent_reads_as_one_with_more_to_say_does() {
+async fn plain_and_annotated_acceptances_look_the_same_in_the_view() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let token = Uuid::new_v4();
@@ -294,13 +315,15 @@ async fn a_first_claim_that_is_plainly_sent_reads_as_one_with_more_to_say_does()
     let ids = claims.each_ref().map(|claim| claim.notification.id);
     let claimed = ledger.claim(&terms(), &claims, token).await;
     claimed.expect("claimed");
-    let sent = |id| Move::accepted(first(token, id), Some("theirs".to_owned())).expect("legal");
+    let sent = |id| {
+        Move::accepted(first(token, id), Some("theirs".to_owned())).expect("a legal transition")
+    };
     let brief = [sent(ids[0])];
     assert!(brief[0].is_plain_acceptance());
     let noted = [sent(ids[1]).note("worker", "outcome", "accepted".into())];
     assert!(!noted[0].is_plain_acceptance());
     for moves in [&brief, &noted] {
-        let done = ledger.apply(moves).await.expect("answered");
+        let done = ledger.apply(moves).await.expect("the query succeeds");
         assert_eq!(done.len(), 1);
     }
     let differing: Vec<String> = sqlx::query_scalar(
@@ -314,7 +337,7 @@ async fn a_first_claim_that_is_plainly_sent_reads_as_one_with_more_to_say_does()
     .fetch_all(&world.database.pool)
     .await
     .expect("the ledger can be read");
-    let two = [
+    let expected = [
         "content",
         "entry_phase",
         "id",
@@ -322,7 +345,7 @@ async fn a_first_claim_that_is_plainly_sent_reads_as_one_with_more_to_say_does()
         "recipient",
         "settled_at",
     ];
-    assert_eq!(differing, two, "only what makes them two");
+    assert_eq!(differing, expected, "no other column may differ");
     // Both are found by the provider's id.
     let owners = ledger.record_owners("sms", &[("theirs", None)]).await;
     let owners = owners.expect("read");
@@ -331,30 +354,34 @@ async fn a_first_claim_that_is_plainly_sent_reads_as_one_with_more_to_say_does()
         ids.iter()
             .all(|id| owners.contains(&("theirs".into(), *id)))
     );
-    let again = ledger.apply(&noted).await.expect("answered");
-    assert!(again.is_empty(), "what rests is not moved");
+    let again = ledger.apply(&noted).await.expect("the query succeeds");
+    assert!(again.is_empty(), "a final row does not change");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_rests_or_is_at_another_attempt_is_not_moved() {
+async fn a_final_row_or_another_attempt_is_not_changed() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let new = claim("order-1");
     let id = new.notification.id;
     let claimed = ledger.claim(&terms(), &[new], Uuid::new_v4()).await;
     claimed.expect("claimed");
-    let plainly_sent = |attempt| {
-        let sent = Move::new(id, attempt, Phase::Sending, Phase::Sent).expect("legal");
+    let accepted = |attempt| {
+        let sent = Move::new(id, attempt, Phase::Sending, Phase::Sent).expect("a legal transition");
         sent.proof(Source::Response, None)
     };
     for (attempt, moved) in [(2, 0), (1, 1), (1, 0)] {
-        let done = ledger.apply(&[plainly_sent(attempt)]).await;
-        assert_eq!(done.expect("answered").len(), moved, "attempt {attempt}");
+        let done = ledger.apply(&[accepted(attempt)]).await;
+        assert_eq!(
+            done.expect("the query succeeds").len(),
+            moved,
+            "attempt {attempt}"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_attempts_noted_in_one_batch_only_the_one_that_holds_is_on_record() {
+async fn only_the_current_attempt_in_a_batch_writes_history() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let new = claim("order-1");
@@ -365,7 +392,10 @@ async fn of_two_attempts_noted_in_one_batch_only_the_one_that_holds_is_on_record
         [Claim::Claimed { expires: None }]
     );
     let late = queued(id, 2);
-    let done = ledger.apply(&[sent(id, 1), late]).await.expect("answered");
+    let done = ledger
+        .apply(&[sent(id, 1), late])
+        .await
+        .expect("the query succeeds");
     assert!(done.contains(&id));
     let history: Vec<(i32, String)> =
         sqlx::query_as("select attempt, detail from history where notification_id = $1")
@@ -377,14 +407,14 @@ async fn of_two_attempts_noted_in_one_batch_only_the_one_that_holds_is_on_record
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_without_a_rule_is_the_cause_also_where_its_worker_died_before_it_wrote_that() {
+async fn a_stored_unclassified_response_is_the_doubt_cause_after_a_crash() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let new = claim("order-1");
     let notification = new.notification.id;
     let claimed = ledger.claim(&terms(), &[new], Uuid::new_v4()).await;
     claimed.expect("claimed");
-    let answer = NewUnclassified {
+    let unclassified = NewUnclassified {
         notification,
         provider: "sms".into(),
         sends: 1,
@@ -392,7 +422,10 @@ async fn an_answer_without_a_rule_is_the_cause_also_where_its_worker_died_before
         older_doubt: false,
         response: None,
     };
-    ledger.store_unclassified(&[answer]).await.expect("kept");
+    ledger
+        .store_unclassified(&[unclassified])
+        .await
+        .expect("kept");
     world.let_pass(Duration::from_secs(61)).await;
     let taken = take_over(&ledger, "sms", 10, Uuid::new_v4()).await;
     assert_eq!(taken[0].cause, Doubt::Unclassified);

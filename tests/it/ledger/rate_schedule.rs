@@ -1,4 +1,4 @@
-//! The schedule of a provider's time.
+//! Reserving time spans of a provider's rate limit.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use nuncio::ledger::control::pace::{Span, SpanRequest};
 use super::{execute, open};
 use crate::harness::World;
 
-const WANTED: SpanRequest = SpanRequest {
+const REQUEST: SpanRequest = SpanRequest {
     span: Duration::from_secs(1),
     ahead: Duration::from_secs(3600),
     longest: Duration::from_secs(1),
@@ -17,17 +17,17 @@ async fn free_at(world: &World) -> f64 {
     sqlx::query_scalar("select extract(epoch from free_at)::float8 from provider_pace")
         .fetch_one(&world.database.pool)
         .await
-        .expect("the schedule is there")
+        .expect("the schedule exists")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn spans_taken_at_once_follow_each_other() {
+async fn concurrently_reserved_spans_are_consecutive() {
     let world = World::new().await;
     let ledger = open(&world, 4);
-    let first = ledger.take_span("p", WANTED).await.expect("a span");
+    let first = ledger.take_span("p", REQUEST).await.expect("a span");
     assert_eq!(first, Span::Granted(Duration::ZERO));
     let before = free_at(&world).await;
-    let takes = (0..40).map(|_| ledger.take_span("p", WANTED));
+    let takes = (0..40).map(|_| ledger.take_span("p", REQUEST));
     for taken in futures_util::future::join_all(takes).await {
         assert!(
             matches!(taken, Ok(Span::Granted(begins)) if !begins.is_zero()),
@@ -38,7 +38,7 @@ async fn spans_taken_at_once_follow_each_other() {
 }
 
 #[tokio::test]
-async fn nothing_is_taken_too_far_ahead_and_what_was_not_used_is_gone() {
+async fn reservations_have_a_horizon_and_unused_time_does_not_accumulate() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     execute(
@@ -50,20 +50,20 @@ async fn nothing_is_taken_too_far_ahead_and_what_was_not_used_is_gone() {
     let near = SpanRequest {
         ahead: Duration::from_secs(300),
         longest: Duration::from_secs(3600),
-        ..WANTED
+        ..REQUEST
     };
-    let full = ledger.take_span("p", near).await.expect("an answer");
+    let full = ledger.take_span("p", near).await.expect("a result");
     assert!(
-        matches!(full, Span::Full(room_in) if room_in <= Duration::from_secs(300)),
+        matches!(full, Span::Full(retry_in) if retry_in <= Duration::from_secs(300)),
         "{full:?}"
     );
     assert_eq!(free_at(&world).await, before);
-    // Of another clock, and of the past: both begin with the present.
-    for strange in [
+    // A schedule from a skewed clock, or from the past, restarts at the current time.
+    for skew in [
         "update provider_pace set free_at = now() + interval '1 day'",
         "update provider_pace set free_at = now() - interval '1 day'",
     ] {
-        execute(&world, strange).await;
+        execute(&world, skew).await;
         let taken = ledger.take_span("p", near).await.expect("a span");
         assert_eq!(taken, Span::Granted(Duration::ZERO));
     }

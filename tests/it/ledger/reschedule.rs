@@ -1,4 +1,4 @@
-//! A key that comes again with other times.
+//! A known key that arrives again with different times.
 
 use std::sync::Arc;
 
@@ -13,18 +13,18 @@ use super::{claim, execute, open, terms};
 use crate::harness::World;
 use crate::harness::wording::stable;
 
-/// So many hours after noon of a day to come.
+/// A fixed future time plus `hours`.
 fn at(hours: i64) -> DateTime<Utc> {
     let noon: DateTime<Utc> = "2090-06-01T12:00:00Z".parse().expect("a time");
     noon + TimeDelta::hours(hours)
 }
 
-/// So many minutes before now: when something happened.
+/// An `occurred_at` this many minutes ago.
 fn ago(minutes: i64) -> Option<DateTime<Utc>> {
     Some(Utc::now() - TimeDelta::minutes(minutes))
 }
 
-/// A new notification for a time, and with an end.
+/// A new scheduled notification with an optional expiry.
 fn scheduled(key: &str, send_at: DateTime<Utc>, expires_at: Option<DateTime<Utc>>) -> NewClaim {
     let new = claim(key);
     let notification = Notification {
@@ -38,8 +38,12 @@ fn scheduled(key: &str, send_at: DateTime<Utc>, expires_at: Option<DateTime<Utc>
     }
 }
 
-/// What a message says that moves a notification.
-fn moves(id: Uuid, send_at: DateTime<Utc>, occurred_at: Option<DateTime<Utc>>) -> RequestedTimes {
+/// A request to reschedule a notification.
+fn reschedule_to(
+    id: Uuid,
+    send_at: DateTime<Utc>,
+    occurred_at: Option<DateTime<Utc>>,
+) -> RequestedTimes {
     RequestedTimes {
         id,
         send_at: Some(send_at),
@@ -50,19 +54,19 @@ fn moves(id: Uuid, send_at: DateTime<Utc>, occurred_at: Option<DateTime<Utc>>) -
     }
 }
 
-/// When a notification is sent, when it expires, and when somebody looks at it.
+/// The row's `send_at`, `expires_at` and `due_at`.
 async fn times(world: &World, id: Uuid) -> [Option<DateTime<Utc>>; 3] {
     let row: (Option<_>, Option<_>, Option<_>) =
         sqlx::query_as("select send_at, expires_at, due_at from entry where id = $1")
             .bind(id)
             .fetch_one(&world.database.pool)
             .await
-            .expect("it is there");
+            .expect("the row exists");
     row.into()
 }
 
 #[tokio::test]
-async fn of_messages_in_any_order_the_one_that_happened_last_sets_the_time() {
+async fn the_latest_occurred_at_wins_in_any_arrival_order() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let again = |times: &RequestedTimes| RequestedTimes {
@@ -70,9 +74,9 @@ async fn of_messages_in_any_order_the_one_that_happened_last_sets_the_time() {
         ..times.clone()
     };
     let (first, second, third) = (ago(30), ago(20), ago(10));
-    // What each message says, what becomes of it, and the hour that stands then. The first one is new.
-    let stories = [
-        // In their order, and each once more.
+    // Per message: requested hour, `occurred_at`, redelivered, expected result, stored hour. The first creates the row.
+    let scenarios = [
+        // In order, with duplicates.
         vec![
             (1, first, false, "", 1),
             (2, second, false, "moved", 2),
@@ -82,20 +86,20 @@ async fn of_messages_in_any_order_the_one_that_happened_last_sets_the_time() {
             (2, second, false, "outdated", 3),
             (3, third, true, "", 3),
         ],
-        // The last one came first.
+        // The newest arrives first.
         vec![
             (3, third, false, "", 3),
             (1, first, false, "outdated", 3),
             (2, second, false, "outdated", 3),
         ],
-        // Two of one moment: the one that comes second, but not what comes again.
+        // On a tie the later arrival wins, unless it is a duplicate.
         vec![
             (1, first, false, "", 1),
             (2, second, false, "moved", 2),
             (3, second, false, "moved", 3),
             (2, second, false, "outdated", 3),
         ],
-        // None says when it happened: in the order in which they came, and back again.
+        // Without `occurred_at`, arrival order decides, even back to an earlier time.
         vec![
             (1, None, false, "", 1),
             (2, None, false, "moved", 2),
@@ -104,51 +108,52 @@ async fn of_messages_in_any_order_the_one_that_happened_last_sets_the_time() {
             (3, None, true, "moved", 3),
             (2, None, true, "outdated", 3),
         ],
-        // A clock that is ahead does not keep the times for ever.
+        // An `occurred_at` in the future does not block later changes.
         vec![
             (1, first, false, "", 1),
             (2, ago(-600), false, "moved", 2),
             (3, None, false, "moved", 3),
         ],
     ];
-    for (story, messages) in stories.iter().enumerate() {
-        let new = scheduled(&format!("story {story}"), at(messages[0].0), None);
+    for (scenario, messages) in scenarios.iter().enumerate() {
+        let new = scheduled(&format!("story {scenario}"), at(messages[0].0), None);
         let id = new.notification.id;
         let claimed = ledger.claim(&terms(), &[new], Uuid::new_v4()).await;
-        assert_eq!(claimed.expect("the database answers"), [Claim::Queued]);
-        for (step, (hours, happened, redelivered, expected, stands)) in messages.iter().enumerate()
+        assert_eq!(claimed.expect("the query succeeds"), [Claim::Queued]);
+        for (step, (hours, occurred_at, redelivered, expected, stored)) in
+            messages.iter().enumerate()
         {
-            let mut said = moves(id, at(*hours), *happened);
+            let mut request = reschedule_to(id, at(*hours), *occurred_at);
             if *redelivered {
-                said = again(&said);
+                request = again(&request);
             }
-            let became = ledger.reschedule(&[said]).await;
-            let became = became.expect("the database answers").concat();
-            assert_eq!(became, *expected, "message {step} of story {story}");
-            let time = Some(at(*stands));
+            let result = ledger.reschedule(&[request]).await;
+            let result = result.expect("the query succeeds").concat();
+            assert_eq!(result, *expected, "message {step} of scenario {scenario}");
+            let time = Some(at(*stored));
             assert_eq!(
                 times(&world, id).await,
                 [time, None, time],
-                "{step} {story}"
+                "{step} {scenario}"
             );
         }
     }
 }
 
 #[tokio::test]
-async fn a_message_that_does_not_ask_moves_nothing_and_history_says_so_a_few_times() {
+async fn without_the_reschedule_flag_times_are_kept_and_history_is_capped() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let new = scheduled("order-1", at(1), Some(at(5)));
     let id = new.notification.id;
     let claimed = ledger.claim(&terms(), &[new], Uuid::new_v4()).await;
-    claimed.expect("the database answers");
+    claimed.expect("the query succeeds");
     let before = times(&world, id).await;
     let plain = |send_at, expires_at| RequestedTimes {
         send_at,
         expires_at,
         reschedule: false,
-        ..moves(id, at(0), None)
+        ..reschedule_to(id, at(0), None)
     };
     for (times, expected) in [
         (plain(Some(at(1)), Some(at(5))), ""),
@@ -158,15 +163,15 @@ async fn a_message_that_does_not_ask_moves_nothing_and_history_says_so_a_few_tim
         (plain(Some(at(2)), None), "not_asked"),
         (plain(Some(at(1)), Some(at(6))), "not_asked"),
     ] {
-        let became = ledger.reschedule(&[times]).await;
-        assert_eq!(became.expect("the database answers").concat(), expected);
+        let result = ledger.reschedule(&[times]).await;
+        assert_eq!(result.expect("the query succeeds").concat(), expected);
     }
     assert_eq!(times(&world, id).await, before);
-    let told = |lines: Vec<crate::harness::Line>| -> Vec<String> {
+    let details = |lines: Vec<crate::harness::Line>| -> Vec<String> {
         lines.into_iter().map(|line| line.detail).collect()
     };
     assert_eq!(
-        told(world.history("sms", "order-1").await),
+        details(world.history("sms", "order-1").await),
         [
             "received again with send_at 2090-06-01T14:00:00Z: not moved, because the message does not set \"reschedule\"",
             "received again with send_at 2090-06-01T13:00:00Z and expires_at 2090-06-01T18:00:00Z: not moved, because the message does not set \"reschedule\"",
@@ -174,8 +179,8 @@ async fn a_message_that_does_not_ask_moves_nothing_and_history_says_so_a_few_tim
     );
     for minute in 0..30 {
         let new_each_time = Some(at(9) + TimeDelta::minutes(minute));
-        let became = ledger.reschedule(&[plain(None, new_each_time)]).await;
-        assert_eq!(became.expect("the database answers"), ["not_asked"]);
+        let result = ledger.reschedule(&[plain(None, new_each_time)]).await;
+        assert_eq!(result.expect("the query succeeds"), ["not_asked"]);
     }
     assert_eq!(world.history("sms", "order-1").await.len(), 20);
 }
@@ -187,41 +192,46 @@ async fn an_omitted_expiry_keeps_its_offset_and_a_past_one_expires_the_row() {
     let new = scheduled("order-1", at(1), Some(at(5)));
     let id = new.notification.id;
     let claimed = ledger.claim(&terms(), &[new], Uuid::new_v4()).await;
-    claimed.expect("the database answers");
+    claimed.expect("the query succeeds");
     let named = |send_at: Option<i64>, expires_at: Option<i64>| RequestedTimes {
         send_at: send_at.map(at),
         expires_at: expires_at.map(at),
-        ..moves(id, at(0), None)
+        ..reschedule_to(id, at(0), None)
     };
-    for (said, expected) in [
+    for (request, expected) in [
         (named(Some(48), None), (48, 52, 48)),
         (named(None, Some(60)), (48, 60, 48)),
         (named(Some(1), Some(2)), (1, 2, 1)),
     ] {
-        let became = ledger.reschedule(&[said]).await;
-        assert_eq!(became.expect("the database answers"), ["moved"]);
+        let result = ledger.reschedule(&[request]).await;
+        assert_eq!(result.expect("the query succeeds"), ["moved"]);
         let (send_at, expires_at, due_at) = expected;
         let expected = [send_at, expires_at, due_at].map(|hours| Some(at(hours)));
         assert_eq!(times(&world, id).await, expected);
     }
-    // A time in the past means now, and the end is an hour later.
+    // A past `send_at` means now, so the expiry is an hour from now.
     let long_ago = "2020-01-31T09:00:00Z".parse().expect("a time");
-    let became = ledger.reschedule(&[moves(id, long_ago, None)]).await;
-    assert_eq!(became.expect("the database answers"), ["moved"]);
+    let result = ledger
+        .reschedule(&[reschedule_to(id, long_ago, None)])
+        .await;
+    assert_eq!(result.expect("the query succeeds"), ["moved"]);
     let [send_at, expires_at, due_at] = times(&world, id).await;
     assert_eq!(send_at, Some(long_ago));
-    let due_at = due_at.expect("it waits");
+    let due_at = due_at.expect("a due time");
     assert_eq!(expires_at, Some(due_at + TimeDelta::hours(1)));
     assert!((Utc::now() - due_at).abs() < TimeDelta::minutes(1));
-    let over = RequestedTimes {
+    let expired = RequestedTimes {
         send_at: Some(at(1)),
         expires_at: Some(long_ago),
-        ..moves(id, at(0), None)
+        ..reschedule_to(id, at(0), None)
     };
-    let became = ledger.reschedule(&[over]).await;
-    assert_eq!(became.expect("the database answers"), ["moved"]);
+    let result = ledger.reschedule(&[expired]).await;
+    assert_eq!(result.expect("the query succeeds"), ["moved"]);
     let [.., due_at] = times(&world, id).await;
-    assert!(due_at.expect("it waits") < at(0), "it would wait in vain");
+    assert!(
+        due_at.expect("a due time") < at(0),
+        "an expired row must be due now"
+    );
 }
 
 #[tokio::test]
@@ -231,29 +241,29 @@ async fn a_concurrently_claimed_row_is_not_moved() {
     let new = scheduled("order-1", at(1), None);
     let id = new.notification.id;
     let claimed = ledger.claim(&terms(), &[new], Uuid::new_v4()).await;
-    claimed.expect("the database answers");
+    claimed.expect("the query succeeds");
     execute(&world, "update entry set due_at = now()").await;
-    // Whoever comes first has the row: here the claim, which is not committed yet.
+    // An uncommitted claim locks the row first.
     let mut barrier = world.database.session().await;
-    step(
+    execute_in(
         &mut barrier,
         "begin;
          update entry set phase = 'sending', attempt = 1, sends = 1, owner = gen_random_uuid(),
             last_request_at = now() + interval '1 minute', due_at = now() + interval '1 minute'",
     )
     .await;
-    let said = [moves(id, at(2), None)];
-    let reschedule = ledger.reschedule(&said);
+    let request = [reschedule_to(id, at(2), None)];
+    let reschedule = ledger.reschedule(&request);
     let commit = async {
         world.database.waiters(1).await;
-        step(&mut barrier, "commit").await;
+        execute_in(&mut barrier, "commit").await;
     };
-    let (became, ()) = tokio::join!(reschedule, commit);
-    assert_eq!(became.expect("the database answers"), ["too_late"]);
+    let (result, ()) = tokio::join!(reschedule, commit);
+    assert_eq!(result.expect("the query succeeds"), ["too_late"]);
     let [send_at, ..] = times(&world, id).await;
     assert_eq!(send_at, Some(at(1)));
-    let told = world.history("sms", "order-1").await;
-    insta::assert_snapshot!(stable(&told[0].detail), @"received again with send_at TIME: not moved, because it was no longer waiting to be sent");
+    let history = world.history("sms", "order-1").await;
+    insta::assert_snapshot!(stable(&history[0].detail), @"received again with send_at TIME: not moved, because it was no longer waiting to be sent");
 }
 
 #[tokio::test]
@@ -265,25 +275,28 @@ async fn of_two_concurrent_reschedules_the_later_message_wins() {
         let new = scheduled(first, at(1), None);
         let id = new.notification.id;
         let claimed = ledger.claim(&terms(), &[new], Uuid::new_v4()).await;
-        claimed.expect("the database answers");
+        claimed.expect("the query succeeds");
         let mut barrier = world.database.session().await;
-        step(&mut barrier, "begin; select from entry for update").await;
-        // The newer one asks for the time that stands. Should it not look again once the other is through, it would
-        // change nothing.
-        let mut said = [[moves(id, at(2), older)], [moves(id, at(1), newer)]];
+        execute_in(&mut barrier, "begin; select from entry for update").await;
+        // The newer message requests the stored time. It has an effect only if it rereads the row after the older
+        // commits.
+        let mut request = [
+            [reschedule_to(id, at(2), older)],
+            [reschedule_to(id, at(1), newer)],
+        ];
         if first == "the newer one" {
-            said.reverse();
+            request.reverse();
         }
         let second = async {
             world.database.waiters(1).await;
-            ledger.reschedule(&said[1]).await
+            ledger.reschedule(&request[1]).await
         };
         let commit = async {
             world.database.waiters(2).await;
-            step(&mut barrier, "commit").await;
+            execute_in(&mut barrier, "commit").await;
         };
-        let (one, two, ()) = tokio::join!(ledger.reschedule(&said[0]), second, commit);
-        one.and(two).expect("the database answers");
+        let (one, two, ()) = tokio::join!(ledger.reschedule(&request[0]), second, commit);
+        one.and(two).expect("the query succeeds");
         assert_eq!(
             times(&world, id).await[0],
             Some(at(1)),
@@ -292,9 +305,9 @@ async fn of_two_concurrent_reschedules_the_later_message_wins() {
     }
 }
 
-async fn step(session: &mut PgConnection, statement: &'static str) {
+async fn execute_in(session: &mut PgConnection, statement: &'static str) {
     let done = sqlx::raw_sql(statement).execute(session).await;
-    done.expect("the database takes it");
+    done.expect("the statement succeeds");
 }
 
 #[tokio::test]
@@ -315,9 +328,9 @@ async fn a_rescheduled_row_keeps_its_stream_position_and_pruning_leaves_nothing(
     let claimed = ledger
         .enqueue_strict(&terms(), &[new], Uuid::new_v4())
         .await;
-    claimed.expect("the database answers");
-    let became = ledger.reschedule(&[moves(id, at(2), None)]).await;
-    assert_eq!(became.expect("the database answers"), ["moved"]);
+    claimed.expect("the query succeeds");
+    let result = ledger.reschedule(&[reschedule_to(id, at(2), None)]).await;
+    assert_eq!(result.expect("the query succeeds"), ["moved"]);
     assert_eq!(times(&world, id).await, [Some(at(2)), None, None]);
 
     let left = async || -> i64 {
@@ -326,10 +339,10 @@ async fn a_rescheduled_row_keeps_its_stream_position_and_pruning_leaves_nothing(
         left.expect("the ledger can be read")
     };
     let now = std::time::Duration::ZERO;
-    let forget = async || ledger.prune_reschedules(now, 10).await;
-    forget().await.expect("the database answers");
+    let prune = async || ledger.prune_reschedules(now, 10).await;
+    prune().await.expect("the query succeeds");
     assert_eq!(left().await, 1, "its notification is still there");
     execute(&world, "delete from entry").await;
-    forget().await.expect("the database answers");
+    prune().await.expect("the query succeeds");
     assert_eq!(left().await, 0);
 }

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use crate::harness::wording::stable;
 use crate::harness::{Audit, Channel, Config, Gives, World, body, wait_until};
 
-/// Moves the clock of the database, and no other, so many days ahead; for sessions that begin now.
-async fn days_pass(world: &World, days: u32) {
+/// Moves the database's clock `days` ahead, for new sessions only.
+async fn advance_clock(world: &World, days: u32) {
     let ahead = format!(
         "create or replace function public.now() returns timestamptz stable language sql
             as $$ select pg_catalog.now() + interval '{days} days' $$;
@@ -24,8 +24,8 @@ async fn days_pass(world: &World, days: u32) {
         .expect("the clock can be moved");
 }
 
-/// A message about what happened so many days from today.
-fn happened(key: &str, day: i64) -> Value {
+/// A message whose `occurred_at` is `day` days from today.
+fn message_on_day(key: &str, day: i64) -> Value {
     let mut message = body("sms", key);
     message["occurred_at"] = json!(Utc::now() + TimeDelta::days(day));
     message
@@ -36,8 +36,8 @@ async fn requests(world: &World, key: &str) -> usize {
     world.sandbox.so_far(reference).await.requests.len()
 }
 
-/// Publishes to a worker of its own, and waits until `rows` rest.
-async fn sends(world: &World, config: &Config, message: &Value, rows: usize) {
+/// Starts a worker, publishes the message, and waits until `rows` rows are final.
+async fn send_and_settle(world: &World, config: &Config, message: &Value, rows: usize) {
     let worker = world.start(config).await;
     world.publisher(config).await.json("sms", message).await;
     world.rest(rows).await;
@@ -45,17 +45,17 @@ async fn sends(world: &World, config: &Config, message: &Value, rows: usize) {
 }
 
 #[tokio::test]
-async fn a_replay_from_before_the_retention_is_quarantined_and_one_within_it_is_a_duplicate() {
+async fn a_replay_is_quarantined_after_retention_and_deduplicated_within_it() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     let config = world.config().channel(channel);
-    let (old, young) = (happened("old", 0), happened("young", 50));
-    sends(&world, &config, &old, 1).await;
-    days_pass(&world, 50).await;
-    sends(&world, &config, &young, 2).await;
+    let (old, young) = (message_on_day("old", 0), message_on_day("young", 50));
+    send_and_settle(&world, &config, &old, 1).await;
+    advance_clock(&world, 50).await;
+    send_and_settle(&world, &config, &young, 2).await;
     let early = world.prune(&config, &[]).await;
     insta::assert_snapshot!(early.stdout, @"deleted 0 notifications, 0 quarantined messages and 0 unknown receipts");
-    days_pass(&world, 95).await;
+    advance_clock(&world, 95).await;
     let pruned = world.prune(&config, &[]).await;
     insta::assert_snapshot!(pruned.stdout, @"deleted 1 notification (1 sent), 0 quarantined messages and 0 unknown receipts");
 
@@ -63,9 +63,9 @@ async fn a_replay_from_before_the_retention_is_quarantined_and_one_within_it_is_
         .fetch_one(&world.database.pool)
         .await
         .expect("counted");
-    assert_eq!(accepted, 1, "of the one that is left");
+    assert_eq!(accepted, 1, "only the remaining row's acceptance is kept");
 
-    // Whoever keeps rows for longer from now on has forgotten these all the same.
+    // Extending the retention later does not bring pruned keys back.
     let mut longer = config.clone();
     longer.end = "[retention]\nkeep = \"1000d\"\n".to_owned();
     let publisher = world.publisher(&config).await;
@@ -80,7 +80,7 @@ async fn a_replay_from_before_the_retention_is_quarantined_and_one_within_it_is_
             let metrics = worker.metrics().await;
             let dropped = metrics.sum("nuncio_duplicates_dropped_total", "");
             let held = world.quarantine().await;
-            // The third is new in the first round, and known in the second.
+            // The third message is new in the first round, and a duplicate in the second.
             (dropped == seen as f64 && held.iter().any(|held| held.seen == seen)).then_some(())
         })
         .await;
@@ -102,9 +102,13 @@ async fn a_message_too_old_to_know_is_released_only_with_as_new() {
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
-    let mut own_end = happened("with an end", -100);
-    own_end["expires_at"] = json!(Utc::now() - TimeDelta::days(99));
-    for message in [happened("a", -100), happened("b", -100), own_end] {
+    let mut with_expiry = message_on_day("with an end", -100);
+    with_expiry["expires_at"] = json!(Utc::now() - TimeDelta::days(99));
+    for message in [
+        message_on_day("a", -100),
+        message_on_day("b", -100),
+        with_expiry,
+    ] {
         publisher.json("sms", &message).await;
     }
     let release = async |line: &[&str]| {
@@ -115,9 +119,9 @@ async fn a_message_too_old_to_know_is_released_only_with_as_new() {
         (world.quarantine().await.len() == 3).then_some(())
     })
     .await;
-    let not = release(&["1"]).await;
-    assert_eq!(not.code, Some(3), "{}", not.stderr);
-    insta::assert_snapshot!(stable(&not.stdout), @r"
+    let refused = release(&["1"]).await;
+    assert_eq!(refused.code, Some(3), "{}", refused.stderr);
+    insta::assert_snapshot!(stable(&refused.stdout), @r"
     1 was not released: it is so old that nuncio cannot know whether it was already sent. If you know that it was not, use --as-new.
     Released 0 messages.
     ");

@@ -1,4 +1,4 @@
-//! A configured account with a service, as a worker has it, without the ledger around it.
+//! A configured provider and its fake service, without a worker or a ledger.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -24,11 +24,10 @@ use url::Url;
 
 use super::fake::{Book, Fake, Fault, Reply, Seen};
 
-/// Under which providers reach us, in these tests.
-const HOOKS: &str = "https://hooks.example.com";
+/// The public base URL for receipts.
+const RECEIPTS_URL: &str = "https://hooks.example.com";
 
 pub struct Account {
-    /// The service.
     pub fake: Fake,
     config: Config,
     client: Client,
@@ -36,31 +35,30 @@ pub struct Account {
 }
 
 impl Account {
-    /// An account with a service of its own, which answers so.
+    /// Starts a fake service with this handler, and configures an account for it.
     pub async fn open(
-        dialect: impl Fn(&mut Book, &Seen) -> Reply + Send + Sync + 'static,
+        handler: impl Fn(&mut Book, &Seen) -> Reply + Send + Sync + 'static,
         settings: &str,
     ) -> Self {
-        Self::new(&Fake::serve(dialect).await, settings)
+        Self::new(&Fake::serve(handler).await, settings)
     }
 
-    /// An account with a fake. `settings` are the lines of `[providers.p]`; every secret that they
-    /// take from the environment is its variable's name in lower case.
+    /// `settings` is the body of `[providers.p]`. Each environment variable evaluates to its own name in lower case.
     pub fn new(fake: &Fake, settings: &str) -> Self {
-        let names_it = |name: &str| settings.contains(&format!("kind = \"{name}\""));
-        let service = SERVICES.iter().find(|(name, _)| names_it(name));
+        let is_configured = |name: &str| settings.contains(&format!("kind = \"{name}\""));
+        let service = SERVICES.iter().find(|(name, _)| is_configured(name));
         let kind = service.expect("a service").1.carries[0].as_str();
         Self::with_channel(fake, kind, "", settings)
     }
 
-    /// As above, with a kind of channel and more lines for it. `FAKE` in the settings is the fake's address.
+    /// Also sets the channel's kind and extra settings. `FAKE/` in `settings` is replaced by the fake's URL.
     pub fn with_channel(fake: &Fake, kind: &str, channel: &str, settings: &str) -> Self {
         Self::in_environment(fake, kind, channel, settings, &|name| {
             Some(name.to_lowercase())
         })
     }
 
-    /// As above, with these variables.
+    /// Also sets the environment.
     pub fn in_environment(
         fake: &Fake,
         kind: &str,
@@ -68,15 +66,18 @@ impl Account {
         settings: &str,
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Self {
-        // A relay is at an address of its own anyway, and so is a described gateway.
-        let is_elsewhere = ["kind = \"smtp\"", "kind = \"http\"", "test_url = "];
+        // SMTP relays and HTTP gateways configure their own URL.
+        let own_url_markers = ["kind = \"smtp\"", "kind = \"http\"", "test_url = "];
         let settings = settings.replace("FAKE/", fake.url.as_str());
-        let test_url = match is_elsewhere.iter().any(|has| settings.contains(has)) {
+        let test_url = match own_url_markers
+            .iter()
+            .any(|marker| settings.contains(marker))
+        {
             true => String::new(),
             false => format!("test_url = \"{}\"\n", fake.url),
         };
         let text = format!(
-            "[receipts]\nurl = \"{HOOKS}\"\n\
+            "[receipts]\nurl = \"{RECEIPTS_URL}\"\n\
              [channels.c]\nkind = \"{kind}\"\npolicy = \"at-most-once\"\nproviders = [\"p\"]\n\
              resolve_within = \"90d\"\n{channel}\n\
              [providers.p]\nrequest_timeout = \"10s\"\n{test_url}{settings}\n"
@@ -110,7 +111,7 @@ impl Account {
         Self {
             fake: fake.clone(),
             config,
-            client: Client::new().expect("there is TLS"),
+            client: Client::new().expect("TLS is available"),
             notification,
         }
     }
@@ -119,12 +120,12 @@ impl Account {
         &self.config.channels[0].providers[0]
     }
 
-    /// The message that this account sends, to be changed.
+    /// The notification that this account sends.
     pub fn notification(&mut self) -> &mut Notification {
         &mut self.notification
     }
 
-    /// Our reference for it.
+    /// The notification's send key.
     pub fn reference(&self) -> String {
         self.notification.send_key(1).to_string()
     }
@@ -135,7 +136,7 @@ impl Account {
 
     /// The request that sends the message.
     pub fn request(&self) -> Request {
-        self.try_request().expect("it has a form")
+        self.try_request().expect("the request can be built")
     }
 
     /// The request, or why none can be built.
@@ -143,7 +144,7 @@ impl Account {
         self.provider().request(&self.message())
     }
 
-    /// Sends the message; twice gives the same bytes.
+    /// Sends the message, and checks that its request is deterministic.
     pub async fn send(&self) -> Outcome {
         let provider = self.provider();
         assert_eq!(self.request().hash(), self.request().hash());
@@ -152,25 +153,25 @@ impl Account {
             .outcome
     }
 
-    /// Sends the message. The service takes it, and its answer is lost.
-    pub async fn loses_an_answer(&self) {
+    /// Sends the message. The service accepts it, but the response is lost.
+    pub async fn send_with_lost_response(&self) {
         self.fake.next(Fault::LoseAnswer);
         let outcome = self.send().await;
         assert!(matches!(outcome, Outcome::Unknown { .. }), "{outcome:?}");
     }
 
-    /// As above, with a log that shows the message under `id` after a while.
-    pub async fn learns_from_the_log(&self, id: &str) {
+    /// Loses a response, and checks that a lookup finds `id` once the log has caught up.
+    pub async fn assert_found_after_log_lag(&self, id: &str) {
         assert_eq!(self.look_up().await, LookupResult::Absent);
-        self.loses_an_answer().await;
+        self.send_with_lost_response().await;
         self.fake.book().log_lags = 1;
         assert_eq!(self.look_up().await, LookupResult::Absent);
         self.fake.book().log_lags = 0;
         assert_eq!(self.look_up().await, found(&[id]));
     }
 
-    /// Sends into one fault after another, and expects the names that metrics have for the outcomes.
-    pub async fn learns<'f>(&self, table: impl IntoIterator<Item = (Fault, &'f str)>) {
+    /// Sends once per fault, and checks each outcome's metric label.
+    pub async fn assert_outcomes<'f>(&self, table: impl IntoIterator<Item = (Fault, &'f str)>) {
         for (fault, expected) in table {
             self.fake.next(fault);
             let outcome = self.send().await;
@@ -178,44 +179,47 @@ impl Account {
         }
     }
 
-    /// The log's faults are never taken for "not there".
-    pub async fn learns_nothing(&self, faults: impl IntoIterator<Item = Fault>) {
+    /// Checks that each fault fails the lookup, rather than reporting the message as absent.
+    pub async fn assert_lookups_fail(&self, faults: impl IntoIterator<Item = Fault>) {
         for fault in faults {
             self.fake.next(fault);
-            self.cannot_look_up().await;
+            self.assert_lookup_fails().await;
         }
     }
 
-    /// There is no log, or it does not say anything.
-    pub async fn cannot_look_up(&self) {
-        let answer = self.look_up().await;
-        assert!(matches!(answer, LookupResult::Failed { .. }), "{answer:?}");
+    /// Checks that a lookup fails.
+    pub async fn assert_lookup_fails(&self) {
+        let response = self.look_up().await;
+        assert!(
+            matches!(response, LookupResult::Failed { .. }),
+            "{response:?}"
+        );
     }
 
-    /// Asks the log about the message, as if it had been sent within the last minute.
+    /// Looks up the message as if it had been sent within the last minute.
     pub async fn look_up(&self) -> LookupResult {
-        let question = LookupQuery {
+        let query = LookupQuery {
             message: self.message(),
             from: Utc::now() - TimeDelta::minutes(1),
             until: Utc::now() + TimeDelta::minutes(1),
         };
-        log::look_up(&self.client, self.provider(), &question).await
+        log::look_up(&self.client, self.provider(), &query).await
     }
 
-    /// Tries the credentials.
+    /// Runs the provider's credentials check.
     pub async fn credentials(&self) -> Result<(), String> {
         let adapter = &self.provider().adapter;
         let request = adapter
             .credentials_test()
-            .expect("there is a harmless request");
-        let answer = self
+            .expect("the adapter has a credentials check");
+        let response = self
             .client
             .exchange(request, self.provider().request_timeout)
             .await;
-        adapter.check_credentials(&answer.map_err(|failure| failure.to_string())?)
+        adapter.check_credentials(&response.map_err(|failure| failure.to_string())?)
     }
 
-    /// The provider posts this to us. `query` is what the URL that it was given ends with.
+    /// Delivers a webhook request. `query` is the callback URL's query string.
     pub fn post(
         &self,
         query: &str,
@@ -225,7 +229,7 @@ impl Account {
         self.post_at(SystemTime::now(), query, headers, body)
     }
 
-    /// As above, at a certain time.
+    /// Like `post`, at the time `now`.
     pub fn post_at(
         &self,
         now: SystemTime,
@@ -235,32 +239,31 @@ impl Account {
     ) -> Result<Vec<Receipt>, WebhookError> {
         match self.read(now, query, headers, body, &[])? {
             WebhookAction::Receipts(receipts) => Ok(receipts),
-            WebhookAction::Fetch(request) => panic!("asks {}", request.url),
+            WebhookAction::Fetch(request) => panic!("unexpected fetch of {}", request.url),
         }
     }
 
-    /// As above, for a provider that has us ask before it is believed. The fake stands in for whoever
-    /// is asked; `asked` gets the addresses.
-    pub async fn post_and_ask(
+    /// Like `post_at`, for webhooks whose verification fetches URLs. The fake serves them, and `fetched` collects them.
+    pub async fn post_and_fetch(
         &self,
         now: SystemTime,
         body: &str,
-        asked: &mut Vec<Url>,
+        fetched: &mut Vec<Url>,
     ) -> Result<Vec<Receipt>, WebhookError> {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         loop {
-            let mut request = match self.read(now, "", &[], body, &answers)? {
+            let mut request = match self.read(now, "", &[], body, &responses)? {
                 WebhookAction::Receipts(receipts) => return Ok(receipts),
                 WebhookAction::Fetch(request) => *request,
             };
-            asked.push(request.url.clone());
+            fetched.push(request.url.clone());
             let mut url = self.fake.url.clone();
             url.set_path(request.url.path());
             url.set_query(request.url.query());
             request.url = url;
             let limit = self.provider().request_timeout;
-            let answer = self.client.exchange(request, limit).await;
-            answers.push(answer.expect("the fake answers"));
+            let response = self.client.exchange(request, limit).await;
+            responses.push(response.expect("the fake responds"));
         }
     }
 
@@ -270,9 +273,11 @@ impl Account {
         query: &str,
         headers: &[(&'static str, &str)],
         body: &str,
-        answers: &[Response],
+        responses: &[Response],
     ) -> Result<WebhookAction, WebhookError> {
-        let url: Url = format!("{HOOKS}/receipts/p{query}").parse().expect("a URL");
+        let url: Url = format!("{RECEIPTS_URL}/receipts/p{query}")
+            .parse()
+            .expect("a URL");
         let headers: HeaderMap = headers
             .iter()
             .map(|(name, value)| {
@@ -288,7 +293,7 @@ impl Account {
             body: body.as_bytes(),
             now,
         };
-        self.provider().adapter.receipts(&post, answers)
+        self.provider().adapter.receipts(&post, responses)
     }
 }
 
@@ -309,21 +314,20 @@ fn mail(subject: &str, text: &str) -> Content {
     }
 }
 
-/// What a receipt says, in short: what happened, and whether the recipient opted out.
-pub fn in_short(receipts: Result<Vec<Receipt>, WebhookError>) -> Vec<(Delivery, bool)> {
-    let receipts = receipts.expect("it is understood");
-    let short = receipts
+/// Each receipt's delivery status, and whether the recipient opted out.
+pub fn statuses_of(receipts: Result<Vec<Receipt>, WebhookError>) -> Vec<(Delivery, bool)> {
+    let receipts = receipts.expect("a valid webhook");
+    let statuses = receipts
         .iter()
         .map(|receipt| (receipt.delivery, receipt.opted_out));
-    short.collect()
+    statuses.collect()
 }
 
-/// An answer of JSON that replaces the service's own.
-pub fn says(status: u16, body: Value) -> Fault {
+/// A JSON response that replaces the service's own.
+pub fn json_fault(status: u16, body: Value) -> Fault {
     Fault::Refuse(Reply::json(status, body))
 }
 
-/// Accepted under an id.
 pub fn accepted(id: &str) -> Outcome {
     Outcome::Accepted {
         provider_id: Some(id.into()),
@@ -331,18 +335,17 @@ pub fn accepted(id: &str) -> Outcome {
     }
 }
 
-/// The log has these.
 pub fn found(ids: &[&str]) -> LookupResult {
     LookupResult::Found(ids.iter().map(ToString::to_string).collect())
 }
 
-/// Seconds since 1970.
+/// The Unix timestamp.
 pub fn seconds(at: SystemTime) -> u64 {
     let since = at.duration_since(UNIX_EPOCH);
     since.expect("after 1970").as_secs()
 }
 
-/// The signature of a post by "Standard Webhooks", under the id "msg_1".
+/// A Standard Webhooks signature for the message id "msg_1".
 pub fn webhook_signature(key: &[u8], seconds: &str, body: &str) -> String {
     let key = hmac::Key::new(hmac::HMAC_SHA256, key);
     let signature = hmac::sign(&key, format!("msg_1.{seconds}.{body}").as_bytes());

@@ -1,4 +1,4 @@
-//! Attachments in each provider's format. Python parses what is MIME.
+//! Attachments in each provider's format. MIME output is checked with Python's parser.
 
 use std::process::Stdio;
 
@@ -83,7 +83,7 @@ async fn parse_mime(message: &[u8]) -> Value {
 }
 
 #[tokio::test]
-async fn a_relay_receives_files_that_another_parser_reads_unchanged() {
+async fn smtp_attachments_survive_an_independent_mime_parser() {
     let mut relay = Relay::start(&["plain"]).await;
     let long_name = format!("Größe 100%; {}.txt", "請求書 x".repeat(20));
     let ascii_name = format!("{} (it's final); v=2.ics", "meeting ".repeat(20));
@@ -121,7 +121,7 @@ async fn a_relay_receives_files_that_another_parser_reads_unchanged() {
 }
 
 #[tokio::test]
-async fn mailgun_gets_a_multipart_form_that_is_the_same_in_every_request() {
+async fn mailgun_gets_a_deterministic_multipart_form() {
     let files = vec![attachment("Größe.bin", None, None, AWKWARD), logo()];
     let account = account(MAILGUN, files).await;
     let request = account.request();
@@ -244,7 +244,7 @@ async fn a_provider_refuses_what_it_would_drop_or_garble() {
 }
 
 #[tokio::test]
-async fn no_request_is_built_that_lacks_a_file() {
+async fn no_request_is_built_with_an_attachment_missing() {
     let only_first = gateway("json = { file = \"{{ attachments[0].content }}\" }");
     let each = gateway(
         "content_type = \"text/plain\"\nbody = \"{% for file in attachments|default([]) %}{{ file.content }} {% endfor %}\"",

@@ -1,4 +1,4 @@
-//! The credentials of a role, from each of those who give them out.
+//! AWS role credentials from each supported source.
 
 use serde_json::json;
 
@@ -11,10 +11,10 @@ region = "eu-west-1"
 credentials = "role"
 "#;
 
-/// Gives out credentials in each of the ways, and takes texts that are signed with the last ones. They are counted in
-/// `log_lags`, of which a text needs nothing.
+/// Issues credentials from every source, and accepts messages signed with the latest. Reuses `log_lags` as the count of
+/// issued credentials.
 fn amazon(book: &mut Book, seen: &Seen) -> Reply {
-    let given = |book: &mut Book| {
+    let issue = |book: &mut Book| {
         book.log_lags += 1;
         json!({
             "AccessKeyId": format!("key-{}", book.log_lags), "SecretAccessKey": "hush", "Token": "session",
@@ -29,8 +29,8 @@ fn amazon(book: &mut Book, seen: &Seen) -> Reply {
             assert!(has("Action", "AssumeRoleWithWebIdentity"), "{form:?}");
             assert!(has("RoleArn", "arn:aws:iam::1:role/texts"), "{form:?}");
             assert!(has("WebIdentityToken", "proof"), "{form:?}");
-            let given = given(book);
-            let id = given["AccessKeyId"].as_str().expect("a text");
+            let credentials = issue(book);
+            let id = credentials["AccessKeyId"].as_str().expect("a string");
             Reply::text(
                 200,
                 &format!(
@@ -43,7 +43,7 @@ fn amazon(book: &mut Book, seen: &Seen) -> Reply {
         }
         ("GET", "/v1/credentials") => {
             assert_eq!(seen.header("authorization"), "proof");
-            Reply::json(200, given(book))
+            Reply::json(200, issue(book))
         }
         ("PUT", "/latest/api/token") => {
             assert_eq!(seen.header("x-aws-ec2-metadata-token-ttl-seconds"), "60");
@@ -55,7 +55,7 @@ fn amazon(book: &mut Book, seen: &Seen) -> Reply {
                 true => Reply::text(200, "texts\n"),
                 false => {
                     assert_eq!(path, format!("{role}texts"));
-                    Reply::json(200, given(book))
+                    Reply::json(200, issue(book))
                 }
             }
         }
@@ -70,28 +70,28 @@ fn amazon(book: &mut Book, seen: &Seen) -> Reply {
 }
 
 #[tokio::test]
-async fn a_roles_credentials_are_fetched_once_and_renewed_when_amazon_says_that_they_have_ended() {
-    let proof = concat!(env!("CARGO_TARGET_TMPDIR"), "/proof-of-an-account");
-    std::fs::write(proof, "proof\n").expect("a file can be made in the test's folder");
-    for (way, variables) in [
+async fn role_credentials_are_cached_and_renewed_when_aws_reports_expiry() {
+    let token_file = concat!(env!("CARGO_TARGET_TMPDIR"), "/proof-of-an-account");
+    std::fs::write(token_file, "proof\n").expect("the token file is written");
+    for (source, variables) in [
         (
-            "an account of Kubernetes",
+            "a Kubernetes service account",
             [
                 ("AWS_ENDPOINT_URL_STS", "FAKE"),
-                ("AWS_WEB_IDENTITY_TOKEN_FILE", proof),
+                ("AWS_WEB_IDENTITY_TOKEN_FILE", token_file),
                 ("AWS_ROLE_ARN", "arn:aws:iam::1:role/texts"),
             ],
         ),
         (
-            "an agent beside the container",
+            "the container credentials endpoint",
             [
                 ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "FAKEv1/credentials"),
-                ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", proof),
+                ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", token_file),
                 ("AWS_WEB_IDENTITY_TOKEN_FILE", ""),
             ],
         ),
         (
-            "the machine's own service",
+            "the instance metadata service",
             [
                 ("AWS_EC2_METADATA_SERVICE_ENDPOINT", "FAKE"),
                 ("AWS_EC2_METADATA_DISABLED", "false"),
@@ -106,11 +106,19 @@ async fn a_roles_credentials_are_fetched_once_and_renewed_when_amazon_says_that_
         };
         let account = Account::in_environment(&fake, "sms", "", SETTINGS, &variable);
         for _ in 0..2 {
-            assert_eq!(account.send().await, accepted("Credential=key-1/"), "{way}");
+            assert_eq!(
+                account.send().await,
+                accepted("Credential=key-1/"),
+                "{source}"
+            );
         }
-        let ended = json!({ "__type": "ExpiredTokenException", "Message": "words" });
-        let ended = || Fault::Refuse(Reply::json(400, ended.clone()));
-        fake.next(ended());
-        assert_eq!(account.send().await, accepted("Credential=key-2/"), "{way}");
+        let expired = json!({ "__type": "ExpiredTokenException", "Message": "words" });
+        let expired = || Fault::Refuse(Reply::json(400, expired.clone()));
+        fake.next(expired());
+        assert_eq!(
+            account.send().await,
+            accepted("Credential=key-2/"),
+            "{source}"
+        );
     }
 }

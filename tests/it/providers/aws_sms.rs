@@ -1,9 +1,9 @@
-//! AWS End User Messaging SMS: no dedupe, no log. Only events tell.
+//! AWS End User Messaging SMS: no deduplication and no log, so events are the only evidence.
 
 use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
 use serde_json::json;
 
-use super::account::{Account, accepted, says};
+use super::account::{Account, accepted, json_fault};
 use super::fake::{Book, Fault, Reply, Seen};
 use super::sns::{event, sns};
 
@@ -22,10 +22,10 @@ fn aws(book: &mut Book, seen: &Seen) -> Reply {
         return sns(book, seen);
     }
     let signature = seen.header("authorization");
-    let signs = "SignedHeaders=content-type;host;x-amz-date;x-amz-target, ";
+    let signed_headers = "SignedHeaders=content-type;host;x-amz-date;x-amz-target, ";
     if !signature.starts_with("AWS4-HMAC-SHA256 Credential=key_id/")
         || !signature.contains("/eu-west-1/sms-voice/aws4_request, ")
-        || !signature.contains(signs)
+        || !signature.contains(signed_headers)
     {
         return Reply::json(400, json!({ "__type": "InvalidSignatureException" }));
     }
@@ -52,7 +52,7 @@ fn error(status: u16, name: &str, reason: &str) -> Fault {
 }
 
 #[tokio::test]
-async fn aws_takes_a_text_with_our_reference_in_its_context() {
+async fn aws_accepts_an_sms_with_our_reference_in_its_context() {
     let account = Account::open(aws, SETTINGS).await;
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted("id-1"));
@@ -67,7 +67,7 @@ async fn aws_takes_a_text_with_our_reference_in_its_context() {
 }
 
 #[tokio::test]
-async fn awss_errors_are_about_the_message_the_account_or_the_moment() {
+async fn aws_errors_are_classified_as_message_account_or_transient() {
     let account = Account::open(aws, SETTINGS).await;
     let conflict = |reason| error(400, "ConflictException", reason);
     let signature = Reply::json(403, json!({ "message": "words" }));
@@ -93,7 +93,7 @@ async fn awss_errors_are_about_the_message_the_account_or_the_moment() {
             error(400, "AccessDeniedException", "ACCOUNT_DISABLED"),
             "account_refused",
         ),
-        (says(400, no_sender), "refused"),
+        (json_fault(400, no_sender), "refused"),
         (Fault::Refuse(signature), "account_refused"),
         (error(400, "ThrottlingException", ""), "throttled"),
         (error(500, "InternalServerException", ""), "server_error"),
@@ -101,7 +101,7 @@ async fn awss_errors_are_about_the_message_the_account_or_the_moment() {
         (Fault::Refuse(Reply::text(200, "{}")), "unintelligible"),
         (Fault::LoseRequest, "connection_lost"),
     ];
-    account.learns(table).await;
+    account.assert_outcomes(table).await;
     assert!(account.fake.book().taken.is_empty());
     // The channel's sender would be refused for every message.
     let channel = "from = \"SHOP\"";
@@ -110,7 +110,7 @@ async fn awss_errors_are_about_the_message_the_account_or_the_moment() {
     let invalid = |field: &str| {
         let fields = json!([{ "Name": field, "Message": "words" }]);
         let reason = "FIELD_VALIDATION_FAILED";
-        says(
+        json_fault(
             400,
             json!({ "__type": "ValidationException", "Reason": reason, "Fields": fields }),
         )
@@ -123,11 +123,11 @@ async fn awss_errors_are_about_the_message_the_account_or_the_moment() {
             "account_refused",
         ),
     ];
-    account.learns(table).await;
+    account.assert_outcomes(table).await;
 }
 
 #[tokio::test]
-async fn a_roles_credentials_go_with_their_session_token() {
+async fn temporary_credentials_include_their_session_token() {
     let settings = format!("session_token = \"env:SESSION_TOKEN\"{SETTINGS}");
     let account = Account::open(
         |_, seen| {
@@ -143,23 +143,23 @@ async fn a_roles_credentials_go_with_their_session_token() {
 }
 
 #[tokio::test]
-async fn only_an_event_tells_what_became_of_a_text_whose_answer_aws_lost() {
+async fn only_an_event_resolves_a_lost_aws_response() {
     let account = Account::open(aws, SETTINGS).await;
-    account.loses_an_answer().await;
-    account.cannot_look_up().await;
+    account.send_with_lost_response().await;
+    account.assert_lookup_fails().await;
 
-    let hear = async |kind: &str, context| {
+    let receive = async |kind: &str, context| {
         let event = event(&json!({
             "eventType": kind, "eventTimestamp": 1_797_500_000_123_i64, "messageId": "id-1",
             "destinationPhoneNumber": "+442079460018", "context": context
         }));
         let now = std::time::SystemTime::now();
-        let read = account.post_and_ask(now, &event, &mut Vec::new()).await;
-        read.expect("it is understood").pop()
+        let read = account.post_and_fetch(now, &event, &mut Vec::new()).await;
+        read.expect("a valid webhook").pop()
     };
     let ours = json!({ "ref": account.reference() });
     assert_eq!(
-        hear("TEXT_DELIVERED", ours.clone()).await,
+        receive("TEXT_DELIVERED", ours.clone()).await,
         Some(Receipt {
             reference: account.reference().parse().ok(),
             provider_id: Some("id-1".into()),
@@ -177,11 +177,11 @@ async fn only_an_event_tells_what_became_of_a_text_whose_answer_aws_lost() {
         ("TEXT_CARRIER_BLOCKED", Some(Delivery::Undelivered)),
         ("VOICE_ANSWERED", None),
     ] {
-        let receipt = hear(kind, ours.clone()).await;
+        let receipt = receive(kind, ours.clone()).await;
         assert_eq!(receipt.map(|receipt| receipt.delivery), expected, "{kind}");
     }
-    // Of somebody else who sends with the same configuration set.
-    let receipt = hear("TEXT_DELIVERED", json!({ "campaign": "spring" })).await;
+    // An event for another application that uses the same configuration set.
+    let receipt = receive("TEXT_DELIVERED", json!({ "campaign": "spring" })).await;
     assert_eq!(receipt.expect("a receipt").reference, None);
 }
 
@@ -191,7 +191,7 @@ async fn an_inbound_text_from_aws_has_its_sender_keyword_and_time() {
     let event = event(&json!({ "originationNumber": "+442079460018", "messageBody": "Stop" }));
     let now = std::time::SystemTime::now();
     let receipts = account
-        .post_and_ask(now, &event, &mut Vec::new())
+        .post_and_fetch(now, &event, &mut Vec::new())
         .await
         .unwrap();
     let nuncio::domain::receipt::ReceiptScope::Inbound(text) = &receipts[0].beyond else {

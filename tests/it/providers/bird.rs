@@ -1,4 +1,4 @@
-//! Bird: the same answer again for 3 hours, a list that is searched by a tag.
+//! Bird: replays responses for 3 hours, and has a message list searchable by tag.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,7 +7,9 @@ use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 
-use super::account::{Account, accepted, found, in_short, says, seconds, webhook_signature};
+use super::account::{
+    Account, accepted, found, json_fault, seconds, statuses_of, webhook_signature,
+};
 use super::fake::{Book, Fault, Reply, Seen};
 
 pub(super) const SETTINGS: &str = r#"
@@ -19,7 +21,7 @@ receipts = { secret = "whsec_c2VjcmV0" }
 
 fn bird(book: &mut Book, seen: &Seen) -> Reply {
     if seen.header("authorization") != "Bearer bk_eu1_key" {
-        return wrong(401, "E02001");
+        return error_reply(401, "E02001");
     }
     match (&*seen.method, &*seen.path) {
         ("POST", "/v1/sms/messages") => {
@@ -30,15 +32,15 @@ fn bird(book: &mut Book, seen: &Seen) -> Reply {
                     let first = Reply::json(202, json!({ "id": taken.id, "status": "accepted" }));
                     first.header("Idempotency-Replay", "true")
                 }
-                Some(_) => wrong(409, "E01005"),
+                Some(_) => error_reply(409, "E01005"),
                 None => {
-                    let id = book.take(key, text["to"].as_str().expect("a text"), text.clone());
+                    let id = book.take(key, text["to"].as_str().expect("a string"), text.clone());
                     Reply::json(202, json!({ "id": id, "status": "accepted" }))
                 }
             }
         }
         ("GET", "/v1/sms/messages") => {
-            // One on a page.
+            // One message per page.
             let after: usize = seen.asked("starting_after").parse().unwrap_or_default();
             let tag = seen.asked("tag");
             let ours = |taken: &&super::fake::Taken| {
@@ -60,7 +62,7 @@ fn bird(book: &mut Book, seen: &Seen) -> Reply {
     }
 }
 
-fn wrong(status: u16, code: &str) -> Reply {
+fn error_reply(status: u16, code: &str) -> Reply {
     Reply::json(
         status,
         json!({ "error": { "type": "error", "code": code, "name": "Name", "message": "words" } }),
@@ -68,11 +70,11 @@ fn wrong(status: u16, code: &str) -> Reply {
 }
 
 fn error(status: u16, code: &str) -> Fault {
-    Fault::Refuse(wrong(status, code))
+    Fault::Refuse(error_reply(status, code))
 }
 
 #[tokio::test]
-async fn a_sender_that_bird_refuses_is_the_channels_fault_and_the_refusal_stays_under_the_key() {
+async fn bird_refusing_the_channel_sender_is_a_replayed_account_error() {
     let account = Account::open(bird, SETTINGS).await;
     let refusal = || {
         let error = json!({ "code": "E12001", "name": "SMSNoEligibleSender", "message": "words" });
@@ -81,7 +83,7 @@ async fn a_sender_that_bird_refuses_is_the_channels_fault_and_the_refusal_stays_
     let again = || Fault::Refuse(refusal().header("Idempotency-Replay", "true"));
     // The message's own sender.
     let own = [(Fault::Refuse(refusal()), "refused"), (again(), "refused")];
-    account.learns(own).await;
+    account.assert_outcomes(own).await;
     let channel = "from = \"+442079460000\"";
     let mut account = Account::with_channel(&account.fake, "sms", channel, SETTINGS);
     account.notification().content.from = None;
@@ -89,11 +91,11 @@ async fn a_sender_that_bird_refuses_is_the_channels_fault_and_the_refusal_stays_
         (Fault::Refuse(refusal()), "account_refused"),
         (again(), "replayed_failure"),
     ];
-    account.learns(table).await;
+    account.assert_outcomes(table).await;
 }
 
 #[tokio::test]
-async fn bird_gives_the_first_answer_again_under_the_same_key() {
+async fn bird_replays_the_first_response_for_the_same_key() {
     let mut account = Account::open(bird, SETTINGS).await;
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted("id-1"));
@@ -116,10 +118,10 @@ async fn bird_gives_the_first_answer_again_under_the_same_key() {
 }
 
 #[tokio::test]
-async fn birds_errors_are_about_the_message_the_account_the_key_or_the_moment() {
+async fn bird_errors_are_classified_as_message_account_key_or_transient() {
     let account = Account::open(bird, SETTINGS).await;
-    // Another try after new money: the old answer is still under the key.
-    let again = wrong(402, "E05001").header("Idempotency-Replay", "true");
+    // A retry after a top-up replays the response stored under the key.
+    let again = error_reply(402, "E05001").header("Idempotency-Replay", "true");
     let table = [
         (error(422, "E01001"), "refused"),
         (error(403, "E12077"), "opted_out"),
@@ -128,21 +130,21 @@ async fn birds_errors_are_about_the_message_the_account_the_key_or_the_moment() 
         (Fault::Refuse(again), "replayed_failure"),
         (error(429, "E04001"), "throttled"),
         (error(409, "E01004"), "in_progress"),
-        // Such an answer frees the key: the same request would be another message.
+        // This response releases the key, so repeating the request would send another message.
         (error(500, "E09001"), "replayed_failure"),
         (Fault::Refuse(Reply::text(400, "<html>")), "unintelligible"),
-        (says(202, json!({})), "unintelligible"),
+        (json_fault(202, json!({})), "unintelligible"),
         (Fault::LoseRequest, "connection_lost"),
     ];
-    account.learns(table).await;
+    account.assert_outcomes(table).await;
     assert!(account.fake.book().taken.is_empty());
 }
 
 #[tokio::test]
-async fn birds_list_is_searched_by_our_tag_page_after_page() {
+async fn bird_lookup_searches_every_page_by_tag() {
     let account = Account::open(bird, SETTINGS).await;
-    account.learns_from_the_log("id-1").await;
-    // After 3 hours a key is forgotten, and the same request is another message.
+    account.assert_found_after_log_lag("id-1").await;
+    // After 3 hours the key expires, and the same request sends another message.
     let text = account.fake.book().taken[0].request.clone();
     account.fake.book().take("", "+442079460018", text);
     assert_eq!(account.look_up().await, found(&["id-1", "id-2"]));
@@ -151,15 +153,15 @@ async fn birds_list_is_searched_by_our_tag_page_after_page() {
     let faults = [
         error(401, "E02001"),
         error(429, "E04001"),
-        says(200, json!({})),
-        says(200, json!({ "data": [other], "next_cursor": null })),
+        json_fault(200, json!({})),
+        json_fault(200, json!({ "data": [other], "next_cursor": null })),
         Fault::LoseAnswer,
     ];
-    account.learns_nothing(faults).await;
+    account.assert_lookups_fail(faults).await;
 }
 
 #[tokio::test]
-async fn birds_events_count_when_signed_a_short_while_ago() {
+async fn bird_events_require_a_recent_signature() {
     let account = Account::open(bird, SETTINGS).await;
     let event = |kind: &str, metadata: Value| {
         json!({ "type": kind, "timestamp": "2026-12-17T09:00:01Z",
@@ -192,23 +194,23 @@ async fn birds_events_count_when_signed_a_short_while_ago() {
             beyond: ReceiptScope::Nothing,
         }])
     );
-    let what = |kind| {
+    let statuses = |kind| {
         let event = event(kind, ours.clone());
-        in_short(post(&event, &event, now))
+        statuses_of(post(&event, &event, now))
     };
-    assert_eq!(what("sms.accepted"), [(Delivery::Accepted, false)]);
-    assert_eq!(what("sms.expired"), [(Delivery::Undelivered, false)]);
-    assert_eq!(what("sms_suppression.created"), []);
+    assert_eq!(statuses("sms.accepted"), [(Delivery::Accepted, false)]);
+    assert_eq!(statuses("sms.expired"), [(Delivery::Undelivered, false)]);
+    assert_eq!(statuses("sms_suppression.created"), []);
     let stopped = event("sms.rejected", ours.clone());
     let why = r#""data":{"error":{"code":"recipient_opted_out"},"#;
     let stopped = stopped.replace(r#""data":{"#, why);
     assert_eq!(
-        in_short(post(&stopped, &stopped, now)),
+        statuses_of(post(&stopped, &stopped, now)),
         [(Delivery::Undelivered, true)]
     );
     let other = event("sms.delivered", Value::Null);
     assert_eq!(
-        post(&other, &other, now).expect("it is understood")[0].reference,
+        post(&other, &other, now).expect("a valid webhook")[0].reference,
         None
     );
 

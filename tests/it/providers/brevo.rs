@@ -1,4 +1,4 @@
-//! Brevo: a log that is searched by a tag, and a key under which a second request may be refused.
+//! Brevo: a log searchable by tag, and an idempotency key that may reject a second request.
 
 use nuncio::domain::capability::Dedupe;
 use nuncio::domain::outcome::{LookupResult, label};
@@ -6,7 +6,7 @@ use nuncio::domain::receipt::{Delivery, ReceiptScope};
 use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 
-use super::account::{Account, accepted, found, in_short, says};
+use super::account::{Account, accepted, found, json_fault, statuses_of};
 use super::fake::{Book, Fault, Reply, Seen};
 
 pub(super) const SETTINGS: &str = r#"
@@ -16,7 +16,7 @@ receipts = { user = "hook", password = "env:HOOK_PASSWORD" }
 "#;
 
 /// "hook:hook_password"
-const RIGHT: (&str, &str) = ("authorization", "Basic aG9vazpob29rX3Bhc3N3b3Jk");
+const BASIC_AUTH: (&str, &str) = ("authorization", "Basic aG9vazpob29rX3Bhc3N3b3Jk");
 
 fn brevo(book: &mut Book, seen: &Seen) -> Reply {
     if seen.header("api-key") != "api_key" {
@@ -39,7 +39,7 @@ fn brevo(book: &mut Book, seen: &Seen) -> Reply {
             }
             let id = book.take(
                 &key,
-                mail["to"][0]["email"].as_str().expect("one"),
+                mail["to"][0]["email"].as_str().expect("one element"),
                 mail.clone(),
             );
             Reply::json(201, json!({ "messageId": id }))
@@ -73,11 +73,11 @@ fn brevo(book: &mut Book, seen: &Seen) -> Reply {
 }
 
 #[tokio::test]
-async fn brevo_refuses_a_key_that_was_used_and_its_log_says_what_became_of_the_mail() {
+async fn brevo_rejects_a_used_key_and_its_log_finds_the_email() {
     let account = Account::open(brevo, SETTINGS).await;
     assert_eq!(account.credentials().await, Ok(()));
-    account.loses_an_answer().await;
-    // It may have been used by a request that was refused.
+    account.send_with_lost_response().await;
+    // A refused request may also have used the key.
     assert_eq!(label(&account.send().await), "replayed_failure");
     assert_eq!(account.fake.book().taken.len(), 1);
     assert_eq!(account.look_up().await, found(&["id-1"]));
@@ -94,59 +94,62 @@ async fn brevo_refuses_a_key_that_was_used_and_its_log_says_what_became_of_the_m
 }
 
 #[tokio::test]
-async fn brevos_key_is_relied_on_only_by_a_name_that_somebody_has_tried() {
+async fn brevo_deduplication_requires_a_configured_header_name() {
     let account = Account::open(brevo, SETTINGS).await;
     assert_eq!(account.provider().adapter.capability().dedupe, Dedupe::None);
     for name in ["idempotencyKey", "Idempotency-Key"] {
         let settings = format!("idempotency_key = \"{name}\"{SETTINGS}");
-        let tried = Account::new(&account.fake, &settings);
-        let dedupe = tried.provider().adapter.capability().dedupe;
+        let configured = Account::new(&account.fake, &settings);
+        let dedupe = configured.provider().adapter.capability().dedupe;
         assert!(matches!(dedupe, Dedupe::Tombstone { .. }), "{dedupe:?}");
         account.fake.book().taken.clear();
-        tried.send().await;
+        configured.send().await;
         let mail = account.fake.book().taken[0].request.clone();
-        let headers = json!({ name: tried.reference(), "Auto-Submitted": "auto-generated" });
+        let headers = json!({ name: configured.reference(), "Auto-Submitted": "auto-generated" });
         assert_eq!(mail["headers"], headers);
     }
 }
 
 #[tokio::test]
-async fn brevos_errors_and_its_log_are_read_for_what_they_prove() {
+async fn brevo_errors_are_classified_and_failed_lookups_prove_nothing() {
     let account = Account::open(brevo, SETTINGS).await;
-    let error = |status, code: &str| says(status, json!({ "code": code, "message": "words" }));
+    let error =
+        |status, code: &str| json_fault(status, json!({ "code": code, "message": "words" }));
     let table = [
         (error(400, "invalid_parameter"), "refused"),
         (error(401, "unauthorized"), "account_refused"),
         (error(402, "not_enough_credits"), "account_refused"),
         (error(429, "too_many_requests"), "throttled"),
         (error(500, "internal"), "server_error"),
-        (says(201, json!({})), "unintelligible"),
+        (json_fault(201, json!({})), "unintelligible"),
         (Fault::LoseRequest, "connection_lost"),
     ];
-    account.learns(table).await;
+    account.assert_outcomes(table).await;
     // The channel's sender would be refused for every mail.
     let channel = "from = \"billing@example.com\"";
-    let mut resting = Account::with_channel(&account.fake, "email", channel, SETTINGS);
-    resting.notification().content.from = None;
+    let mut with_channel_sender = Account::with_channel(&account.fake, "email", channel, SETTINGS);
+    with_channel_sender.notification().content.from = None;
     let why = "Sending has been rejected because the sender you used x is not valid.";
-    let why = says(400, json!({ "code": "invalid_parameter", "message": why }));
-    resting.learns([(why, "account_refused")]).await;
+    let why = json_fault(400, json!({ "code": "invalid_parameter", "message": why }));
+    with_channel_sender
+        .assert_outcomes([(why, "account_refused")])
+        .await;
     assert_eq!(account.look_up().await, LookupResult::Absent);
     let others =
         json!({ "events": [{ "event": "requests", "messageId": "other", "tag": "other" }] });
     let faults = [
         error(401, "unauthorized"),
         error(429, "x"),
-        says(200, others),
-        says(200, json!([])),
+        json_fault(200, others),
+        json_fault(200, json!([])),
         error(200, "x"),
     ];
-    account.learns_nothing(faults).await;
+    account.assert_lookups_fail(faults).await;
     assert_eq!(account.send().await, accepted("id-1"));
 }
 
 #[tokio::test]
-async fn brevos_receipts_carry_our_tag_and_count_with_user_and_password_only() {
+async fn brevo_receipts_carry_our_tag_and_require_basic_auth() {
     let account = Account::open(brevo, SETTINGS).await;
     let event = |kind: &str| -> String {
         let tags: Value = json!([account.reference()]);
@@ -158,39 +161,39 @@ async fn brevos_receipts_carry_our_tag_and_count_with_user_and_password_only() {
         Err(WebhookError::Unauthenticated(_))
     ));
     let receipts = account
-        .post("", &[RIGHT], &event("delivered"))
-        .expect("it is understood");
+        .post("", &[BASIC_AUTH], &event("delivered"))
+        .expect("a valid webhook");
     assert_eq!(receipts[0].reference, account.reference().parse().ok());
-    let what = |kind: &str| in_short(account.post("", &[RIGHT], &event(kind)));
-    assert_eq!(what("request"), [(Delivery::Accepted, false)]);
-    assert_eq!(what("hard_bounce"), [(Delivery::Bounced, false)]);
-    assert_eq!(what("unsubscribed"), [(Delivery::Accepted, true)]);
+    let statuses = |kind: &str| statuses_of(account.post("", &[BASIC_AUTH], &event(kind)));
+    assert_eq!(statuses("request"), [(Delivery::Accepted, false)]);
+    assert_eq!(statuses("hard_bounce"), [(Delivery::Bounced, false)]);
+    assert_eq!(statuses("unsubscribed"), [(Delivery::Accepted, true)]);
     let receipts = account.post(
         "",
-        &[RIGHT],
+        &[BASIC_AUTH],
         &event("spam").replace('{', r#"{"email":"ann@example.org","#),
     );
     assert_eq!(
-        receipts.expect("it is understood")[0].beyond,
+        receipts.expect("a valid webhook")[0].beyond,
         ReceiptScope::SentTo("ann@example.org".into())
     );
     for complaint in ["spam", "complaint"] {
-        assert_eq!(what(complaint), [(Delivery::Complained, false)]);
+        assert_eq!(statuses(complaint), [(Delivery::Complained, false)]);
     }
-    assert_eq!(what("opened"), []);
-    // A sender that is not verified is refused only now.
+    assert_eq!(statuses("opened"), []);
+    // An unverified sender is rejected only after acceptance.
     let why = "Sending has been rejected because the sender you used x is not valid";
     let refused = json!({ "event": "error", "reason": why, "tags": [account.reference()] });
-    let refused = account.post("", &[RIGHT], &refused.to_string());
-    let refused = refused.expect("it is understood");
+    let refused = account.post("", &[BASIC_AUTH], &refused.to_string());
+    let refused = refused.expect("a valid webhook");
     assert_eq!(refused[0].delivery, Delivery::Undelivered);
     assert_eq!(refused[0].beyond, ReceiptScope::Sender);
-    // Some events have their tags elsewhere.
+    // Some events use `tag` instead of `tags`.
     let reference = account.reference();
     for tag in [json!(reference), json!(format!("[\"{reference}\"]"))] {
         let event = json!({ "event": "unsubscribed", "tag": tag, "email": "ann@example.org" });
-        let receipts = account.post("", &[RIGHT], &event.to_string());
-        let receipts = receipts.expect("it is understood");
+        let receipts = account.post("", &[BASIC_AUTH], &event.to_string());
+        let receipts = receipts.expect("a valid webhook");
         assert_eq!(receipts[0].reference, reference.parse().ok());
         assert!(receipts[0].opted_out);
     }

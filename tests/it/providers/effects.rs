@@ -1,11 +1,11 @@
-//! What a vendor's refusals and reports do to the ledger, with a real worker.
+//! The effects of a vendor's refusals and receipts on the ledger, with a real worker.
 
 use nuncio::domain::phase::Phase::{Failed, Sent, Suppressed};
 use nuncio::domain::policy::Policy;
 use nuncio::domain::receipt::Delivery;
 use serde_json::{Value, json};
 
-use super::account::says;
+use super::account::json_fault;
 use super::fake::Fake;
 use super::infobip::infobip;
 use super::smtp::Relay;
@@ -93,17 +93,20 @@ async fn an_smtp_refusal_of_the_channels_sender_suppresses_nobody() {
     let refused = message("refused", "ann@example.org");
     publisher.json("c", &refused).await;
     let mut keys = (0..).map(|key: u32| key.to_string());
-    wait_until("accepted emails single it out", async || {
-        send_as_shop(&keys.next()?, "bob@example.org").await;
-        let rows = world.rows().await;
-        rows.iter().any(|row| row.phase == Failed).then_some(())
-    })
+    wait_until(
+        "the refused email fails once others are accepted",
+        async || {
+            send_as_shop(&keys.next()?, "bob@example.org").await;
+            let rows = world.rows().await;
+            rows.iter().any(|row| row.phase == Failed).then_some(())
+        },
+    )
     .await;
     assert_eq!(send_as_shop("later", "ann@example.org").await, Sent);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_infobip_rejection_marks_an_accepted_sms_undelivered_and_proves_no_other_sent() {
+async fn an_infobip_rejection_marks_undelivered_but_never_proves_a_send() {
     let world = World::new().await;
     let fake = Fake::serve(infobip).await;
     let service = format!(
@@ -121,7 +124,10 @@ async fn an_infobip_rejection_marks_an_accepted_sms_undelivered_and_proves_no_ot
     let url = format!("http://{}/receipts/c", address.unwrap());
     let publisher = world.publisher(&config).await;
     let status = json!({ "groupId": 5, "id": 6, "name": "REJECTED_NETWORK" });
-    fake.next(says(200, json!({ "messages": [{ "status": status }] })));
+    fake.next(json_fault(
+        200,
+        json!({ "messages": [{ "status": status }] }),
+    ));
     for (key, phase, delivery) in [
         ("refused", Failed, None),
         ("accepted", Sent, Some(Delivery::Undelivered)),

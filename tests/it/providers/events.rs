@@ -66,7 +66,7 @@ fn post_signed(
 async fn post_to_topic(account: &Account, event: &Value) -> Result<Vec<Receipt>, WebhookError> {
     let body = sns::event(event);
     account
-        .post_and_ask(SystemTime::now(), &body, &mut Vec::new())
+        .post_and_fetch(SystemTime::now(), &body, &mut Vec::new())
         .await
 }
 

@@ -1,5 +1,4 @@
-//! What the fakes of all services share: a server that keeps what it accepted, and faults between
-//! accepting and answering.
+//! A fake HTTP service that records accepted messages and can inject faults.
 
 use std::collections::{HashSet, VecDeque};
 use std::io;
@@ -17,7 +16,7 @@ use serde_json::Value;
 use tokio::net::TcpListener;
 use url::Url;
 
-/// A request as a fake sees it.
+/// A request that the fake received.
 pub struct Seen {
     pub method: String,
     /// Without the query.
@@ -29,13 +28,13 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// A header as text, or nothing.
+    /// A header's value, or an empty string.
     pub fn header(&self, name: &str) -> &str {
         let value = self.headers.get(name);
         value.map_or("", |value| value.to_str().expect("a header in ASCII"))
     }
 
-    /// The first value of a query parameter, or nothing.
+    /// The first value of a query parameter, or an empty string.
     pub fn asked(&self, name: &str) -> &str {
         let pair = self.query.iter().find(|(key, _)| key == name);
         pair.map_or("", |(_, value)| value)
@@ -54,7 +53,7 @@ impl Seen {
     }
 }
 
-/// What a fake answers.
+/// The fake's response.
 pub struct Reply {
     pub status: u16,
     pub headers: Vec<(&'static str, String)>,
@@ -62,12 +61,10 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// JSON.
     pub fn json(status: u16, body: Value) -> Self {
         Self::text(status, &body.to_string())
     }
 
-    /// Any text.
     pub fn text(status: u16, body: &str) -> Self {
         Self {
             status,
@@ -76,41 +73,39 @@ impl Reply {
         }
     }
 
-    /// With a header.
     pub fn header(mut self, name: &'static str, value: impl ToString) -> Self {
         self.headers.push((name, value.to_string()));
         self
     }
 }
 
-/// A message that the service took, and will deliver.
+/// A message that the service accepted and will deliver.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Taken {
     /// The service's id for it.
     pub id: String,
     /// Our reference, where the request carried one.
     pub reference: String,
-    /// Whom it is for.
     pub to: String,
-    /// The request, as the service understood it.
+    /// The parsed request.
     pub request: Value,
 }
 
-/// What the service knows.
+/// The service's state.
 #[derive(Default)]
 pub struct Book {
-    /// Everything that it will deliver: one entry each time that a person gets a message.
+    /// Accepted messages, one entry per delivery.
     pub taken: Vec<Taken>,
-    /// How many of them its log does not show yet.
+    /// How many of the latest messages are not in the log yet.
     pub log_lags: usize,
-    /// Keys of requests for which it was too busy.
+    /// Keys of requests that were rejected as busy.
     pub busy: HashSet<String>,
-    /// What goes wrong with the next requests.
+    /// Faults for the next requests, in order.
     faults: VecDeque<Fault>,
 }
 
 impl Book {
-    /// Takes a message, and says which id it has.
+    /// Accepts a message and returns its id.
     pub fn take(&mut self, reference: &str, to: &str, request: Value) -> String {
         let id = format!("id-{}", self.taken.len() + 1);
         self.taken.push(Taken {
@@ -122,53 +117,53 @@ impl Book {
         id
     }
 
-    /// What its log shows.
+    /// The messages that are visible in the log.
     pub fn log(&self) -> &[Taken] {
         &self.taken[..self.taken.len().saturating_sub(self.log_lags)]
     }
 }
 
-/// What goes wrong with a request.
+/// A fault injected into one request.
 pub enum Fault {
-    /// It is lost on its way: the service does nothing, and the connection ends.
+    /// The connection closes without the request being processed.
     LoseRequest,
-    /// The service does what it was asked, and the connection ends before the answer.
+    /// The request is processed, and the connection closes before the response.
     LoseAnswer,
-    /// The service does what it was asked, and something in front of it answers this.
+    /// The request is processed, but an intermediary returns this response.
     AnswerInstead(Reply),
-    /// The service does nothing, and answers this.
+    /// The request is not processed, and gets this response.
     Refuse(Reply),
 }
 
-/// How a service answers.
-type Dialect = dyn Fn(&mut Book, &Seen) -> Reply + Send + Sync;
+/// Implements one vendor's API.
+type Handler = dyn Fn(&mut Book, &Seen) -> Reply + Send + Sync;
 
-/// A fake service on a port of its own.
+/// A fake service on its own port.
 #[derive(Clone)]
 pub struct Fake {
-    /// What stands in for the service's own address.
+    /// Replaces the vendor's base URL.
     pub url: Url,
     book: Arc<Mutex<Book>>,
 }
 
 impl Fake {
-    /// Starts one. It ends with the test's runtime.
+    /// Starts the server, which stops with the test's runtime.
     pub async fn serve(
-        dialect: impl Fn(&mut Book, &Seen) -> Reply + Send + Sync + 'static,
+        handler: impl Fn(&mut Book, &Seen) -> Reply + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
         let listener = listener.expect("there is a free port");
         let address = listener.local_addr().expect("it has an address");
         let book = Arc::<Mutex<Book>>::default();
-        let (dialect, books): (Arc<Dialect>, _) = (Arc::new(dialect), book.clone());
+        let (handler, books): (Arc<Handler>, _) = (Arc::new(handler), book.clone());
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (dialect, book) = (dialect.clone(), books.clone());
-                let answer =
-                    service_fn(move |request| answer(request, dialect.clone(), book.clone()));
-                // An error is a connection that a fault cut.
+                let (handler, book) = (handler.clone(), books.clone());
+                let service =
+                    service_fn(move |request| respond(request, handler.clone(), book.clone()));
+                // Errors come from injected faults that close the connection.
                 let connection =
-                    http1::Builder::new().serve_connection(TokioIo::new(stream), answer);
+                    http1::Builder::new().serve_connection(TokioIo::new(stream), service);
                 tokio::spawn(async { drop(connection.await) });
             }
         });
@@ -178,20 +173,20 @@ impl Fake {
         }
     }
 
-    /// The next request meets this.
+    /// Queues a fault for the next request.
     pub fn next(&self, fault: Fault) {
         self.book().faults.push_back(fault);
     }
 
-    /// What the service knows, to be looked at or changed.
+    /// Locks the service's state.
     pub fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().expect("no dialect panicked")
+        self.book.lock().expect("no handler panicked")
     }
 }
 
-async fn answer(
+async fn respond(
     request: hyper::Request<Incoming>,
-    dialect: Arc<Dialect>,
+    handler: Arc<Handler>,
     book: Arc<Mutex<Book>>,
 ) -> io::Result<hyper::Response<Full<Bytes>>> {
     let (head, body) = request.into_parts();
@@ -206,17 +201,17 @@ async fn answer(
         headers: head.headers,
         body,
     };
-    let mut book = book.lock().expect("no dialect panicked");
+    let mut book = book.lock().expect("no handler panicked");
     let reply = match book.faults.pop_front() {
-        None => dialect(&mut book, &seen),
+        None => handler(&mut book, &seen),
         Some(Fault::Refuse(reply)) => reply,
-        Some(Fault::LoseRequest) => return Err(io::Error::other("lost on its way")),
+        Some(Fault::LoseRequest) => return Err(io::Error::other("the request is lost")),
         Some(Fault::LoseAnswer) => {
-            dialect(&mut book, &seen);
-            return Err(io::Error::other("the answer is lost"));
+            handler(&mut book, &seen);
+            return Err(io::Error::other("the response is lost"));
         }
         Some(Fault::AnswerInstead(reply)) => {
-            dialect(&mut book, &seen);
+            handler(&mut book, &seen);
             reply
         }
     };
@@ -225,5 +220,5 @@ async fn answer(
         response = response.header(name, value);
     }
     let body = Full::new(Bytes::from(reply.body));
-    Ok(response.body(body).expect("a fake answers in good HTTP"))
+    Ok(response.body(body).expect("a valid response"))
 }

@@ -1,11 +1,11 @@
-//! Infobip: an id that we choose, refusals inside a 200, a log that is searched by it.
+//! Infobip: client-chosen message ids, refusals inside a 200, and a log searchable by id.
 
 use nuncio::domain::outcome::{LookupResult, label};
 use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 
-use super::account::{Account, accepted, in_short, says};
+use super::account::{Account, accepted, json_fault, statuses_of};
 use super::fake::{Book, Fault, Reply, Seen};
 
 pub(super) const SETTINGS: &str = r#"
@@ -17,7 +17,7 @@ receipts = { user = "hook", password = "env:HOOK_PASSWORD" }
 "#;
 
 /// "hook:hook_password"
-const RIGHT: (&str, &str) = ("authorization", "Basic aG9vazpob29rX3Bhc3N3b3Jk");
+const BASIC_AUTH: (&str, &str) = ("authorization", "Basic aG9vazpob29rX3Bhc3N3b3Jk");
 
 fn status(group: u32, id: u32) -> Value {
     json!({ "groupId": group, "groupName": "GROUP", "id": id, "name": "NAME", "description": "words" })
@@ -33,7 +33,7 @@ pub fn infobip(book: &mut Book, seen: &Seen) -> Reply {
     match (&*seen.method, &*seen.path) {
         ("POST", "/sms/3/messages") => {
             let request = seen.json();
-            let text = |value: &Value| value.as_str().expect("a text").to_owned();
+            let text = |value: &Value| value.as_str().expect("a string").to_owned();
             let destination = &request["messages"][0]["destinations"][0];
             let (id, to) = (text(&destination["messageId"]), text(&destination["to"]));
             let status = match book.taken.iter().any(|taken| taken.reference == id) {
@@ -62,16 +62,16 @@ pub fn infobip(book: &mut Book, seen: &Seen) -> Reply {
     }
 }
 
-/// A 200 with this status for the message.
-fn refuses(id: u32) -> Fault {
-    says(
+/// A 200 that rejects the message with this status id.
+fn rejection(id: u32) -> Fault {
+    json_fault(
         200,
         json!({ "messages": [{ "messageId": "x", "status": status(5, id) }] }),
     )
 }
 
 #[tokio::test]
-async fn infobip_takes_a_text_under_the_id_that_we_choose() {
+async fn infobip_accepts_an_sms_under_our_message_id() {
     let account = Account::open(infobip, SETTINGS).await;
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted(&account.reference()));
@@ -89,22 +89,22 @@ async fn infobip_takes_a_text_under_the_id_that_we_choose() {
 #[tokio::test]
 async fn infobip_refuses_inside_a_200() {
     let account = Account::open(infobip, SETTINGS).await;
-    let problem = |status| says(status, json!({ "errorCode": "E", "description": "words" }));
+    let problem = |status| json_fault(status, json!({ "errorCode": "E", "description": "words" }));
     let table = [
-        (refuses(52), "refused"),
-        (refuses(10), "refused"),
-        (refuses(11), "refused"), // a sender of the message's own
-        (refuses(12), "account_refused"),
-        (refuses(20), "not_processed"),
-        (refuses(21), "not_processed"),
+        (rejection(52), "refused"),
+        (rejection(10), "refused"),
+        (rejection(11), "refused"), // the message overrides the sender
+        (rejection(12), "account_refused"),
+        (rejection(20), "not_processed"),
+        (rejection(21), "not_processed"),
         (problem(400), "refused"),
         (Fault::Refuse(Reply::text(400, "<html>")), "unintelligible"),
         (problem(403), "account_refused"),
         (problem(429), "throttled"),
         (problem(500), "server_error"),
-        (says(200, json!({ "messages": [] })), "unintelligible"),
+        (json_fault(200, json!({ "messages": [] })), "unintelligible"),
         (
-            says(
+            json_fault(
                 200,
                 json!({ "messages": [{ "messageId": "", "status": status(1, 26) }] }),
             ),
@@ -112,14 +112,16 @@ async fn infobip_refuses_inside_a_200() {
         ),
         (Fault::LoseRequest, "connection_lost"),
     ];
-    account.learns(table).await;
+    account.assert_outcomes(table).await;
     assert!(account.fake.book().taken.is_empty());
 }
 
 #[tokio::test]
-async fn a_second_text_under_an_id_is_refused_and_infobips_log_says_what_became_of_the_first() {
+async fn infobip_rejects_a_used_id_and_its_log_finds_the_original() {
     let account = Account::open(infobip, SETTINGS).await;
-    account.learns_from_the_log(&account.reference()).await;
+    account
+        .assert_found_after_log_lag(&account.reference())
+        .await;
     assert_eq!(label(&account.send().await), "replayed_failure");
     assert_eq!(account.fake.book().taken.len(), 1);
 
@@ -128,21 +130,21 @@ async fn a_second_text_under_an_id_is_refused_and_infobips_log_says_what_became_
         |id: &str, group| json!({ "results": [{ "messageId": id, "status": status(group, 12) }] });
     account
         .fake
-        .next(says(200, logged(&account.reference(), 5)));
+        .next(json_fault(200, logged(&account.reference(), 5)));
     assert_eq!(account.look_up().await, LookupResult::Absent);
 
     let faults = [
-        says(401, json!({ "errorCode": "E401" })),
-        says(429, json!({})),
-        says(200, json!({})),
-        says(200, logged("another", 3)),
+        json_fault(401, json!({ "errorCode": "E401" })),
+        json_fault(429, json!({})),
+        json_fault(200, json!({})),
+        json_fault(200, logged("another", 3)),
         Fault::LoseAnswer,
     ];
-    account.learns_nothing(faults).await;
+    account.assert_lookups_fail(faults).await;
 }
 
 #[tokio::test]
-async fn infobips_reports_count_with_user_and_password_and_come_in_batches() {
+async fn infobip_receipts_are_batched_and_require_basic_auth() {
     let account = Account::open(infobip, SETTINGS).await;
     let reference = account.reference();
     let report = |group, id| {
@@ -162,9 +164,9 @@ async fn infobips_reports_count_with_user_and_password_and_come_in_batches() {
         account.post("", &[], &body.to_string()),
         Err(WebhookError::Unauthenticated("no user and password"))
     );
-    let receipts = account.post("", &[RIGHT], &body.to_string());
+    let receipts = account.post("", &[BASIC_AUTH], &body.to_string());
     assert_eq!(
-        in_short(receipts.clone()),
+        statuses_of(receipts.clone()),
         [
             (Delivery::Delivered, false),
             (Delivery::Forwarded, false),
@@ -173,7 +175,7 @@ async fn infobips_reports_count_with_user_and_password_and_come_in_batches() {
         ]
     );
     assert_eq!(
-        receipts.expect("it is understood")[0],
+        receipts.expect("a valid webhook")[0],
         Receipt {
             reference: reference.parse().ok(),
             provider_id: Some(reference.clone()),
@@ -185,7 +187,7 @@ async fn infobips_reports_count_with_user_and_password_and_come_in_batches() {
             beyond: ReceiptScope::Nothing,
         }
     );
-    let unreadable = account.post("", &[RIGHT], "{}");
+    let unreadable = account.post("", &[BASIC_AUTH], "{}");
     assert!(matches!(unreadable, Err(WebhookError::InvalidPayload(_))));
 }
 
@@ -196,7 +198,7 @@ async fn an_inbound_text_from_infobip_has_its_sender_keyword_and_time() {
         "messageId": "8", "from": "442079460018", "to": "15550001111", "text": "Stop",
         "receivedAt": "2026-03-02T09:14:06.000+0000"
     }] });
-    let receipts = account.post("", &[RIGHT], &body.to_string()).unwrap();
+    let receipts = account.post("", &[BASIC_AUTH], &body.to_string()).unwrap();
     let nuncio::domain::receipt::ReceiptScope::Inbound(text) = &receipts[0].beyond else {
         panic!("{receipts:?}");
     };

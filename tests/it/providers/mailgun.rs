@@ -1,4 +1,4 @@
-//! Mailgun: no dedupe, an event log in pages.
+//! Mailgun: no deduplication, and a paginated event log.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,7 +8,7 @@ use nuncio::provider::WebhookError;
 use ring::hmac;
 use serde_json::{Value, json};
 
-use super::account::{Account, accepted, found, in_short, says, seconds};
+use super::account::{Account, accepted, found, json_fault, seconds, statuses_of};
 use super::fake::{Book, Fault, Reply, Seen, Taken};
 
 pub(super) const SETTINGS: &str = r#"
@@ -24,12 +24,12 @@ const SENDING: &str = "Basic YXBpOnNlbmRpbmdfa2V5";
 const READING: &str = "Basic YXBpOnJlYWRpbmdfa2V5";
 
 fn mailgun(book: &mut Book, seen: &Seen) -> Reply {
-    let right = if seen.method == "POST" {
+    let expected = if seen.method == "POST" {
         SENDING
     } else {
         READING
     };
-    if seen.header("authorization") != right {
+    if seen.header("authorization") != expected {
         return Reply::text(401, "Forbidden");
     }
     match (&*seen.method, &*seen.path) {
@@ -51,7 +51,11 @@ fn mailgun(book: &mut Book, seen: &Seen) -> Reply {
         }
         // Two events a page, then an empty one.
         ("GET", "/v3/mg.example.com/events") => {
-            assert_eq!(seen.asked("limit"), "25", "more would not be read");
+            assert_eq!(
+                seen.asked("limit"),
+                "25",
+                "a larger page could exceed the response limit"
+            );
             page(book, seen, 0)
         }
         ("GET", path) => match path.strip_prefix("/v3/mg.example.com/events/") {
@@ -91,7 +95,7 @@ fn page(book: &Book, seen: &Seen, number: usize) -> Reply {
 async fn mailgun_gets_a_form_and_its_log_is_read_to_the_last_page() {
     let account = Account::open(mailgun, SETTINGS).await;
     assert_eq!(account.credentials().await, Ok(()));
-    // The key that sends is shown, not only the one that reads.
+    // The check covers the sending key as well as the log key.
     let other = SETTINGS.replace("SENDING_KEY", "OTHER_KEY");
     let other = Account::new(&account.fake, &other);
     assert!(other.credentials().await.is_err());
@@ -103,7 +107,7 @@ async fn mailgun_gets_a_form_and_its_log_is_read_to_the_last_page() {
             .take(other, "ann@example.org", Value::Null);
     }
     assert_eq!(account.look_up().await, LookupResult::Absent);
-    account.loses_an_answer().await;
+    account.send_with_lost_response().await;
     assert_eq!(account.look_up().await, found(&["id-4"]));
     assert_eq!(account.send().await, accepted("id-5"));
     assert_eq!(
@@ -121,7 +125,7 @@ async fn mailgun_gets_a_form_and_its_log_is_read_to_the_last_page() {
 }
 
 #[tokio::test]
-async fn mailguns_log_is_asked_for_an_address_in_both_of_its_spellings() {
+async fn mailgun_lookup_tries_the_original_and_lowercase_address() {
     let mut account = Account::open(mailgun, SETTINGS).await;
     account.notification().to = "Ann@example.org".into();
     let reference = account.reference();
@@ -135,7 +139,7 @@ async fn mailguns_log_is_asked_for_an_address_in_both_of_its_spellings() {
 }
 
 #[tokio::test]
-async fn an_event_in_mailguns_log_that_does_not_say_whose_it_is_is_no_absence() {
+async fn an_unattributed_mailgun_event_fails_the_lookup() {
     let account = Account::open(mailgun, SETTINGS).await;
     let look_up = async |at: u64, more: Value| {
         let mut event = json!({ "event": "accepted", "timestamp": at });
@@ -146,28 +150,28 @@ async fn an_event_in_mailguns_log_that_does_not_say_whose_it_is_is_no_absence() 
         let next = account.fake.url.join("/v3/mg.example.com/events/9");
         let paging = json!({ "next": next.expect("a URL").as_str() });
         let page = json!({ "items": [event], "paging": paging });
-        account.fake.next(says(200, page));
+        account.fake.next(json_fault(200, page));
         account.look_up().await
     };
     let now = seconds(SystemTime::now());
-    for nothing in [json!({}), json!({ "user-variables": {} })] {
-        let answer = look_up(now, nothing.clone()).await;
-        assert!(matches!(answer, LookupResult::Failed { .. }), "{answer:?}");
-        // Of another time, so of another mail.
-        let later = look_up(now + 3600, nothing).await;
+    for no_variables in [json!({}), json!({ "user-variables": {} })] {
+        let result = look_up(now, no_variables.clone()).await;
+        assert!(matches!(result, LookupResult::Failed { .. }), "{result:?}");
+        // An event outside the time window belongs to another email.
+        let later = look_up(now + 3600, no_variables).await;
         assert_eq!(later, LookupResult::Absent);
     }
     let other = json!({ "user-variables": { "order": "7" } });
     assert_eq!(look_up(now, other).await, LookupResult::Absent);
-    // Without an id it is there all the same.
+    // An event without a message id still counts.
     let ours = json!({ "user-variables": { "ref": account.reference() } });
     assert_eq!(look_up(now, ours).await, found(&[&account.reference()]));
 }
 
 #[tokio::test]
-async fn mailguns_errors_and_its_log_are_read_for_what_they_prove() {
+async fn mailgun_errors_are_classified_and_failed_lookups_prove_nothing() {
     let account = Account::open(mailgun, SETTINGS).await;
-    let error = |status, message: &str| says(status, json!({ "message": message }));
+    let error = |status, message: &str| json_fault(status, json!({ "message": message }));
     let table = [
         (
             error(400, "'to' parameter is not a valid address"),
@@ -182,7 +186,7 @@ async fn mailguns_errors_and_its_log_are_read_for_what_they_prove() {
             "account_refused",
         ),
         (error(429, "try again after 5 seconds"), "throttled"),
-        // Mails have gone out behind this one.
+        // Emails have been sent despite this response.
         (
             Fault::AnswerInstead(Reply::text(502, "<html>")),
             "server_error",
@@ -190,21 +194,21 @@ async fn mailguns_errors_and_its_log_are_read_for_what_they_prove() {
         (error(200, "Queued"), "unintelligible"),
         (Fault::LoseRequest, "connection_lost"),
     ];
-    account.learns(table).await;
+    account.assert_outcomes(table).await;
     let elsewhere = json!({
         "items": [{ "event": "accepted" }], "paging": { "next": "https://evil.example/v3/events" }
     });
     let faults = [
         Fault::Refuse(Reply::text(401, "Forbidden")),
         error(429, "slower"),
-        says(200, json!({})),
-        says(200, elsewhere),
+        json_fault(200, json!({})),
+        json_fault(200, elsewhere),
     ];
-    account.learns_nothing(faults).await;
+    account.assert_lookups_fail(faults).await;
 }
 
 #[tokio::test]
-async fn mailguns_receipts_are_signed_and_not_from_yesterday() {
+async fn mailgun_receipts_require_a_recent_signature() {
     let account = Account::open(mailgun, SETTINGS).await;
     let now = seconds(SystemTime::now());
     let post = |timestamp: u64, key: &str, data: Value| {
@@ -241,28 +245,31 @@ async fn mailguns_receipts_are_signed_and_not_from_yesterday() {
     );
     let late = SystemTime::now() + Duration::from_secs(8 * 3600);
     let receipts = account.post_at(late, "", &[], &post(now, "signing_key", delivered));
-    let receipts = receipts.expect("Mailgun tries for eight hours");
+    let receipts = receipts.expect("Mailgun retries for eight hours");
     assert_eq!(receipts[0].reference, account.reference().parse().ok());
     assert_eq!(receipts[0].provider_id.as_deref(), Some("id-1"));
-    let what = |kind, more, reason| {
-        in_short(account.post(
+    let statuses = |kind, more, reason| {
+        statuses_of(account.post(
             "",
             &[],
             &post(now, "signing_key", event(kind, more, reason)),
         ))
     };
     assert_eq!(
-        what("failed", "temporary", "generic"),
+        statuses("failed", "temporary", "generic"),
         [(Delivery::Forwarded, false)]
     );
     assert_eq!(
-        what("failed", "permanent", "bounce"),
+        statuses("failed", "permanent", "bounce"),
         [(Delivery::Bounced, false)]
     );
     assert_eq!(
-        what("failed", "permanent", "suppress-unsubscribe"),
+        statuses("failed", "permanent", "suppress-unsubscribe"),
         [(Delivery::Undelivered, true)]
     );
-    assert_eq!(what("complained", "", ""), [(Delivery::Complained, false)]);
-    assert_eq!(what("opened", "", ""), []);
+    assert_eq!(
+        statuses("complained", "", ""),
+        [(Delivery::Complained, false)]
+    );
+    assert_eq!(statuses("opened", "", ""), []);
 }

@@ -1,9 +1,8 @@
-//! The adapters of real services, each over HTTP against a fake that behaves as that service is
-//! documented: its answers, its memory of keys, its log with its lag, its receipts.
+//! Each vendor's adapter against a fake with the documented responses, idempotency keys, log lag and receipts.
 
 #![allow(
     dead_code,
-    reason = "a part that no service of the day needs is still the fakes'"
+    reason = "the fakes have features that no current vendor test uses"
 )]
 
 pub mod account;

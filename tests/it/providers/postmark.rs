@@ -1,10 +1,10 @@
-//! Postmark: no dedupe, a log that is searched by metadata.
+//! Postmark: no deduplication, and a log searchable by metadata.
 
 use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 
-use super::account::{Account, accepted, found, in_short, says};
+use super::account::{Account, accepted, found, json_fault, statuses_of};
 use super::fake::{Book, Fault, Reply, Seen, Taken};
 
 pub(super) const SETTINGS: &str = r#"
@@ -14,9 +14,9 @@ receipts = { user = "hook", password = "env:HOOK_PASSWORD" }
 "#;
 
 /// "hook:hook_password"
-const RIGHT: (&str, &str) = ("authorization", "Basic aG9vazpob29rX3Bhc3N3b3Jk");
+const BASIC_AUTH: (&str, &str) = ("authorization", "Basic aG9vazpob29rX3Bhc3N3b3Jk");
 
-/// How it answers.
+/// The fake Postmark API.
 pub fn postmark(book: &mut Book, seen: &Seen) -> Reply {
     if seen.header("x-postmark-server-token") != "server_token" {
         return Reply::json(
@@ -66,11 +66,11 @@ pub fn postmark(book: &mut Book, seen: &Seen) -> Reply {
 }
 
 fn error(status: u16, code: u32) -> Fault {
-    says(status, json!({ "ErrorCode": code, "Message": "words" }))
+    json_fault(status, json!({ "ErrorCode": code, "Message": "words" }))
 }
 
 #[tokio::test]
-async fn postmark_takes_a_mail_with_our_reference_in_its_metadata() {
+async fn postmark_accepts_an_email_with_our_reference_in_its_metadata() {
     let account = Account::open(postmark, SETTINGS).await;
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted("id-1"));
@@ -86,7 +86,7 @@ async fn postmark_takes_a_mail_with_our_reference_in_its_metadata() {
 }
 
 #[tokio::test]
-async fn postmarks_errors_are_about_the_message_the_account_or_the_moment() {
+async fn postmark_errors_are_classified_as_message_account_or_transient() {
     let account = Account::open(postmark, SETTINGS).await;
     let table = [
         (
@@ -102,7 +102,7 @@ async fn postmarks_errors_are_about_the_message_the_account_or_the_moment() {
         (error(422, 1236), "account_refused"),
         (error(422, 402), "refused"),
         (error(422, 409), "refused"),
-        (error(422, 400), "refused"), // a sender of the message's own
+        (error(422, 400), "refused"), // the message overrides the sender
         (error(429, 429), "throttled"),
         (error(500, 0), "server_error"),
         (error(422, 411), "refused"),
@@ -112,18 +112,18 @@ async fn postmarks_errors_are_about_the_message_the_account_or_the_moment() {
         (Fault::Refuse(Reply::text(200, "<html>")), "unintelligible"),
         (Fault::LoseRequest, "connection_lost"),
     ];
-    account.learns(table).await;
+    account.assert_outcomes(table).await;
     assert!(account.fake.book().taken.is_empty());
 }
 
 #[tokio::test]
-async fn postmarks_log_tells_a_lost_answer_from_a_lost_request() {
+async fn postmark_lookup_distinguishes_a_lost_response_from_a_lost_request() {
     let account = Account::open(postmark, SETTINGS).await;
-    account.learns_from_the_log("id-1").await;
+    account.assert_found_after_log_lag("id-1").await;
     account.send().await;
     assert_eq!(account.look_up().await, found(&["id-1", "id-2"]));
 
-    // Each stream has a log of its own.
+    // Each message stream has its own log.
     let settings = format!("message_stream = \"billing\"{SETTINGS}");
     let billing = Account::new(&account.fake, &settings);
     billing.send().await;
@@ -136,14 +136,14 @@ async fn postmarks_log_tells_a_lost_answer_from_a_lost_request() {
     let faults = [
         error(401, 10),
         error(429, 429),
-        says(200, json!({})),
-        says(200, others),
+        json_fault(200, json!({})),
+        json_fault(200, others),
     ];
-    account.learns_nothing(faults).await;
+    account.assert_lookups_fail(faults).await;
 }
 
 #[tokio::test]
-async fn postmarks_receipts_count_with_user_and_password_only() {
+async fn postmark_receipts_require_basic_auth() {
     let account = Account::open(postmark, SETTINGS).await;
     let event = |kind: &str, more: Value| {
         let mut event = json!({
@@ -166,7 +166,7 @@ async fn postmarks_receipts_count_with_user_and_password_only() {
         Err(WebhookError::Unauthenticated("wrong user or password"))
     );
     assert_eq!(
-        account.post("", &[RIGHT], &delivered),
+        account.post("", &[BASIC_AUTH], &delivered),
         Ok(vec![Receipt {
             reference: account.reference().parse().ok(),
             provider_id: Some("id-1".into()),
@@ -178,31 +178,37 @@ async fn postmarks_receipts_count_with_user_and_password_only() {
             beyond: ReceiptScope::Nothing,
         }])
     );
-    let what = |body: &str| in_short(account.post("", &[RIGHT], body));
+    let statuses = |body: &str| statuses_of(account.post("", &[BASIC_AUTH], body));
     let bounce = |kind: &str| event("Bounce", json!({ "Type": kind }));
-    assert_eq!(what(&bounce("HardBounce")), [(Delivery::Bounced, false)]);
-    assert_eq!(what(&bounce("Transient")), [(Delivery::Forwarded, false)]);
     assert_eq!(
-        what(&event("SpamComplaint", json!({}))),
+        statuses(&bounce("HardBounce")),
+        [(Delivery::Bounced, false)]
+    );
+    assert_eq!(
+        statuses(&bounce("Transient")),
+        [(Delivery::Forwarded, false)]
+    );
+    assert_eq!(
+        statuses(&event("SpamComplaint", json!({}))),
         [(Delivery::Complained, false)]
     );
     let receipts = account.post(
         "",
-        &[RIGHT],
+        &[BASIC_AUTH],
         &event("SpamComplaint", json!({ "Email": "ann@example.org" })),
     );
     assert_eq!(
-        receipts.expect("it is understood")[0].beyond,
+        receipts.expect("a valid webhook")[0].beyond,
         ReceiptScope::SentTo("ann@example.org".into())
     );
     let stops = |reason: &str, origin: &str| {
         let more =
             json!({ "SuppressSending": true, "SuppressionReason": reason, "Origin": origin });
-        what(&event("SubscriptionChange", more))
+        statuses(&event("SubscriptionChange", more))
     };
     let unsubscribed = stops("ManualSuppression", "Recipient");
     assert_eq!(unsubscribed, [(Delivery::Accepted, true)]);
-    // Blocked by the account's owner; after a bounce, which has an event of its own.
+    // Neither is an opt-out: a block by the account's owner, and a bounce, which has its own event.
     for (reason, origin) in [
         ("ManualSuppression", "Customer"),
         ("HardBounce", "Recipient"),
@@ -210,20 +216,20 @@ async fn postmarks_receipts_count_with_user_and_password_only() {
         assert_eq!(stops(reason, origin), [(Delivery::Accepted, false)]);
     }
     let resumes = event("SubscriptionChange", json!({ "SuppressSending": false }));
-    assert_eq!(what(&resumes), []);
+    assert_eq!(statuses(&resumes), []);
     let resumes = json!({
         "RecordType": "SubscriptionChange", "SuppressSending": false, "MessageID": null,
         "Recipient": "ann@example.org", "ChangedAt": "2026-12-17T09:00:01Z"
     });
-    let receipts = account.post("", &[RIGHT], &resumes.to_string());
-    let receipts = receipts.expect("it is understood");
+    let receipts = account.post("", &[BASIC_AUTH], &resumes.to_string());
+    let receipts = receipts.expect("a valid webhook");
     assert_eq!(
         receipts[0].beyond,
         ReceiptScope::Unsuppressed("ann@example.org".into())
     );
-    assert_eq!(what(&event("Open", json!({}))), []);
+    assert_eq!(statuses(&event("Open", json!({}))), []);
     assert!(matches!(
-        account.post("", &[RIGHT], "[]"),
+        account.post("", &[BASIC_AUTH], "[]"),
         Err(WebhookError::InvalidPayload(_))
     ));
 }

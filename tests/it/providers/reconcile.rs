@@ -6,7 +6,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::domain::receipt::Delivery;
 use serde_json::{Value, json};
 
-use super::account::says;
+use super::account::json_fault;
 use super::effects::{config, message};
 use super::fake::{Book, Fake, Fault, Reply, Seen};
 use crate::harness::{Config, World};
@@ -63,7 +63,7 @@ pub(super) fn twilio(book: &mut Book, seen: &Seen) -> Reply {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn twilios_pages_settle_doubt_bring_statuses_and_show_another_application() {
+async fn twilio_reconciliation_settles_doubt_updates_statuses_and_reports_foreign_messages() {
     let world = World::new().await;
     let fake = Fake::serve(twilio).await;
     let service = format!(
@@ -78,7 +78,7 @@ async fn twilios_pages_settle_doubt_bring_statuses_and_show_another_application(
         ("delivered", None),
         ("undelivered", None),
         ("lost", Some(Fault::LoseAnswer)),
-        ("refused", Some(says(400, json!({ "code": 21211 })))),
+        ("refused", Some(json_fault(400, json!({ "code": 21211 })))),
     ];
     for (index, (key, fault)) in faults.into_iter().enumerate() {
         fault.into_iter().for_each(|fault| fake.next(fault));

@@ -7,7 +7,7 @@ use nuncio::domain::phase::Phase::{Sending, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
-use super::account::says;
+use super::account::json_fault;
 use super::effects::config;
 use super::fake::{Book, Fake, Fault, Reply, Seen};
 use super::reconcile::{reconcile, twilio, twilio_record};
@@ -203,7 +203,7 @@ async fn a_reminder_lost_in_a_restore_does_not_settle_tomorrows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_from_before_a_notification_was_due_in_a_gap_does_not_settle_it() {
+async fn a_record_predating_the_due_time_settles_nothing_in_a_gap() {
     for source in SOURCES {
         let account = Account::new().await;
         for (key, to, minutes_ago) in [("before", ANN, 50), ("after", BOB, 25)] {
@@ -227,7 +227,7 @@ async fn a_record_from_before_a_notification_was_due_in_a_gap_does_not_settle_it
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operators_resend_is_settled_by_its_own_record_and_not_by_the_undelivered_one() {
+async fn an_operators_resend_is_settled_only_by_its_own_record() {
     for source in SOURCES {
         let account = Account::new().await;
         account.send(sms("c", "lost", ANN), None).await;
@@ -245,7 +245,7 @@ async fn an_operators_resend_is_settled_by_its_own_record_and_not_by_the_undeliv
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_resend_is_not_settled_by_an_earlier_message_whose_id_is_unknown_or_that_was_refused() {
+async fn an_earlier_unidentified_or_refused_message_does_not_settle_a_resend() {
     let account = Account::new().await;
     account.send(sms("c", "undelivered", ANN), None).await;
     let receipt = "update entry set delivery = 'undelivered', delivery_at = now()";
@@ -254,7 +254,7 @@ async fn a_resend_is_not_settled_by_an_earlier_message_whose_id_is_unknown_or_th
     // Earlier releases do not keep the id.
     account.execute("delete from resent_message").await;
 
-    let refusal = says(400, json!({ "code": 21211 }));
+    let refusal = json_fault(400, json!({ "code": 21211 }));
     account.send(sms("c", "refused", BOB), Some(refusal)).await;
     let record = twilio_record(BOB, SENDER, TEXT, "failed", Some(21211));
     account.fake.book().take("", BOB, record);
@@ -332,7 +332,7 @@ fn infobip(book: &mut Book, seen: &Seen) -> Reply {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn infobips_copies_under_one_id_are_told_apart_by_their_time() {
+async fn infobip_copies_with_one_id_are_distinguished_by_time() {
     let (world, fake) = (World::new().await, Fake::serve(infobip).await);
     let service = format!(
         "kind = \"infobip\"\nhost = \"abc12.api.infobip.com\"\napi_key = \"key\"\ntest_url = \"{}\"",
@@ -352,7 +352,7 @@ async fn infobips_copies_under_one_id_are_told_apart_by_their_time() {
     refusal["sentAt"] = earlier.clone();
     refusal["status"] = json!({ "groupId": 5, "id": 12 });
     copy["sentAt"] = earlier;
-    // The same record on another page, and a request that was refused for lack of credit, are no copies.
+    // Neither the same record on another page nor a request refused for lack of credit is a copy.
     for (record, code, copies) in [(original, 0, 0), (refusal, 0, 0), (copy, 1, 1)] {
         account.fake.book().take("", "", record);
         let (exit, report) = reconcile(&account.world, &account.config).await;

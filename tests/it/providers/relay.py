@@ -1,6 +1,6 @@
-"""A real mail relay (aiosmtpd) for the tests. What it does with a mail depends on the recipient.
+"""An aiosmtpd relay whose behavior depends on the recipient.
 
-Prints its port, and then each mail that it took as a line of JSON.
+Prints its port, and then each accepted email as a line of JSON.
 Usage: relay.py plain | utf8 | oauth | starttls CERTIFICATE KEY | implicit CERTIFICATE KEY
 """
 
@@ -14,14 +14,14 @@ import warnings
 
 from aiosmtpd.smtp import SMTP, AuthResult
 
-# A relay that asks for a password without TLS is what some tests want.
+# Some tests need authentication without TLS, which aiosmtpd warns about.
 warnings.simplefilter("ignore")
 logging.disable()
 
-later = {"greylisted@example.org"}
+greylist = {"greylisted@example.org"}
 
-# What others say of the host and the sender, once they have heard of the recipient.
-late = {
+# Rejections that real relays send at RCPT TO, though most concern the host or the account.
+RCPT_REJECTIONS = {
     "helo@": "504 5.5.2 <worker>: Helo command rejected: need fully-qualified hostname",
     "blocked@": "554 5.7.1 Service unavailable; Client host [192.0.2.7] blocked using bl.example",
     "limit@": "550 5.4.5 Daily user sending limit exceeded",
@@ -31,8 +31,8 @@ late = {
 
 
 class Handler:
-    # Whether it passes mail on for us.
-    knows_us = True
+    # Cleared by a mail to forgets@. All later recipients are then denied.
+    allows_relaying = True
 
     async def handle_MAIL(self, server, session, envelope, address, options):
         if address.startswith("boss@"):
@@ -44,17 +44,17 @@ class Handler:
         return "250 OK"
 
     async def handle_RCPT(self, server, session, envelope, address, options):
-        if address in later:
-            later.remove(address)
+        if address in greylist:
+            greylist.remove(address)
             return "451 4.7.1 Greylisted, try again"
-        for name, answer in late.items():
+        for name, reply in RCPT_REJECTIONS.items():
             if address.startswith(name):
-                return answer
+                return reply
         if envelope.mail_from.startswith("owned@"):
             return f"553 5.7.1 <{envelope.mail_from}>: Sender address rejected: not owned by user"
         if address.startswith("forgets@"):
-            Handler.knows_us = False
-        if address.startswith("foreign@") or not Handler.knows_us:
+            Handler.allows_relaying = False
+        if address.startswith("foreign@") or not Handler.allows_relaying:
             return f"554 5.7.1 <{address}>: Relay access denied"
         if address.startswith("unknown@"):
             return f"550 5.1.1 <{address}> has no mailbox here"
@@ -110,8 +110,8 @@ class OAuthHandler(Handler):
 
 
 def authenticate(server, session, envelope, mechanism, data):
-    right = data.login == b"nuncio" and data.password == b"pass word"
-    return AuthResult(success=right)
+    is_valid = data.login == b"nuncio" and data.password == b"pass word"
+    return AuthResult(success=is_valid)
 
 
 async def main(mode, *files):

@@ -1,4 +1,4 @@
-//! Resend: the same answer again for 24 hours.
+//! Resend: replays responses for 24 hours.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,7 +7,7 @@ use nuncio::domain::receipt::Delivery;
 use nuncio::provider::WebhookError;
 use serde_json::json;
 
-use super::account::{Account, accepted, in_short, says, seconds, webhook_signature};
+use super::account::{Account, accepted, json_fault, seconds, statuses_of, webhook_signature};
 use super::fake::{Book, Fault, Reply, Seen};
 
 pub(super) const SETTINGS: &str = r#"
@@ -37,7 +37,11 @@ fn resend(book: &mut Book, seen: &Seen) -> Reply {
                         }),
                     );
                 }
-                None => book.take(key, mail["to"][0].as_str().expect("one"), mail.clone()),
+                None => book.take(
+                    key,
+                    mail["to"][0].as_str().expect("one element"),
+                    mail.clone(),
+                ),
             };
             Reply::json(200, json!({ "id": id }))
         }
@@ -47,10 +51,10 @@ fn resend(book: &mut Book, seen: &Seen) -> Reply {
 }
 
 #[tokio::test]
-async fn resend_gives_the_first_answer_again_under_the_same_key() {
+async fn resend_replays_the_first_response_for_the_same_key() {
     let mut account = Account::open(resend, SETTINGS).await;
     assert_eq!(account.credentials().await, Ok(()));
-    account.loses_an_answer().await;
+    account.send_with_lost_response().await;
     assert_eq!(account.send().await, accepted("id-1"));
     assert_eq!(account.send().await, accepted("id-1"));
     assert_eq!(
@@ -69,30 +73,30 @@ async fn resend_gives_the_first_answer_again_under_the_same_key() {
 }
 
 #[tokio::test]
-async fn resends_errors_are_told_apart_by_their_names() {
+async fn resend_errors_are_classified_by_name() {
     let account = Account::open(resend, SETTINGS).await;
     let error = |status: u16, name: &str| {
-        says(
+        json_fault(
             status,
             json!({ "statusCode": status, "name": name, "message": "words" }),
         )
     };
     let not_verified = "The example.com domain is not verified.";
     let not_verified = json!({ "name": "validation_error", "message": not_verified });
-    let not_verified = says(403, not_verified);
+    let not_verified = json_fault(403, not_verified);
     let table = [
         (error(409, "concurrent_idempotent_requests"), "in_progress"),
         (error(422, "validation_error"), "refused"),
         (error(403, "validation_error"), "account_refused"),
-        (not_verified, "refused"), // a sender of the message's own
+        (not_verified, "refused"), // the message overrides the sender
         (error(429, "rate_limit_exceeded"), "throttled"),
         (error(429, "daily_quota_exceeded"), "account_refused"),
         (error(500, "application_error"), "server_error"),
-        (says(200, json!({})), "unintelligible"),
+        (json_fault(200, json!({})), "unintelligible"),
         (Fault::LoseRequest, "connection_lost"),
     ];
-    account.learns(table).await;
-    account.cannot_look_up().await;
+    account.assert_outcomes(table).await;
+    account.assert_lookup_fails().await;
     account.fake.next(error(401, "restricted_api_key"));
     assert_eq!(account.credentials().await, Ok(()));
     account.fake.next(error(403, "invalid_api_key"));
@@ -100,7 +104,7 @@ async fn resends_errors_are_told_apart_by_their_names() {
 }
 
 #[tokio::test]
-async fn resends_receipts_are_signed_minutes_ago_at_the_most() {
+async fn resend_receipts_require_a_recent_signature() {
     let account = Account::open(resend, SETTINGS).await;
     let event = |kind: &str| {
         json!({
@@ -134,9 +138,9 @@ async fn resends_receipts_are_signed_minutes_ago_at_the_most() {
         post(later, b"secret", &delivered),
         Err(WebhookError::Unauthenticated(_))
     ));
-    let receipts = post(now, b"secret", &delivered).expect("it is understood");
+    let receipts = post(now, b"secret", &delivered).expect("a valid webhook");
     assert_eq!(receipts[0].reference, account.reference().parse().ok());
-    let what = |kind: &str| in_short(post(now, b"secret", &event(kind)));
+    let statuses = |kind: &str| statuses_of(post(now, b"secret", &event(kind)));
     for (bounce, expected) in [
         ("Permanent", Delivery::Bounced),
         ("Transient", Delivery::Undelivered),
@@ -145,10 +149,13 @@ async fn resends_receipts_are_signed_minutes_ago_at_the_most() {
         let details = format!(r#""data":{{"bounce":{{"type":"{bounce}"}},"#);
         let bounced = event("email.bounced").replace(r#""data":{"#, &details);
         assert_eq!(
-            in_short(post(now, b"secret", &bounced)),
+            statuses_of(post(now, b"secret", &bounced)),
             [(expected, false)]
         );
     }
-    assert_eq!(what("email.complained"), [(Delivery::Complained, false)]);
-    assert_eq!(what("email.opened"), []);
+    assert_eq!(
+        statuses("email.complained"),
+        [(Delivery::Complained, false)]
+    );
+    assert_eq!(statuses("email.opened"), []);
 }

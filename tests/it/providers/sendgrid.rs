@@ -1,4 +1,4 @@
-//! SendGrid: an empty answer with the id in a header, and a log in two steps.
+//! SendGrid: an empty response with the id in a header, and a two-step lookup.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,15 +11,15 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
 
-use super::account::{Account, accepted, found, in_short, says, seconds};
+use super::account::{Account, accepted, found, json_fault, seconds, statuses_of};
 use super::fake::{Book, Fault, Reply, Seen};
 
-/// What stands before the point in a public key of P-256.
-const HEAD: &str = "3059301306072a8648ce3d020106082a8648ce3d030107034200";
+/// The DER prefix of a P-256 public key, which precedes the point.
+const KEY_PREFIX: &str = "3059301306072a8648ce3d020106082a8648ce3d030107034200";
 
 pub(super) fn settings(key: &EcdsaKeyPair) -> String {
-    let head = hex::decode(HEAD).expect("hexadecimal");
-    let key = STANDARD.encode([&head, key.public_key().as_ref()].concat());
+    let prefix = hex::decode(KEY_PREFIX).expect("hexadecimal");
+    let key = STANDARD.encode([&prefix, key.public_key().as_ref()].concat());
     format!("kind = \"sendgrid\"\napi_key = \"env:API_KEY\"\nreceipts = {{ secret = \"{key}\" }}\n")
 }
 
@@ -40,22 +40,22 @@ fn sendgrid(book: &mut Book, seen: &Seen) -> Reply {
     match (&*seen.method, &*seen.path) {
         ("POST", "/v3/mail/send") => {
             let mail = seen.json();
-            let person = &mail["personalizations"][0];
-            let text = |value: &Value| value.as_str().expect("a text").to_owned();
+            let personalization = &mail["personalizations"][0];
+            let text = |value: &Value| value.as_str().expect("a string").to_owned();
             let (reference, to) = (
-                text(&person["custom_args"]["ref"]),
-                text(&person["to"][0]["email"]),
+                text(&personalization["custom_args"]["ref"]),
+                text(&personalization["to"][0]["email"]),
             );
             let id = book.take(&reference, &to, mail);
             Reply::text(202, "").header("X-Message-Id", id)
         }
         ("POST", "/v3/logs") => {
             let query = seen.json()["query"].as_str().expect("a query").to_owned();
-            let asked = |to: &str| query.starts_with(&format!("to_email = '{to}' AND "));
+            let is_queried = |to: &str| query.starts_with(&format!("to_email = '{to}' AND "));
             let messages: Vec<_> = book
                 .log()
                 .iter()
-                .filter(|taken| asked(&taken.to))
+                .filter(|taken| is_queried(&taken.to))
                 .map(|taken| listed(&taken.id, &taken.to))
                 .collect();
             Reply::json(200, json!({ "messages": messages }))
@@ -80,12 +80,12 @@ fn sendgrid(book: &mut Book, seen: &Seen) -> Reply {
     }
 }
 
-/// A mail in the list that the log gives first.
+/// An entry in the log's search results.
 fn listed(id: &str, to: &str) -> Value {
     json!({ "sg_message_id": format!("{id}.recvd-1"), "to_email": to })
 }
 
-/// What the log says about one mail, with the arguments that it and its one event show.
+/// The details of one email, with custom arguments on the email and on its only event.
 fn detailed(id: &str, own: Value, of_event: Value) -> Value {
     let mut mail =
         json!({ "sg_message_id": format!("{id}.recvd-1"), "events": [{ "event": "processed" }] });
@@ -99,7 +99,7 @@ fn detailed(id: &str, own: Value, of_event: Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_mail_in_sendgrids_log_that_does_not_say_whose_it_is_is_no_absence() {
+async fn an_unattributed_sendgrid_email_fails_the_lookup() {
     let account = Account::open(sendgrid, &settings(&key_pair())).await;
     let (ours, other) = (
         json!({ "ref": account.reference() }),
@@ -107,9 +107,9 @@ async fn a_mail_in_sendgrids_log_that_does_not_say_whose_it_is_is_no_absence() {
     );
     let look_up = async |own: &Value, of_event: &Value| {
         let list = json!({ "messages": [listed("id-9", "ann@example.org")] });
-        account.fake.next(says(200, list));
+        account.fake.next(json_fault(200, list));
         let details = detailed("id-9", own.clone(), of_event.clone());
-        account.fake.next(says(200, details));
+        account.fake.next(json_fault(200, details));
         account.look_up().await
     };
     let (absent, empty) = (LookupResult::Absent, json!({}));
@@ -117,17 +117,17 @@ async fn a_mail_in_sendgrids_log_that_does_not_say_whose_it_is_is_no_absence() {
     assert_eq!(look_up(&Value::Null, &ours).await, found(&["id-9"]));
     assert_eq!(look_up(&empty, &ours).await, found(&["id-9"]));
     assert_eq!(look_up(&Value::Null, &other).await, absent);
-    for nothing in [Value::Null, empty] {
-        let answer = look_up(&nothing, &nothing).await;
-        assert!(matches!(answer, LookupResult::Failed { .. }), "{answer:?}");
+    for no_arguments in [Value::Null, empty] {
+        let result = look_up(&no_arguments, &no_arguments).await;
+        assert!(matches!(result, LookupResult::Failed { .. }), "{result:?}");
     }
-    // A log that ignored the recipient shows mails to others, and ours may not be among them.
+    // If the log ignores the recipient filter, our email may be missing from the results.
     let others = json!({ "messages": [listed("id-9", "bob@example.org")] });
-    account.learns_nothing([says(200, others)]).await;
+    account.assert_lookups_fail([json_fault(200, others)]).await;
 }
 
 #[tokio::test]
-async fn sendgrids_log_is_asked_for_an_address_in_both_of_its_spellings() {
+async fn sendgrid_lookup_tries_the_original_and_lowercase_address() {
     let mut account = Account::open(sendgrid, &settings(&key_pair())).await;
     account.notification().to = "Ann@example.org".into();
     let reference = account.reference();
@@ -140,7 +140,7 @@ async fn sendgrids_log_is_asked_for_an_address_in_both_of_its_spellings() {
 }
 
 #[tokio::test]
-async fn sendgrids_log_is_asked_for_the_recipients_mails_and_then_for_each() {
+async fn sendgrid_lookup_searches_by_recipient_then_fetches_each_email() {
     let account = Account::open(sendgrid, &settings(&key_pair())).await;
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.look_up().await, LookupResult::Absent);
@@ -148,7 +148,7 @@ async fn sendgrids_log_is_asked_for_the_recipients_mails_and_then_for_each() {
         account.fake.book().take(other, to, Value::Null);
     }
     assert_eq!(account.look_up().await, LookupResult::Absent);
-    account.loses_an_answer().await;
+    account.send_with_lost_response().await;
     assert_eq!(account.look_up().await, found(&["id-3"]));
     assert_eq!(account.send().await, accepted("id-4"));
     assert_eq!(
@@ -166,16 +166,16 @@ async fn sendgrids_log_is_asked_for_the_recipients_mails_and_then_for_each() {
 }
 
 #[tokio::test]
-async fn sendgrids_errors_and_its_log_are_read_for_what_they_prove() {
+async fn sendgrid_errors_are_classified_and_failed_lookups_prove_nothing() {
     let account = Account::open(sendgrid, &settings(&key_pair())).await;
-    let error = |status| says(status, json!({ "errors": [{ "message": "words" }] }));
+    let error = |status| json_fault(status, json!({ "errors": [{ "message": "words" }] }));
     let sender = "The from address does not match a verified Sender Identity.";
     let table = [
         (error(400), "refused"),
         (error(401), "account_refused"),
         (error(403), "account_refused"),
         (
-            says(403, json!({ "errors": [{ "message": sender }] })),
+            json_fault(403, json!({ "errors": [{ "message": sender }] })),
             "refused",
         ),
         (error(429), "throttled"),
@@ -184,24 +184,24 @@ async fn sendgrids_errors_and_its_log_are_read_for_what_they_prove() {
         (Fault::Refuse(Reply::text(202, "")), "unintelligible"),
         (Fault::LoseRequest, "connection_lost"),
     ];
-    account.learns(table).await;
+    account.assert_outcomes(table).await;
     account
-        .learns_nothing([error(403), error(429), says(200, json!({}))])
+        .assert_lookups_fail([error(403), error(429), json_fault(200, json!({}))])
         .await;
-    // More mails to one person than can be looked at are no "not there".
+    // Too many emails to inspect must not be reported as absent.
     for _ in 0..30 {
         account
             .fake
             .book()
             .take("other", "ann@example.org", Value::Null);
     }
-    account.learns_nothing([Fault::LoseRequest]).await;
-    let answer = account.look_up().await;
-    assert!(matches!(answer, LookupResult::Failed { .. }), "{answer:?}");
+    account.assert_lookups_fail([Fault::LoseRequest]).await;
+    let result = account.look_up().await;
+    assert!(matches!(result, LookupResult::Failed { .. }), "{result:?}");
 }
 
 #[tokio::test]
-async fn sendgrids_receipts_come_many_at_a_time_under_one_signature() {
+async fn sendgrid_receipts_are_batched_under_one_signature() {
     let key = key_pair();
     let account = Account::open(sendgrid, &settings(&key)).await;
     let event = |kind: &str, more: &str| {
@@ -218,7 +218,7 @@ async fn sendgrids_receipts_come_many_at_a_time_under_one_signature() {
         event("delivered", ""),
         event("open", ""),
         event("group_unsubscribe", ""),
-        // Taken and sent back later: SendGrid knows the address only.
+        // For an asynchronous bounce, SendGrid knows only the address.
         { "event": "bounce", "type": "bounce", "sg_message_id": "", "email": "ann@example.org" }
     ])
     .to_string();
@@ -245,16 +245,16 @@ async fn sendgrids_receipts_come_many_at_a_time_under_one_signature() {
         Err(WebhookError::Unauthenticated(_))
     ));
     let mut receipts = account.post("", &headers, &body);
-    let sent_back = receipts.as_mut().ok().and_then(Vec::pop);
+    let late_bounce = receipts.as_mut().ok().and_then(Vec::pop);
     assert_eq!(
-        sent_back.map(|receipt| receipt.beyond),
+        late_bounce.map(|receipt| receipt.beyond),
         Some(ReceiptScope::Of("ann@example.org".into()))
     );
     assert!(receipts.iter().flatten().all(|receipt| {
         receipt.provider_id.as_deref() == Some("id-1") && receipt.reference.is_some()
     }));
     assert_eq!(
-        in_short(receipts),
+        statuses_of(receipts),
         [
             (Delivery::Accepted, false),
             (Delivery::Undelivered, false),

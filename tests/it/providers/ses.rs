@@ -1,4 +1,4 @@
-//! Amazon SES: no dedupe, no log. Only events tell.
+//! Amazon SES: no deduplication and no log, so events are the only evidence.
 
 use std::process::Stdio;
 use std::time::SystemTime;
@@ -8,7 +8,7 @@ use nuncio::domain::receipt::{Delivery, ReceiptScope};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use super::account::{Account, accepted, in_short, says};
+use super::account::{Account, accepted, json_fault, statuses_of};
 use super::fake::{Book, Fault, Reply, Seen};
 use super::sns::{event, sns};
 
@@ -35,7 +35,7 @@ fn ses(book: &mut Book, seen: &Seen) -> Reply {
     match (&*seen.method, &*seen.path) {
         ("POST", "/v2/email/outbound-emails") => {
             let mail = seen.json();
-            let text = |value: &Value| value.as_str().expect("a text").to_owned();
+            let text = |value: &Value| value.as_str().expect("a string").to_owned();
             let reference = text(&mail["EmailTags"][0]["Value"]);
             let to = text(&mail["Destination"]["ToAddresses"][0]);
             let id = book.take(&reference, &to, mail);
@@ -47,7 +47,7 @@ fn ses(book: &mut Book, seen: &Seen) -> Reply {
 }
 
 #[tokio::test]
-async fn ses_takes_a_mail_with_our_reference_as_a_tag() {
+async fn ses_accepts_an_email_with_our_reference_as_a_tag() {
     let mut account = Account::open(ses, SETTINGS).await;
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted("id-1"));
@@ -65,7 +65,7 @@ async fn ses_takes_a_mail_with_our_reference_as_a_tag() {
             "ConfigurationSetName": "nuncio"
         })
     );
-    // SES takes names in ASCII only.
+    // SES accepts only ASCII display names.
     let name = "Grüße ".repeat(12);
     let content = &mut account.notification().content;
     content.from = Some("\"Größe, GmbH\" <billing@example.com>".into());
@@ -76,7 +76,7 @@ async fn ses_takes_a_mail_with_our_reference_as_a_tag() {
         mail["FromEmailAddress"],
         "=?utf-8?b?R3LDtsOfZSwgR21iSA==?= <billing@example.com>"
     );
-    let reply_to = mail["ReplyToAddresses"][0].as_str().expect("one");
+    let reply_to = mail["ReplyToAddresses"][0].as_str().expect("one element");
     assert!(
         reply_to.chars().all(|c| c.is_ascii_graphic() || c == ' '),
         "{reply_to}"
@@ -87,7 +87,7 @@ async fn ses_takes_a_mail_with_our_reference_as_a_tag() {
     );
 }
 
-/// As Amazon's API is read by others: what a request must be like is their opinion, not ours.
+/// Starts moto, an independent implementation of the AWS API, to validate our requests.
 const MOTO: &str = "
 import sys
 from moto.server import ThreadedMotoServer
@@ -97,7 +97,7 @@ print(server.get_host_and_port()[1], flush=True)
 sys.stdin.read()";
 
 #[tokio::test]
-async fn moto_takes_a_mail_from_a_sender_that_it_knows() {
+async fn moto_accepts_an_email_from_a_verified_sender() {
     let mut process = crate::harness::tools::python()
         .await
         .args(["-c", MOTO])
@@ -110,17 +110,24 @@ async fn moto_takes_a_mail_from_a_sender_that_it_knows() {
     let url = format!("http://127.0.0.1:{}", port.expect("moto prints its port"));
     let settings = format!("test_url = \"{url}\"\n{SETTINGS}");
     let account = Account::open(|_, _| Reply::text(500, ""), &settings).await;
-    // The message has a sender of its own.
+    // The message overrides the sender, which is not verified yet.
     assert_eq!(label(&account.send().await), "refused");
 
     let signed = "AWS4-HMAC-SHA256 Credential=k/20261217/eu-west-1/ses/aws4_request, \
                   SignedHeaders=host, Signature=s";
-    let known = reqwest::Client::new()
+    let verify_sender = reqwest::Client::new()
         .post(format!("{url}/v2/email/identities"))
         .header("authorization", signed)
         .header("content-type", "application/json")
         .body(r#"{"EmailIdentity":"billing@example.com","Tags":[]}"#);
-    assert!(known.send().await.expect("answered").status().is_success());
+    assert!(
+        verify_sender
+            .send()
+            .await
+            .expect("a response")
+            .status()
+            .is_success()
+    );
     let sent = account.send().await;
     assert!(
         matches!(&sent, Outcome::Accepted { provider_id: Some(id), .. } if !id.is_empty()),
@@ -129,7 +136,7 @@ async fn moto_takes_a_mail_from_a_sender_that_it_knows() {
 }
 
 #[tokio::test]
-async fn sess_errors_are_about_the_mail_the_account_or_the_moment() {
+async fn ses_errors_are_classified_as_message_account_or_transient() {
     let account = Account::open(ses, SETTINGS).await;
     let error = |status, name: &'static str, message: &str| {
         let reply = Reply::json(status, json!({ "message": message }));
@@ -146,7 +153,7 @@ async fn sess_errors_are_about_the_mail_the_account_or_the_moment() {
         ),
         (
             error(400, "MessageRejected", "Email address is not verified."),
-            "refused", // a sender of the message's own
+            "refused", // the message overrides the sender
         ),
         (
             error(400, "ThrottlingException", "Daily message quota exceeded."),
@@ -163,25 +170,25 @@ async fn sess_errors_are_about_the_mail_the_account_or_the_moment() {
             error(500, "InternalServiceErrorException", ""),
             "server_error",
         ),
-        (says(200, json!({})), "unintelligible"),
+        (json_fault(200, json!({})), "unintelligible"),
         (Fault::LoseRequest, "connection_lost"),
     ];
-    account.learns(table).await;
+    account.assert_outcomes(table).await;
 }
 
 #[tokio::test]
-async fn ses_may_tell_of_an_identity_and_of_the_topic_itself() {
+async fn ses_identity_notifications_are_parsed_and_topic_notices_ignored() {
     let account = Account::open(ses, SETTINGS).await;
-    let hear = async |message: &Value| {
+    let receive = async |message: &Value| {
         let post = event(message);
-        let mut asked = Vec::new();
-        let read = account.post_and_ask(SystemTime::now(), &post, &mut asked);
-        read.await.expect("it is understood")
+        let mut fetched = Vec::new();
+        let read = account.post_and_fetch(SystemTime::now(), &post, &mut fetched);
+        read.await.expect("a valid webhook")
     };
     let found = "Successfully validated SNS topic for Amazon SES event publishing.";
-    assert_eq!(hear(&json!(found)).await, []);
+    assert_eq!(receive(&json!(found)).await, []);
     let subscribed = json!({ "notificationType": "AmazonSnsSubscriptionSucceeded" });
-    assert_eq!(hear(&subscribed).await, []);
+    assert_eq!(receive(&subscribed).await, []);
     let bounce = json!({
         "notificationType": "Bounce", "mail": { "messageId": "id-1" },
         "bounce": {
@@ -189,7 +196,7 @@ async fn ses_may_tell_of_an_identity_and_of_the_topic_itself() {
             "bouncedRecipients": [{ "emailAddress": "ann@example.org", "status": "5.1.1" }]
         }
     });
-    let receipts = hear(&bounce).await;
+    let receipts = receive(&bounce).await;
     assert_eq!(receipts[0].delivery, Delivery::Bounced);
     assert_eq!(receipts[0].provider_id.as_deref(), Some("id-1"));
     assert_eq!(
@@ -199,11 +206,11 @@ async fn ses_may_tell_of_an_identity_and_of_the_topic_itself() {
 }
 
 #[tokio::test]
-async fn an_event_tells_what_became_of_a_mail_whose_answer_was_lost() {
+async fn an_event_resolves_a_lost_ses_response() {
     let account = Account::open(ses, SETTINGS).await;
-    account.loses_an_answer().await;
-    let hear = async |kind: &str, name: &str, details: Value| {
-        let told = json!({
+    account.send_with_lost_response().await;
+    let receive = async |kind: &str, name: &str, details: Value| {
+        let payload = json!({
             "eventType": kind, name: details,
             "mail": {
                 "messageId": "id-1", "timestamp": "2026-12-17T09:00:01.000Z",
@@ -211,19 +218,19 @@ async fn an_event_tells_what_became_of_a_mail_whose_answer_was_lost() {
             }
         });
         account
-            .post_and_ask(SystemTime::now(), &event(&told), &mut Vec::new())
+            .post_and_fetch(SystemTime::now(), &event(&payload), &mut Vec::new())
             .await
     };
-    let sent = hear("Send", "send", json!({}))
+    let sent = receive("Send", "send", json!({}))
         .await
-        .expect("it is understood");
+        .expect("a valid webhook");
     assert_eq!(sent[0].reference, account.reference().parse().ok());
     let at = json!({ "timestamp": "2026-12-17T09:00:09Z", "recipients": ["ann@example.org"] });
-    let delivered = hear("Delivery", "delivery", at)
+    let delivered = receive("Delivery", "delivery", at)
         .await
-        .expect("it is understood");
+        .expect("a valid webhook");
     assert_eq!(delivered[0].at, "2026-12-17T09:00:09Z".parse().ok());
-    let leaves = |all: bool| json!({ "newTopicPreferences": { "unsubscribeAll": all } });
+    let unsubscribe = |all: bool| json!({ "newTopicPreferences": { "unsubscribeAll": all } });
     let table = [
         (
             "Delivery",
@@ -255,23 +262,23 @@ async fn an_event_tells_what_became_of_a_mail_whose_answer_was_lost() {
             json!({ "complaintFeedbackType": "not-spam" }),
             Some((Delivery::Delivered, false)),
         ),
-        // Of one topic, or of all.
+        // Unsubscribing from one topic, then from all.
         (
             "Subscription",
             "subscription",
-            leaves(false),
+            unsubscribe(false),
             Some((Delivery::Accepted, false)),
         ),
         (
             "Subscription",
             "subscription",
-            leaves(true),
+            unsubscribe(true),
             Some((Delivery::Accepted, true)),
         ),
         ("Open", "open", json!({}), None),
     ];
     for (kind, name, details, expected) in table {
-        let heard = in_short(hear(kind, name, details).await);
-        assert_eq!(heard, Vec::from_iter(expected), "{kind}");
+        let actual = statuses_of(receive(kind, name, details).await);
+        assert_eq!(actual, Vec::from_iter(expected), "{kind}");
     }
 }

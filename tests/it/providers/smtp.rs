@@ -43,14 +43,14 @@ impl Relay {
         }
     }
 
-    /// The next mail that it took.
+    /// The next email that the relay accepted.
     pub(super) async fn mail(&mut self) -> Value {
         let line = self.mails.next_line().await.expect("readable");
         serde_json::from_str(&line.expect("a mail")).expect("JSON")
     }
 }
 
-/// An account with the relay; no HTTP is made.
+/// An SMTP account for the relay. Its HTTP fake is unused.
 async fn account(relay: &Relay) -> Account {
     at_port(relay.port).await
 }
@@ -68,7 +68,7 @@ pub(super) async fn with_settings(port: u16, more: &str) -> Account {
 }
 
 #[tokio::test]
-async fn a_relay_gets_a_mail_with_an_id_of_ours_over_a_connection_that_is_kept() {
+async fn a_relay_receives_identical_emails_with_our_message_id() {
     let mut relay = Relay::start(&["plain"]).await;
     let mut account = account(&relay).await;
     account.notification().content.subject = Some("Größe".into());
@@ -83,7 +83,7 @@ async fn a_relay_gets_a_mail_with_an_id_of_ours_over_a_connection_that_is_kept()
         (&first["from"], &first["to"]),
         (&"billing@example.com".into(), &"ann@example.org".into())
     );
-    let mail = first["mail"].as_str().expect("a text");
+    let mail = first["mail"].as_str().expect("a string");
     for part in [
         "From: Billing <billing@example.com>\r\n",
         "Subject: =?utf-8?b?R3LDtsOfZQ==?=\r\n",
@@ -99,7 +99,7 @@ async fn a_relay_gets_a_mail_with_an_id_of_ours_over_a_connection_that_is_kept()
     let (_, rest) = mail.split_once("\r\n").expect("a first line");
     let again = relay.mail().await;
     assert!(
-        again["mail"].as_str().expect("a text").ends_with(rest),
+        again["mail"].as_str().expect("a string").ends_with(rest),
         "the same bytes but for the date"
     );
 }
@@ -119,7 +119,7 @@ async fn addresses_keep_the_quotes_that_they_need() {
         account.notification().to = to.into();
         assert_eq!(label(&account.send().await), "accepted", "{to}");
         let received = relay.mail().await;
-        let mail = received["mail"].as_str().expect("a text");
+        let mail = received["mail"].as_str().expect("a string");
         for (name, value) in [("From", from), ("To", to), ("Reply-To", reply_to)] {
             assert!(mail.contains(&format!("\r\n{name}: {value}\r\n")), "{mail}");
         }
@@ -130,7 +130,7 @@ async fn addresses_keep_the_quotes_that_they_need() {
 }
 
 #[tokio::test]
-async fn only_a_mail_whose_end_was_written_and_not_answered_is_in_doubt() {
+async fn only_an_unanswered_end_of_data_causes_doubt() {
     let relay = Relay::start(&["plain"]).await;
     let mut account = account(&relay).await;
     let table = [
@@ -159,8 +159,8 @@ async fn only_a_mail_whose_end_was_written_and_not_answered_is_in_doubt() {
             assert_eq!(ambiguous, to.starts_with("spam@"), "{to}");
         }
         if let Outcome::NotSent { retry_after, .. } = outcome {
-            let asked = (expected == "not_processed").then_some(300);
-            assert_eq!(retry_after.map(|wait| wait.as_secs()), asked);
+            let expected_wait = (expected == "not_processed").then_some(300);
+            assert_eq!(retry_after.map(|wait| wait.as_secs()), expected_wait);
         }
     }
     account.notification().content.from = Some("boss@example.com".into());
@@ -170,8 +170,7 @@ async fn only_a_mail_whose_end_was_written_and_not_answered_is_in_doubt() {
 }
 
 #[tokio::test]
-async fn what_a_relay_has_against_host_and_sender_is_not_the_recipients_fault_though_it_comes_late()
-{
+async fn late_host_and_sender_rejections_are_not_blamed_on_the_recipient() {
     let relay = Relay::start(&["plain"]).await;
     let mut account = account(&relay).await;
     let table = [
@@ -180,7 +179,7 @@ async fn what_a_relay_has_against_host_and_sender_is_not_the_recipients_fault_th
         ("limit@example.org", "account_refused"),
         ("busy@example.org", "throttled"),
         ("unverified@example.org", "account_refused"),
-        // A mail account on trial, which may write to some.
+        // A trial account, which may send only to verified recipients.
         ("trial@example.org", "refused"),
     ];
     for (to, expected) in table {
@@ -188,7 +187,7 @@ async fn what_a_relay_has_against_host_and_sender_is_not_the_recipients_fault_th
         let outcome = account.send().await;
         assert_eq!(label(&outcome), expected, "{to}: {outcome:?}");
     }
-    // A sender that the message names is its own fault, and a host that is refused is not.
+    // A rejected per-message sender fails only that message. A rejected host is an account error.
     for (from, to, expected) in [
         ("owned@example.com", "ann@example.org", "refused"),
         ("shop@example.com", "unverified@example.org", "refused"),
@@ -202,12 +201,11 @@ async fn what_a_relay_has_against_host_and_sender_is_not_the_recipients_fault_th
 }
 
 #[tokio::test]
-async fn a_recipient_to_whom_nothing_is_passed_on_fails_alone_and_a_relay_that_forgot_us_is_closed()
-{
+async fn relay_access_denied_is_an_account_error_unless_others_are_accepted() {
     let relay = Relay::start(&["plain"]).await;
     let mut account = account(&relay).await;
     for (to, expected) in [
-        // It has taken nothing yet, so it may mean everyone. That uses up no attempt.
+        // Nothing has been accepted yet, so the refusal may apply to every recipient. It uses up no attempt.
         ("foreign@example.org", "account_refused"),
         ("ann@example.org", "accepted"),
         ("foreign@example.org", "refused"),
@@ -222,7 +220,7 @@ async fn a_recipient_to_whom_nothing_is_passed_on_fails_alone_and_a_relay_that_f
 }
 
 #[tokio::test]
-async fn the_relay_hears_a_name_that_it_can_take() {
+async fn the_helo_name_is_fully_qualified_or_an_address_literal() {
     let mut relay = Relay::start(&["plain"]).await;
     let names = [
         (String::new(), None),
@@ -235,7 +233,7 @@ async fn the_relay_hears_a_name_that_it_can_take() {
         let account = with_settings(relay.port, &settings).await;
         assert_eq!(label(&account.send().await), "accepted");
         let mail = relay.mail().await;
-        let name = mail["name"].as_str().expect("a text");
+        let name = mail["name"].as_str().expect("a string");
         match expected {
             Some(expected) => assert_eq!(name, expected),
             // A container's host name has no domain.
@@ -245,7 +243,7 @@ async fn the_relay_hears_a_name_that_it_can_take() {
 }
 
 #[tokio::test]
-async fn no_text_and_no_subject_makes_lines_that_servers_read_in_different_ways() {
+async fn content_cannot_produce_bare_line_breaks_or_overlong_lines() {
     let mut relay = Relay::start(&["plain"]).await;
     let mut account = account(&relay).await;
     let content = &mut account.notification().content;
@@ -255,7 +253,7 @@ async fn no_text_and_no_subject_makes_lines_that_servers_read_in_different_ways(
     content.subject = Some("s".repeat(5000));
     assert_eq!(label(&account.send().await), "accepted");
     let mail = relay.mail().await;
-    let mail = mail["mail"].as_str().expect("a text");
+    let mail = mail["mail"].as_str().expect("a string");
     for line in mail.split("\r\n") {
         assert!(!line.contains(['\r', '\n']), "{line:?}");
         assert!(line.len() <= 998, "{} bytes", line.len());
@@ -263,12 +261,12 @@ async fn no_text_and_no_subject_makes_lines_that_servers_read_in_different_ways(
     assert_eq!(
         mail.matches("\r\n.\r\nMAIL FROM").count(),
         2,
-        "the text is whole: {mail}"
+        "the text is intact: {mail}"
     );
 }
 
 #[tokio::test]
-async fn an_address_beyond_ascii_goes_only_to_a_relay_that_offers_it() {
+async fn a_non_ascii_address_requires_a_relay_with_smtputf8() {
     let german = "jörg@example.org";
     for (mode, expected) in [("plain", "refused"), ("utf8", "accepted")] {
         let mut relay = Relay::start(&[mode]).await;
@@ -296,11 +294,11 @@ async fn an_address_beyond_ascii_goes_only_to_a_relay_that_offers_it() {
 }
 
 #[tokio::test]
-async fn nothing_that_breaks_a_write_comes_from_what_is_no_relay() {
+async fn control_characters_are_stripped_from_an_invalid_greeting() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let port = listener.local_addr().expect("an address").port();
     tokio::spawn(async move {
-        let (mut stream, _) = listener.accept().await.expect("somebody connects");
+        let (mut stream, _) = listener.accept().await.expect("a connection");
         stream
             .write_all(b"\0\x1b[31m no relay\r\n")
             .await
@@ -317,11 +315,11 @@ async fn nothing_that_breaks_a_write_comes_from_what_is_no_relay() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_shows_user_and_password_to_a_relay_over_tls_only() {
+async fn check_verifies_smtp_credentials_over_starttls_and_implicit_tls() {
     let world = World::new().await;
     let key = KeyPair::generate().expect("a key");
-    let its = CertificateParams::new(["localhost".to_owned()]).expect("a name");
-    let certificate = its.self_signed(&key).expect("signed").pem();
+    let params = CertificateParams::new(["localhost".to_owned()]).expect("a name");
+    let certificate = params.self_signed(&key).expect("signed").pem();
     let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
     let files = ["certificate", "key"].map(|name| {
         folder
@@ -334,37 +332,37 @@ async fn check_shows_user_and_password_to_a_relay_over_tls_only() {
     let trust = [("SSL_CERT_FILE", files[0].clone())];
     for (mode, scheme) in [("starttls", "smtp"), ("implicit", "smtps")] {
         let relay = Relay::start(&[mode, &files[0], &files[1]]).await;
-        for (password, right) in [("pass word", true), ("guess", false)] {
+        for (password, is_valid) in [("pass word", true), ("guess", false)] {
             let mut config =
                 world
                     .config()
                     .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
-            // Tried though no channel uses it yet.
+            // Checked even though no channel uses it.
             config.end = format!(
                 "[providers.relay]\nkind = \"smtp\"\nurl = \"{scheme}://localhost:{}\"\n\
                  auth = {{ user = \"nuncio\", password = \"{password}\" }}\n",
                 relay.port
             );
             let checked = world.nuncio_with(&config, &["check"], &trust).await;
-            let said = format!("{}{}", checked.stdout, checked.stderr);
+            let output = format!("{}{}", checked.stdout, checked.stderr);
             assert_eq!(
-                said.contains("ok       the credentials for relay"),
-                right,
-                "{mode}: {said}"
+                output.contains("ok       the credentials for relay"),
+                is_valid,
+                "{mode}: {output}"
             );
-            assert_eq!(checked.code, Some(i32::from(!right)), "{said}");
+            assert_eq!(checked.code, Some(i32::from(!is_valid)), "{output}");
         }
     }
     for file in files {
-        std::fs::remove_file(file).expect("it was there");
+        std::fs::remove_file(file).expect("the file exists");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_says_what_a_relay_has_against_a_channels_sender_and_sends_nothing() {
+async fn check_reports_a_rejected_channel_sender_and_sends_nothing() {
     let world = World::new().await;
     let mut relay = Relay::start(&["plain"]).await;
-    for (from, right) in [
+    for (from, is_valid) in [
         ("billing@example.com", true),
         ("owned@example.com", false),
         ("boss@example.com", false),
@@ -379,26 +377,26 @@ async fn check_says_what_a_relay_has_against_a_channels_sender_and_sends_nothing
             relay.port
         );
         let checked = world.nuncio_with(&config, &["check"], &[]).await;
-        let said = format!("{}{}", checked.stdout, checked.stderr);
+        let output = format!("{}{}", checked.stdout, checked.stderr);
         assert_eq!(
-            said.contains("ok       the credentials for relay"),
-            right,
-            "{said}"
+            output.contains("ok       the credentials for relay"),
+            is_valid,
+            "{output}"
         );
         assert_eq!(
-            said.contains("the relay replied: 553 5.7.1"),
-            !right,
-            "{said}"
+            output.contains("the relay replied: 553 5.7.1"),
+            !is_valid,
+            "{output}"
         );
     }
     let account = account(&relay).await;
     assert_eq!(label(&account.send().await), "accepted");
     let first = relay.mail().await;
-    assert_eq!(first["to"], "ann@example.org", "check has sent a mail");
+    assert_eq!(first["to"], "ann@example.org", "check sent an email");
 }
 
 #[tokio::test]
-async fn a_relay_without_encryption_is_closed_with_the_settings_that_would_help() {
+async fn a_relay_without_tls_is_an_account_error_with_a_remedy() {
     let relay = Relay::start(&["plain"]).await;
     let settings = format!(
         "kind = \"smtp\"\nurl = \"smtp://127.0.0.1:{}\"\n",

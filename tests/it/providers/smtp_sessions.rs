@@ -123,7 +123,7 @@ async fn a_session_that_the_relay_ends_is_replaced_within_the_attempt() {
 }
 
 #[tokio::test]
-async fn a_mail_is_not_repeated_when_a_reused_session_ends_after_the_final_dot() {
+async fn a_disconnect_after_the_final_dot_is_not_retried() {
     let (port, _) = serve(Script {
         session_end: Some((".", "")),
         ..ONE_CONNECTION

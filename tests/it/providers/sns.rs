@@ -1,5 +1,4 @@
-//! An SNS topic: signs what it posts, and serves the certificate to check it with. Amazon's services
-//! tell by one what became of a message.
+//! A fake SNS topic that signs its posts and serves its certificate. AWS services deliver their events through SNS.
 
 use std::time::SystemTime;
 
@@ -12,20 +11,20 @@ use url::Url;
 use super::account::Account;
 use super::fake::{Book, Fault, Reply, Seen};
 
-/// What the configuration names.
+/// The configured topic.
 pub const TOPIC: &str = "arn:aws:sns:eu-west-1:1:texts";
 const CERTIFICATE: &str = "https://sns.eu-west-1.amazonaws.com/SimpleNotificationService-0a1b.pem";
 const CONFIRM: &str = "https://sns.eu-west-1.amazonaws.com/?Action=ConfirmSubscription&Token=t";
-/// In a time at which the certificate is valid.
+/// A time at which the certificate is valid.
 const WHEN: &str = "2026-12-17T09:00:00.000Z";
 
-/// Made for these tests, and good for nothing else.
+/// A key used only by these tests.
 fn key() -> KeyPair {
     let pem = include_str!("sns_key.pem");
     KeyPair::from_pkcs8_pem_and_sign_algo(pem, &PKCS_RSA_SHA256).expect("an RSA key")
 }
 
-/// SNS itself, for a fake to answer with: the certificate, and the end of a confirmation.
+/// The fake SNS API: serves the certificate and confirms subscriptions.
 pub fn sns(_: &mut Book, seen: &Seen) -> Reply {
     if !seen.path.ends_with(".pem") {
         return Reply::text(200, "<ConfirmSubscriptionResponse/>");
@@ -37,10 +36,10 @@ pub fn sns(_: &mut Book, seen: &Seen) -> Reply {
     Reply::text(200, &certificate.pem())
 }
 
-/// A signed event, as the topic posts it now.
+/// A signed event with the current timestamp.
 pub fn event(message: &Value) -> String {
     let now = Utc::now().to_rfc3339_opts(SecondsFormat::Millis, true);
-    // A text stands for itself.
+    // A string is sent as is, without JSON quoting.
     let text = message
         .as_str()
         .map_or_else(|| message.to_string(), str::to_owned);
@@ -48,10 +47,10 @@ pub fn event(message: &Value) -> String {
     signed(fields).to_string()
 }
 
-/// These fields over the usual ones, and the signature of them all.
+/// Merges `fields` over the defaults, and signs the result.
 fn signed(fields: Value) -> Value {
     let mut post = json!({ "MessageId": "m-1", "TopicArn": TOPIC, "Timestamp": WHEN });
-    put(&mut post, fields);
+    merge(&mut post, fields);
     let signed = [
         "Message",
         "MessageId",
@@ -66,14 +65,14 @@ fn signed(fields: Value) -> Value {
         .sign(signed.collect::<String>().as_bytes())
         .expect("a signature");
     let signature = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, signature);
-    put(
+    merge(
         &mut post,
         json!({ "SignatureVersion": "2", "Signature": signature, "SigningCertURL": CERTIFICATE }),
     );
     post
 }
 
-fn put(post: &mut Value, fields: Value) {
+fn merge(post: &mut Value, fields: Value) {
     let Value::Object(fields) = fields else {
         panic!("no fields")
     };
@@ -93,20 +92,20 @@ fn at(time: &str) -> SystemTime {
 }
 
 #[tokio::test]
-async fn what_a_topic_posts_is_believed_when_its_certificate_proves_it_and_that_is_fetched_once() {
+async fn a_signed_post_is_accepted_and_its_certificate_is_cached() {
     let account = account().await;
     let post = notification().to_string();
-    let mut asked = Vec::new();
+    let mut fetched = Vec::new();
     for _ in 0..2 {
-        let read = account.post_and_ask(at(WHEN), &post, &mut asked).await;
+        let read = account.post_and_fetch(at(WHEN), &post, &mut fetched).await;
         assert_eq!(read, Ok(vec![]));
     }
-    assert_eq!(asked, [CERTIFICATE.parse::<Url>().expect("a URL")]);
+    assert_eq!(fetched, [CERTIFICATE.parse::<Url>().expect("a URL")]);
 }
 
 #[tokio::test]
-async fn a_signature_of_the_older_kind_is_understood() {
-    // Made by `openssl dgst -sha1 -sign`, which no library of ours does any more.
+async fn signature_version_1_is_accepted() {
+    // Generated with `openssl dgst -sha1 -sign`, because none of our libraries signs with SHA-1.
     const SIGNATURE: &str = "C+g0Fg4pD98v5faOW68Z6uB4EB0/qCKA2Wk0C+r4Y66C1u6tzAhSrd83eD5yJPrjqIYsgzL5T\
         pR1GLGR9uNRUkwu1Z8NZsw/GT44US5zsxe5EZ+lgMmN/W6vClJ/+31qK8XPeCf8FJhxfiMLVE6lr7ijkVWt1t3PAx+Bcc\
         5r+b0n8dw742EGp/ktnBiwZf4/VZrTSweVPUuUaLTOAQMkwUhlPgYPa68B176UhNTDENGwCll/H7C8HH8xY9H5ZPtoxnH\
@@ -114,14 +113,14 @@ async fn a_signature_of_the_older_kind_is_understood() {
     let account = account().await;
     let mut post =
         signed(json!({ "Type": "Notification", "Message": "hello", "Subject": "subject" }));
-    put(
+    merge(
         &mut post,
         json!({ "SignatureVersion": "1", "Signature": SIGNATURE }),
     );
     let read = account
-        .post_and_ask(at(WHEN), &post.to_string(), &mut Vec::new())
+        .post_and_fetch(at(WHEN), &post.to_string(), &mut Vec::new())
         .await;
-    // Believed, and then not understood: "hello" is no event.
+    // The signature is accepted, and then parsing fails: "hello" is not an event.
     assert!(
         matches!(read, Err(WebhookError::InvalidPayload(_))),
         "{read:?}"
@@ -129,11 +128,11 @@ async fn a_signature_of_the_older_kind_is_understood() {
 }
 
 #[tokio::test]
-async fn what_another_topic_or_nobody_signed_changes_nothing_and_asks_nobody_but_sns() {
+async fn forged_and_foreign_posts_are_rejected_and_only_sns_is_contacted() {
     let account = account().await;
     let with = |fields: Value| {
         let mut post = notification();
-        put(&mut post, fields);
+        merge(&mut post, fields);
         post
     };
     let host = |host: &str| {
@@ -171,26 +170,26 @@ async fn what_another_topic_or_nobody_signed_changes_nothing_and_asks_nobody_but
             elsewhere,
         ),
     ];
-    let mut asked = Vec::new();
+    let mut fetched = Vec::new();
     for (post, expected) in table {
         let read = account
-            .post_and_ask(at(WHEN), &post.to_string(), &mut asked)
+            .post_and_fetch(at(WHEN), &post.to_string(), &mut fetched)
             .await;
         assert_eq!(read, Err(WebhookError::Unauthenticated(expected)), "{post}");
     }
     assert!(
-        asked.iter().all(|url| url.as_str() == CERTIFICATE),
-        "{asked:?}"
+        fetched.iter().all(|url| url.as_str() == CERTIFICATE),
+        "{fetched:?}"
     );
 }
 
 #[tokio::test]
-async fn an_old_post_is_a_replay_and_an_old_certificate_proves_nothing() {
+async fn stale_posts_and_expired_certificates_are_rejected() {
     let account = account().await;
-    let mut asked = Vec::new();
+    let mut fetched = Vec::new();
     let post = notification().to_string();
     for now in ["2026-12-17T10:06:00Z", "2026-12-17T07:54:00Z"] {
-        let read = account.post_and_ask(at(now), &post, &mut asked).await;
+        let read = account.post_and_fetch(at(now), &post, &mut fetched).await;
         assert_eq!(
             read,
             Err(WebhookError::Unauthenticated(
@@ -198,14 +197,14 @@ async fn an_old_post_is_a_replay_and_an_old_certificate_proves_nothing() {
             ))
         );
     }
-    let read = account.post_and_ask(at("2026-12-17T10:00:00Z"), &post, &mut asked);
+    let read = account.post_and_fetch(at("2026-12-17T10:00:00Z"), &post, &mut fetched);
     assert_eq!(read.await, Ok(vec![]));
 
     let account = self::account().await;
     let late = "2100-01-02T00:00:00Z";
     let post = signed(json!({ "Type": "Notification", "Message": "{}", "Timestamp": late }));
     let read = account
-        .post_and_ask(at(late), &post.to_string(), &mut asked)
+        .post_and_fetch(at(late), &post.to_string(), &mut fetched)
         .await;
     assert_eq!(
         read,
@@ -223,19 +222,19 @@ async fn a_subscription_is_confirmed_when_the_topic_is_ours() {
             "Token": "t", "SubscribeURL": url });
         signed(fields).to_string()
     };
-    let mut asked = Vec::new();
-    // A known certificate changes nothing about the order of questions.
+    let mut fetched = Vec::new();
+    // A cached certificate does not change the order of the fetches.
     for _ in 0..2 {
-        asked.clear();
+        fetched.clear();
         let read = account
-            .post_and_ask(at(WHEN), &post(CONFIRM), &mut asked)
+            .post_and_fetch(at(WHEN), &post(CONFIRM), &mut fetched)
             .await;
         assert_eq!(read, Ok(vec![]));
         let urls = [CERTIFICATE, CONFIRM].map(|url| url.parse::<Url>().expect("a URL"));
-        assert_eq!(asked, urls);
+        assert_eq!(fetched, urls);
     }
     let read = account
-        .post_and_ask(at(WHEN), &post("https://example.com/"), &mut asked)
+        .post_and_fetch(at(WHEN), &post("https://example.com/"), &mut fetched)
         .await;
     assert!(
         matches!(read, Err(WebhookError::InvalidPayload(_))),
@@ -244,10 +243,12 @@ async fn a_subscription_is_confirmed_when_the_topic_is_ours() {
 }
 
 #[tokio::test]
-async fn while_sns_gives_no_certificate_the_post_is_to_come_again() {
+async fn a_failed_certificate_fetch_asks_for_redelivery() {
     let account = account().await;
     account.fake.next(Fault::Refuse(Reply::text(503, "")));
     let post = notification().to_string();
-    let read = account.post_and_ask(at(WHEN), &post, &mut Vec::new()).await;
+    let read = account
+        .post_and_fetch(at(WHEN), &post, &mut Vec::new())
+        .await;
     assert_eq!(read, Err(WebhookError::FetchFailed(503)));
 }

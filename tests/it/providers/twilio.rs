@@ -1,4 +1,4 @@
-//! Twilio: no dedupe, a log that knows recipients and times only.
+//! Twilio: no deduplication, and a log searchable only by recipient and time.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use nuncio::provider::WebhookError;
 use ring::hmac;
 use serde_json::{Value, json};
 
-use super::account::{Account, accepted, found, in_short, says};
+use super::account::{Account, accepted, found, json_fault, statuses_of};
 use super::fake::{Book, Fault, Reply, Seen};
 
 pub(super) const SETTINGS: &str = r#"
@@ -22,8 +22,8 @@ validity = "10m"
 receipts = { secret = "env:TWILIO_TOKEN" }
 "#;
 
-/// As in the log, where the newest is the first. Two on a page.
-const PAGE: usize = 2;
+/// The page size of the log, which lists the newest message first.
+const PAGE_SIZE: usize = 2;
 
 pub fn twilio(book: &mut Book, seen: &Seen) -> Reply {
     // "AC0123:twilio_token"
@@ -47,8 +47,8 @@ pub fn twilio(book: &mut Book, seen: &Seen) -> Reply {
                 all.filter(|taken| taken.to == seen.asked("To") || seen.asked("To").is_empty());
             let page: Vec<_> = all
                 .by_ref()
-                .skip(first * PAGE)
-                .take(PAGE)
+                .skip(first * PAGE_SIZE)
+                .take(PAGE_SIZE)
                 .map(record)
                 .collect();
             let next = all
@@ -60,29 +60,27 @@ pub fn twilio(book: &mut Book, seen: &Seen) -> Reply {
     }
 }
 
-/// A message in the log; a request may say what is different about it.
+/// A log record. Fields of the stored request override the defaults.
 fn record(taken: &super::fake::Taken) -> Value {
-    let said = |name: &str, usual: &str| {
-        let said = taken.request[name].as_str();
-        said.unwrap_or(usual).to_owned()
-    };
+    let field =
+        |name: &str, default: &str| taken.request[name].as_str().unwrap_or(default).to_owned();
     json!({
-        "sid": taken.id, "to": taken.to, "from": said("From", ""), "body": said("Body", ""),
+        "sid": taken.id, "to": taken.to, "from": field("From", ""), "body": field("Body", ""),
         "messaging_service_sid": taken.request["MessagingServiceSid"],
-        "direction": said("direction", "outbound-api"),
-        "date_created": said("date_created", &Utc::now().to_rfc2822()), "status": "sent"
+        "direction": field("direction", "outbound-api"),
+        "date_created": field("date_created", &Utc::now().to_rfc2822()), "status": "sent"
     })
 }
 
 fn error(status: u16, code: u32) -> Fault {
-    says(
+    json_fault(
         status,
         json!({ "code": code, "message": "words", "status": status }),
     )
 }
 
 #[tokio::test]
-async fn twilio_takes_a_text_and_an_address_for_receipts_with_our_reference() {
+async fn twilio_accepts_an_sms_with_our_reference_in_the_callback_url() {
     let mut account = Account::open(twilio, SETTINGS).await;
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted("id-1"));
@@ -107,12 +105,12 @@ async fn twilio_takes_a_text_and_an_address_for_receipts_with_our_reference() {
 }
 
 #[tokio::test]
-async fn twilios_errors_are_about_the_message_the_account_or_the_moment() {
+async fn twilio_errors_are_classified_as_message_account_or_transient() {
     let account = Account::open(twilio, SETTINGS).await;
     let table = [
         (error(400, 21211), "refused"),
         (error(400, 21610), "opted_out"),
-        (error(400, 21606), "refused"), // a sender of the message's own
+        (error(400, 21606), "refused"), // the message overrides the sender
         (error(401, 20003), "account_refused"),
         (error(404, 20404), "account_refused"),
         (error(429, 20429), "throttled"),
@@ -123,22 +121,22 @@ async fn twilios_errors_are_about_the_message_the_account_or_the_moment() {
         (Fault::Refuse(Reply::text(201, "{}")), "unintelligible"),
         (Fault::LoseRequest, "connection_lost"),
     ];
-    account.learns(table).await;
+    account.assert_outcomes(table).await;
     assert!(account.fake.book().taken.is_empty());
-    // The channel's would be refused for every message.
+    // The channel's sender would be refused for every message.
     let channel = "from = \"+442079460000\"";
     let mut account = Account::with_channel(&account.fake, "sms", channel, SETTINGS);
     account.notification().content.from = None;
     let refused = [21606, 21267].map(|code| (error(400, code), "account_refused"));
-    account.learns(refused).await;
+    account.assert_outcomes(refused).await;
 }
 
 #[tokio::test]
-async fn twilios_log_is_searched_for_an_equal_text_to_the_recipient_at_the_time() {
+async fn twilio_lookup_matches_on_text_recipient_and_time() {
     let mut account = Account::open(twilio, SETTINGS).await;
-    account.learns_from_the_log("id-1").await;
+    account.assert_found_after_log_lag("id-1").await;
 
-    // Others to the same person, on this page and the next ones.
+    // Other messages to the same recipient, over several pages.
     let ours = account.fake.book().taken[0].request.clone();
     let hours_ago = (Utc::now() - TimeDelta::hours(2)).to_rfc2822();
     for (field, value) in [
@@ -152,17 +150,17 @@ async fn twilios_log_is_searched_for_an_equal_text_to_the_recipient_at_the_time(
         account.fake.book().take("", "+442079460018", other);
     }
     assert_eq!(account.look_up().await, found(&["id-1"]));
-    // An account may keep no texts, and another equal one cannot be told apart.
+    // An account may redact bodies, so another record can be indistinguishable from ours.
     let mut redacted = ours.clone();
     redacted["Body"] = json!("");
     account.fake.book().take("", "+442079460018", redacted);
     assert_eq!(account.look_up().await, found(&["id-1", "id-6"]));
-    // Or rewrite them, to save SMS.
+    // Twilio may also replace characters to save segments.
     account.fake.book().taken.truncate(1);
     account.notification().content.text = Some("Your code is 1234 – don’t share it…".into());
     account.fake.book().taken[0].request["Body"] = json!("Your code is 1234 - don't share it...");
     assert_eq!(account.look_up().await, found(&["id-1"]));
-    // Its clock may be late, and it has numbers in one form.
+    // Its clock may be behind, and it normalizes phone numbers.
     account.fake.book().taken.truncate(1);
     let late = (Utc::now() - TimeDelta::seconds(100)).to_rfc2822();
     account.fake.book().taken[0].request["date_created"] = json!(late);
@@ -171,7 +169,7 @@ async fn twilios_log_is_searched_for_an_equal_text_to_the_recipient_at_the_time(
 }
 
 #[tokio::test]
-async fn twilios_log_is_read_until_it_is_too_old_and_a_page_that_fails_is_no_absence() {
+async fn twilio_lookup_stops_at_old_records_and_fails_on_bad_pages() {
     let account = Account::open(twilio, SETTINGS).await;
     account.send().await;
     let ours = account.fake.book().taken[0].request.clone();
@@ -180,30 +178,30 @@ async fn twilios_log_is_read_until_it_is_too_old_and_a_page_that_fails_is_no_abs
         old["date_created"] = json!((Utc::now() - TimeDelta::days(days)).to_rfc2822());
         account.fake.book().take("", "+442079460018", old);
     }
-    // The first page is of last week, and what is behind it is taken to be older still.
+    // The first page is a week old, so later pages are assumed to be older still.
     assert_eq!(account.look_up().await, LookupResult::Absent);
 
     let elsewhere = json!({ "messages": [], "next_page_uri": "https://example.com/next" });
     let page = |record: Value| json!({ "messages": [record], "next_page_uri": null });
     let now = Utc::now().to_rfc2822();
-    let timeless = page(json!({ "sid": "SM1" }));
-    // A log that ignored the recipient, and messages that do not say enough.
+    let undated = page(json!({ "sid": "SM1" }));
+    // A log that ignores the recipient filter, and records with missing fields.
     let others = page(json!({ "sid": "SM1", "to": "+442079460019", "date_created": now }));
     let bare = page(json!({ "sid": "SM1", "to": "+442079460018", "date_created": now }));
     let faults = [
         error(401, 20003),
         error(429, 20429),
-        says(200, json!({})),
-        says(200, elsewhere),
-        says(200, timeless),
-        says(200, others),
-        says(200, bare),
+        json_fault(200, json!({})),
+        json_fault(200, elsewhere),
+        json_fault(200, undated),
+        json_fault(200, others),
+        json_fault(200, bare),
         Fault::LoseAnswer,
     ];
-    account.learns_nothing(faults).await;
+    account.assert_lookups_fail(faults).await;
 }
 
-/// Twilio's signature: over the address, and all fields by name.
+/// Twilio's signature covers the URL and all fields, sorted by name.
 pub(super) fn signature(
     algorithm: hmac::Algorithm,
     query: &str,
@@ -235,7 +233,7 @@ pub(super) fn form(fields: &[(&str, &str)]) -> String {
 }
 
 #[tokio::test]
-async fn twilios_receipts_count_when_signed_and_name_the_message_in_their_address() {
+async fn twilio_receipts_require_a_signature_and_carry_our_reference() {
     const SHA1: hmac::Algorithm = hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY;
     const SETTINGS_HEADER: &str = "x-twilio-webhooks-signature-settings";
     let account = Account::open(twilio, SETTINGS).await;
@@ -266,25 +264,28 @@ async fn twilios_receipts_count_when_signed_and_name_the_message_in_their_addres
             beyond: ReceiptScope::Nothing,
         }])
     );
-    assert_eq!(in_short(post("sent", "")), [(Delivery::Forwarded, false)]);
     assert_eq!(
-        in_short(post("undelivered", "30003")),
+        statuses_of(post("sent", "")),
+        [(Delivery::Forwarded, false)]
+    );
+    assert_eq!(
+        statuses_of(post("undelivered", "30003")),
         [(Delivery::Undelivered, false)]
     );
     assert_eq!(
-        in_short(post("failed", "21610")),
+        statuses_of(post("failed", "21610")),
         [(Delivery::Undelivered, true)]
     );
-    assert_eq!(in_short(post("receiving", "")), []);
+    assert_eq!(statuses_of(post("receiving", "")), []);
     // An account without credit accepts everything, and sends nothing.
-    let suspended = post("failed", "30002").expect("it is understood");
+    let suspended = post("failed", "30002").expect("a valid webhook");
     assert_eq!(suspended[0].beyond, ReceiptScope::Account);
 
     let fields = [("MessageSid", "id-1"), ("MessageStatus", "delivered")];
     let body = form(&fields);
-    let right = signature(SHA1, &query, &fields);
+    let valid = signature(SHA1, &query, &fields);
     let wrong = Err(WebhookError::Unauthenticated("wrong signature"));
-    let signed = ("x-twilio-signature", &*right);
+    let signed = ("x-twilio-signature", &*valid);
     assert_eq!(
         account.post(&query, &[], &body),
         Err(WebhookError::Unauthenticated("no signature"))
@@ -300,13 +301,13 @@ async fn twilios_receipts_count_when_signed_and_name_the_message_in_their_addres
         assert_eq!(account.post(&query, &[signed], &body).is_ok(), expected);
     }
 
-    // A key that the user made has a better algorithm, which a header names.
-    let right = signature(hmac::HMAC_SHA256, &query, &fields);
-    let signed = ("x-twilio-signature", &*right);
+    // A user-created key has a stronger algorithm, named in a header.
+    let valid = signature(hmac::HMAC_SHA256, &query, &fields);
+    let signed = ("x-twilio-signature", &*valid);
     let sha256 = (SETTINGS_HEADER, "key=SK1,algorithm=HMAC_SHA256");
     let none = (SETTINGS_HEADER, "key=SK1,algorithm=NONE");
     assert_eq!(
-        in_short(account.post(&query, &[signed, sha256], &body)),
+        statuses_of(account.post(&query, &[signed, sha256], &body)),
         [(Delivery::Delivered, false)]
     );
     assert_eq!(account.post(&query, &[signed], &body), wrong);

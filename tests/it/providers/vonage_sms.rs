@@ -1,4 +1,4 @@
-//! Vonage's SMS API: always 200, a status for each part of a text, and nothing but receipts.
+//! Vonage's SMS API: always 200, with a status per segment. Receipts are the only evidence.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -8,7 +8,7 @@ use nuncio::provider::WebhookError;
 use ring::hmac;
 use serde_json::{Value, json};
 
-use super::account::{Account, accepted, in_short, says, seconds};
+use super::account::{Account, accepted, json_fault, seconds, statuses_of};
 use super::fake::{Book, Fault, Reply, Seen};
 
 pub(super) const SETTINGS: &str = r#"
@@ -21,9 +21,9 @@ receipts = { secret = "env:SIGNATURE_SECRET" }
 
 fn vonage(book: &mut Book, seen: &Seen) -> Reply {
     // "abcd1234:api_secret"
-    let is_right = seen.header("authorization") == "Basic YWJjZDEyMzQ6YXBpX3NlY3JldA==";
+    let is_authorized = seen.header("authorization") == "Basic YWJjZDEyMzQ6YXBpX3NlY3JldA==";
     match (&*seen.method, &*seen.path) {
-        ("POST", "/sms/json") if !is_right => parts(&["4"]),
+        ("POST", "/sms/json") if !is_authorized => parts(&["4"]),
         ("POST", "/sms/json") => {
             let form: BTreeMap<_, _> = seen.form().into_iter().collect();
             let (reference, to) = (form["client-ref"].clone(), form["to"].clone());
@@ -35,12 +35,14 @@ fn vonage(book: &mut Book, seen: &Seen) -> Reply {
                 }),
             )
         }
-        ("GET", "/account/get-balance") if is_right => Reply::json(200, json!({ "value": 10.5 })),
+        ("GET", "/account/get-balance") if is_authorized => {
+            Reply::json(200, json!({ "value": 10.5 }))
+        }
         _ => Reply::text(401, ""),
     }
 }
 
-/// An answer about several SMS of one text.
+/// A response with one status per segment.
 fn parts(statuses: &[&str]) -> Reply {
     let part = |status: &&str| match *status {
         "0" => json!({ "status": "0", "message-id": "x" }),
@@ -54,7 +56,7 @@ fn parts(statuses: &[&str]) -> Reply {
 }
 
 #[tokio::test]
-async fn vonage_takes_a_text_with_our_reference() {
+async fn vonage_accepts_an_sms_with_our_reference() {
     let mut account = Account::open(vonage, SETTINGS).await;
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted("id-1"));
@@ -66,36 +68,36 @@ async fn vonage_takes_a_text_with_our_reference() {
             "callback": "https://hooks.example.com/receipts/p"
         })
     );
-    // It wants to be told what is beyond the GSM alphabet.
+    // Text outside the GSM alphabet must be declared as Unicode.
     account.notification().content.text = Some("Váš kód je 1234".into());
     account.send().await;
     assert_eq!(account.fake.book().taken[1].request["type"], "unicode");
 }
 
 #[tokio::test]
-async fn vonage_says_inside_a_200_what_became_of_each_part() {
+async fn vonage_segment_statuses_inside_a_200_are_classified() {
     let account = Account::open(vonage, SETTINGS).await;
-    let says_of = |statuses: &[&str]| Fault::Refuse(parts(statuses));
+    let with_statuses = |statuses: &[&str]| Fault::Refuse(parts(statuses));
     let table = [
-        (says_of(&["0", "0"]), "accepted"),
-        (says_of(&["0", "9"]), "unintelligible"),
-        (says_of(&["3"]), "refused"),
-        (says_of(&["7", "7"]), "refused"),
-        (says_of(&["15"]), "refused"), // a sender of the message's own
-        (says_of(&["4"]), "account_refused"),
-        (says_of(&["9"]), "account_refused"),
-        (says_of(&["1"]), "throttled"),
-        (says_of(&["5"]), "server_error"),
-        (says_of(&["99"]), "unintelligible"),
+        (with_statuses(&["0", "0"]), "accepted"),
+        (with_statuses(&["0", "9"]), "unintelligible"),
+        (with_statuses(&["3"]), "refused"),
+        (with_statuses(&["7", "7"]), "refused"),
+        (with_statuses(&["15"]), "refused"), // the message overrides the sender
+        (with_statuses(&["4"]), "account_refused"),
+        (with_statuses(&["9"]), "account_refused"),
+        (with_statuses(&["1"]), "throttled"),
+        (with_statuses(&["5"]), "server_error"),
+        (with_statuses(&["99"]), "unintelligible"),
         (
-            says(200, json!({ "messages": [{ "status": "0" }] })),
+            json_fault(200, json!({ "messages": [{ "status": "0" }] })),
             "unintelligible",
         ),
-        (says(200, json!({ "messages": [] })), "unintelligible"),
+        (json_fault(200, json!({ "messages": [] })), "unintelligible"),
         (Fault::Refuse(Reply::text(401, "")), "account_refused"),
         (Fault::LoseRequest, "connection_lost"),
     ];
-    account.learns(table).await;
+    account.assert_outcomes(table).await;
     assert!(account.fake.book().taken.is_empty());
 }
 
@@ -117,15 +119,15 @@ pub(super) fn signed(at: SystemTime, fields: &[(&str, &str)]) -> BTreeMap<String
 }
 
 #[tokio::test]
-async fn only_a_signed_receipt_tells_what_became_of_a_text_whose_answer_vonage_lost() {
+async fn only_a_signed_receipt_resolves_a_lost_vonage_response() {
     let account = Account::open(vonage, SETTINGS).await;
-    account.loses_an_answer().await;
-    account.cannot_look_up().await;
+    account.send_with_lost_response().await;
+    account.assert_lookup_fails().await;
 
     let reference = account.reference();
     let json = [("content-type", "application/json")];
     let now = SystemTime::now();
-    let of = |status| {
+    let fields_for = |status| {
         [
             ("messageId", "id-1"),
             ("client-ref", &*reference),
@@ -133,11 +135,17 @@ async fn only_a_signed_receipt_tells_what_became_of_a_text_whose_answer_vonage_l
             ("err-code", "0"),
         ]
     };
-    let post = |status| account.post("", &json, &json!(signed(now, &of(status))).to_string());
-    let receipts = post("delivered").expect("it is understood");
+    let post = |status| {
+        account.post(
+            "",
+            &json,
+            &json!(signed(now, &fields_for(status))).to_string(),
+        )
+    };
+    let receipts = post("delivered").expect("a valid webhook");
     let expected = Receipt {
         reference: reference.parse().ok(),
-        provider_id: None, // of one SMS, and there may be several
+        provider_id: None, // the id names only one of possibly several segments
         delivery: Delivery::Delivered,
         opted_out: false,
         at: receipts[0].at,
@@ -147,25 +155,31 @@ async fn only_a_signed_receipt_tells_what_became_of_a_text_whose_answer_vonage_l
     };
     assert_eq!(receipts, [expected]);
     assert!(receipts[0].at.is_some());
-    assert_eq!(in_short(post("buffered")), [(Delivery::Forwarded, false)]);
-    assert_eq!(in_short(post("rejected")), [(Delivery::Undelivered, false)]);
-    assert_eq!(in_short(post("new")), []);
-    // The account's settings may say: as a form.
+    assert_eq!(
+        statuses_of(post("buffered")),
+        [(Delivery::Forwarded, false)]
+    );
+    assert_eq!(
+        statuses_of(post("rejected")),
+        [(Delivery::Undelivered, false)]
+    );
+    assert_eq!(statuses_of(post("new")), []);
+    // An account can be configured to post forms.
     let form = |fields: &BTreeMap<String, String>| {
         url::form_urlencoded::Serializer::new(String::new())
             .extend_pairs(fields)
             .finish()
     };
-    let mut fields = signed(now, &of("delivered"));
+    let mut fields = signed(now, &fields_for("delivered"));
     assert_eq!(
-        in_short(account.post("", &[], &form(&fields))),
+        statuses_of(account.post("", &[], &form(&fields))),
         [(Delivery::Delivered, false)]
     );
 
-    // Or in the address.
+    // Or to use the query string.
     let query = format!("?{}", form(&fields));
     assert_eq!(
-        in_short(account.post(&query, &[], "")),
+        statuses_of(account.post(&query, &[], "")),
         [(Delivery::Delivered, false)]
     );
 
@@ -180,7 +194,10 @@ async fn only_a_signed_receipt_tells_what_became_of_a_text_whose_answer_vonage_l
         account.post("", &[], &form(&fields)),
         forged("no signature")
     );
-    let old = signed(now - Duration::from_secs(26 * 3600), &of("delivered"));
+    let old = signed(
+        now - Duration::from_secs(26 * 3600),
+        &fields_for("delivered"),
+    );
     assert_eq!(
         account.post("", &[], &form(&old)),
         forged("the signature's timestamp is too old or in the future")

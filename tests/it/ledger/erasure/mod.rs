@@ -235,7 +235,7 @@ async fn assert_leaves_no_trace(erasure: Erasure) {
     let secrets = [SECRET, SECRET, OTHER_SECRET];
     let scenarios = join_all(secrets.map(|secret| Scenario::run(provider, secret))).await;
 
-    // The search finds what there is to erase.
+    // Control: before the erasure, the search finds the secret.
     let dumps = join_all(scenarios.iter().map(Scenario::dump)).await;
     let texts = [
         "attachment_file.content",
@@ -295,7 +295,7 @@ async fn forget_leaves_no_text_or_unkeyed_hash_in_any_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_an_earlier_release_erases_beside_this_one_is_scrubbed() {
+async fn rows_erased_by_a_running_earlier_release_are_scrubbed() {
     assert_leaves_no_trace(Erasure::ByEarlierRelease).await;
 }
 
@@ -314,7 +314,7 @@ async fn rows_that_were_erased_before_the_upgrade_are_scrubbed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn provider_text_that_arrives_after_the_erasure_is_not_stored_but_its_codes_are() {
+async fn provider_text_arriving_after_erasure_is_dropped_but_codes_are_kept() {
     let scenario = Scenario::run(serve_provider().await, SECRET).await;
     scenario.erase(Erasure::KeepContent).await;
     let (world, recorder) = (&scenario.world, scenario.recorder());
@@ -391,7 +391,7 @@ async fn no_trigger_is_installed_while_a_backup_is_being_restored() {
 }
 
 #[tokio::test]
-async fn a_receipt_that_matches_no_notification_loses_its_text_with_its_last_retry() {
+async fn an_unmatched_receipt_loses_its_text_on_its_last_retry() {
     let world = World::new().await;
     let ledger = crate::ledger::open(&world, 1);
     ledger.migrate().await.unwrap();

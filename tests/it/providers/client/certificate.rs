@@ -1,4 +1,4 @@
-//! A provider whose certificate has run out.
+//! A provider with an expired TLS certificate.
 
 use std::sync::{Arc, Mutex};
 
@@ -9,11 +9,11 @@ use crate::harness::tls::{Authority, Clients, before};
 use crate::harness::{Channel, Gives, Row, World};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn behind_an_expired_certificate_nothing_is_sent_and_all_once_it_is_renewed() {
+async fn an_expired_certificate_blocks_sends_until_it_is_renewed() {
     let world = World::new().await;
     let authority = Authority::new();
-    let shown = Arc::new(Mutex::new(authority.server(2021, Clients::All)));
-    let address = before(world.sandbox.address, shown.clone()).await;
+    let certificate = Arc::new(Mutex::new(authority.server(2021, Clients::All)));
+    let address = before(world.sandbox.address, certificate.clone()).await;
     let channel = |name, policy| {
         let mut channel = Channel::new(name, policy, Gives::Nothing).through(address);
         channel.scheme = "https";
@@ -24,7 +24,7 @@ async fn behind_an_expired_certificate_nothing_is_sent_and_all_once_it_is_renewe
         .channel(channel("once", AtMostOnce))
         .channel(channel("again", AtLeastOnce));
     let publisher = world.publisher(&config).await;
-    // The authority is trusted: nothing is wrong with the certificate but its age.
+    // The CA is trusted, so expiry is the certificate's only fault.
     let trusted = world.file(&config).with_extension("pem");
     std::fs::write(&trusted, &authority.pem).expect("a file");
     let trusted = trusted.to_str().expect("the path is text").to_owned();
@@ -39,13 +39,13 @@ async fn behind_an_expired_certificate_nothing_is_sent_and_all_once_it_is_renewe
             .row_when("was tried twice", name, "order-1", tried)
             .await;
         assert_eq!(row.doubt_since, None, "{row:#?}");
-        let said = row.last_text.expect("said");
-        assert!(said.contains("expired"), "{said}");
+        let error = row.last_text.expect("an error text");
+        assert!(error.contains("expired"), "{error}");
     }
     let summary = world.sandbox.summary().await;
-    assert_eq!(summary["requests"], 0, "nothing came through");
+    assert_eq!(summary["requests"], 0, "no request reached the provider");
 
-    *shown.lock().expect("no holder of it panics") = authority.server(2100, Clients::All);
+    *certificate.lock().expect("the lock is not poisoned") = authority.server(2100, Clients::All);
     let rows = world.rest(2).await;
     assert!(
         rows.iter()

@@ -1,7 +1,6 @@
-//! Connections that are not made, and connections that end when they should not.
+//! Connections that fail to open or close unexpectedly.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use nuncio::domain::identity::notification_id;
 use nuncio::domain::notification::{Content, Notification};
@@ -16,7 +15,7 @@ use crate::harness::wording::stable;
 use crate::harness::{Channel, Gives, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_to_this_machine_never_go_through_a_proxy() {
+async fn loopback_requests_never_use_a_proxy() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     let config = world.config().channel(channel);
@@ -33,14 +32,14 @@ async fn requests_to_this_machine_never_go_through_a_proxy() {
     world.publisher(&config).await.send("sms", "order-1").await;
     let rows = tokio::select! {
         rows = world.rest(1) => rows,
-        _ = proxy.accept() => panic!("the proxy was asked, and has the credentials"),
+        _ = proxy.accept() => panic!("the credentials were sent to the proxy"),
     };
     assert_eq!(rows[0].phase, Phase::Sent);
     worker.stop().await;
 }
 
 #[tokio::test]
-async fn a_start_without_ca_certificates_says_what_is_missing() {
+async fn startup_without_ca_certificates_reports_what_is_missing() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
     let config = world.config().channel(channel);
@@ -50,8 +49,8 @@ async fn a_start_without_ca_certificates_says_what_is_missing() {
     ];
     let ended = world.spawn_with(&config, &[], &none).ended().await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
-    let said = ended.stderr.lines().last().unwrap_or_default();
-    insta::assert_snapshot!(stable(said), @"nuncio: TLS cannot be set up (unexpected error: No CA certificates were loaded from the system): install CA certificates (the package ca-certificates), or set SSL_CERT_FILE to a CA bundle");
+    let error = ended.stderr.lines().last().unwrap_or_default();
+    insta::assert_snapshot!(stable(error), @"nuncio: TLS cannot be set up (unexpected error: No CA certificates were loaded from the system): install CA certificates (the package ca-certificates), or set SSL_CERT_FILE to a CA bundle");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,17 +77,17 @@ async fn a_refused_connection_is_certainly_not_sent_and_is_retried() {
             .row_when("was tried twice", name, "order-1", tried)
             .await;
         assert_eq!(row.doubt_since, None, "{row:#?}");
-        let said = row.last_text.expect("said");
-        assert!(said.contains("refused"), "{said}");
+        let error = row.last_text.expect("an error text");
+        assert!(error.contains("refused"), "{error}");
     }
-    // From now on the sandbox is there.
-    let there = TcpListener::bind(address).await.expect("still free");
+    // Start forwarding the port to the sandbox.
+    let listener = TcpListener::bind(address).await.expect("still free");
     let sandbox = world.sandbox.address;
-    let passing = tokio::spawn(async move {
-        while let Ok((mut client, _)) = there.accept().await {
+    let forwarder = tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
             let mut server = TcpStream::connect(sandbox)
                 .await
-                .expect("the sandbox is there");
+                .expect("the sandbox is listening");
             tokio::spawn(async move { copy_bidirectional(&mut client, &mut server).await });
         }
     });
@@ -99,38 +98,38 @@ async fn a_refused_connection_is_certainly_not_sent_and_is_retried() {
         "{rows:#?}"
     );
     worker.stop().await;
-    passing.abort();
+    forwarder.abort();
     world.audit(&config).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dns_and_handshake_failures_are_certainly_not_sent() {
-    // One that says nothing, one that hangs up, one that speaks no TLS.
+    // Servers that stay silent, disconnect, and respond without TLS.
     let silent = serve(|stream| async move { hold(stream).await }).await;
-    let short = serve(|stream| async move { drop(stream) }).await;
+    let disconnecting = serve(|stream| async move { drop(stream) }).await;
     let plain = serve(|mut stream: TcpStream| async move {
         let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await;
         hold(stream).await;
     })
     .await;
     let mut tried = vec!["https://nuncio-is-not-there.invalid/send".to_owned()];
-    tried.extend([silent, short, plain].map(|address| format!("https://{address}/send")));
+    tried.extend([silent, disconnecting, plain].map(|address| format!("https://{address}/send")));
     for url in tried {
         match exchange(&url).await {
-            Err(RequestFailure::NotSent(said)) => assert!(!said.contains("http"), "{said}"),
-            other => panic!("{url}: {:?}", other.map(|answer| answer.status)),
+            Err(RequestFailure::NotSent(error)) => assert!(!error.contains("http"), "{error}"),
+            other => panic!("{url}: {:?}", other.map(|response| response.status)),
         }
     }
-    // The same, once the connection stands: nobody can say.
+    // After the connection is established, a disconnect leaves the outcome unknown.
     let gone = serve(|mut stream: TcpStream| async move {
         let _ = stream.read(&mut [0; 16]).await;
     })
     .await;
-    let taught = exchange(&format!("http://{gone}/send")).await;
+    let result = exchange(&format!("http://{gone}/send")).await;
     assert!(
-        matches!(taught, Err(RequestFailure::Unknown { .. })),
+        matches!(result, Err(RequestFailure::Unknown { .. })),
         "{:?}",
-        taught.err()
+        result.err()
     );
 }
 
@@ -178,8 +177,8 @@ async fn hold(mut stream: TcpStream) {
     while matches!(stream.read(&mut [0; 1024]).await, Ok(1..)) {}
 }
 
-/// A server that does one thing with every connection.
-async fn serve<F>(what: impl Fn(TcpStream) -> F + Send + 'static) -> SocketAddr
+/// Starts a server that runs `handle` on every connection.
+async fn serve<F>(handle: impl Fn(TcpStream) -> F + Send + 'static) -> SocketAddr
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -187,35 +186,35 @@ where
     let address = listener.local_addr().expect("bound");
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(what(stream));
+            tokio::spawn(handle(stream));
         }
     });
     address
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_closes_idle_connections_loses_none_of_300_and_doubles_none() {
+async fn closed_idle_connections_cause_no_loss_or_duplicates() {
     let world = World::new().await;
     let sandbox = world.sandbox.address;
-    // Every answer promises to keep the connection, which is then closed.
+    // Each response advertises keep-alive, and then the connection is closed.
     let closing = serve(move |mut client: TcpStream| async move {
         let mut server = TcpStream::connect(sandbox)
             .await
-            .expect("the sandbox is there");
+            .expect("the sandbox is listening");
         let mut buffer = [0; 8192];
         loop {
             tokio::select! {
                 read = client.read(&mut buffer) => match read {
-                    Ok(read @ 1..) => server.write_all(&buffer[..read]).await.expect("passed on"),
+                    Ok(read @ 1..) => server.write_all(&buffer[..read]).await.expect("forwarded"),
                     _ => return,
                 },
                 read = TcpStream::readable(&server) => {
                     if read.is_err() {
                         return;
                     }
-                    let mut answer = [0; 8192];
-                    if let Ok(read @ 1..) = server.try_read(&mut answer) {
-                        let _ = client.write_all(&answer[..read]).await;
+                    let mut response = [0; 8192];
+                    if let Ok(read @ 1..) = server.try_read(&mut response) {
+                        let _ = client.write_all(&response[..read]).await;
                         return;
                     }
                 }
@@ -229,7 +228,7 @@ async fn a_server_that_closes_idle_connections_loses_none_of_300_and_doubles_non
     let keys = (0..300).map(|i| ("again".to_owned(), format!("order-{i}")));
     publisher.send_all(keys).await;
     let worker = world.start(&config).await;
-    let rows = wait_until("all 300 rest", async || {
+    let rows = wait_until("all 300 are sent", async || {
         let rows = world.rows().await;
         let done = rows.iter().filter(|row| row.phase == Phase::Sent).count();
         (done == 300).then_some(rows)
@@ -243,7 +242,4 @@ async fn a_server_that_closes_idle_connections_loses_none_of_300_and_doubles_non
         "{doubts} in doubt"
     );
     world.audit(&config).await;
-    tokio::time::timeout(Duration::from_secs(1), async {})
-        .await
-        .expect("at once");
 }

@@ -1,5 +1,4 @@
-//! Requests to a provider that does everything wrong, through the real client, the declarative
-//! provider and the real worker.
+//! The real HTTP client, declarative provider and worker against a misbehaving provider.
 
 mod certificate;
 mod connections;

@@ -1,5 +1,4 @@
-//! Content, recipients and secrets stay out of everything that is printed or kept beside the
-//! message itself, whatever goes wrong and however much is logged.
+//! Content, recipients and secrets never appear in logs, metrics or stored errors, at any log level.
 
 use std::net::SocketAddr;
 use std::process::Stdio;
@@ -26,39 +25,39 @@ const SECRETS: [&str; 6] = [
     "GRANTMARK",
 ];
 
-/// Refuses every message in its own words, and then some of ours.
-async fn parrot() -> SocketAddr {
+/// Starts a provider that refuses every message, quoting its recipient and text.
+async fn serve_echoing_provider() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(repeat(stream));
+            tokio::spawn(refuse_with_echo(stream));
         }
     });
     address
 }
 
-async fn repeat(mut stream: TcpStream) {
-    let mut heard = Vec::new();
+async fn refuse_with_echo(mut stream: TcpStream) {
+    let mut received = Vec::new();
     let mut buffer = [0; 8192];
     while let Ok(read @ 1..) = stream.read(&mut buffer).await {
-        heard.extend_from_slice(&buffer[..read]);
-        let text = String::from_utf8_lossy(&heard).into_owned();
+        received.extend_from_slice(&buffer[..read]);
+        let text = String::from_utf8_lossy(&received).into_owned();
         let body = text.split_once("\r\n\r\n").map(|(_, body)| body);
         let Some(Ok(body)) = body.map(serde_json::from_str::<Value>) else {
             continue;
         };
-        let words = format!("to {} the text {} is no good", body["to"], body["text"]);
-        let answer = json!({ "code": "bad_number", "message": words }).to_string();
-        let size = answer.len();
-        let answer = format!("HTTP/1.1 400 No\r\ncontent-length: {size}\r\n\r\n{answer}");
-        let _ = stream.write_all(answer.as_bytes()).await;
+        let message = format!("to {} the text {} is no good", body["to"], body["text"]);
+        let response = json!({ "code": "bad_number", "message": message }).to_string();
+        let size = response.len();
+        let response = format!("HTTP/1.1 400 No\r\ncontent-length: {size}\r\n\r\n{response}");
+        let _ = stream.write_all(response.as_bytes()).await;
         return;
     }
 }
 
-/// `nuncio run`, as talkative as it can be made.
-fn talkative(world: &World, config: &Config) -> (Child, std::path::PathBuf) {
+/// Starts `nuncio run` with maximum logging.
+fn spawn_verbose(world: &World, config: &Config) -> (Child, std::path::PathBuf) {
     let file = world.file(config);
     let log = file.with_extension("trace");
     let output = std::fs::File::create(&log).expect("a file");
@@ -102,13 +101,13 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
     };
     let mut query = channel("query", closed);
     query.more_of_provider = "auth = { query = { token = \"TOKENMARK\" } }\n".into();
-    // One service grants a token, another repeats what it was asked.
+    // One token endpoint issues a token. The other echoes the request in an error.
     let granting = json!({ "access_token": "GRANTMARK", "expires_in": 3600 });
     let granting = Fake::serve(move |_, _| Reply::json(200, granting.clone())).await;
     let withholding = Fake::serve(|_, seen| {
-        let asked = String::from_utf8_lossy(&seen.body);
-        let words = json!({ "error": "invalid_client", "error_description": asked });
-        Reply::json(400, words)
+        let request = String::from_utf8_lossy(&seen.body);
+        let message = json!({ "error": "invalid_client", "error_description": request });
+        Reply::json(400, message)
     })
     .await;
     let with_token = |name, source: &Fake| {
@@ -123,7 +122,7 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
         .config()
         .channel(with_token("granted", &granting))
         .channel(with_token("withheld", &withholding))
-        .channel(channel("parrot", parrot().await))
+        .channel(channel("parrot", serve_echoing_provider().await))
         .channel(channel("sandbox", world.sandbox.address))
         .channel(query)
         .database_through(database.address);
@@ -137,7 +136,7 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
         .set_password(Some("AMQPMARK"))
         .expect("a host");
     let publisher = world.publisher(&config).await;
-    let (mut child, log) = talkative(&world, &config);
+    let (mut child, log) = spawn_verbose(&world, &config);
     let message = |key: &str| json!({"key": format!("{KEY} {key}\r\nX-Evil: 1"), "to": format!("+{NUMBER}"), "text": TEXT});
     for name in ["parrot", "sandbox", "query"] {
         publisher.json(name, &message("a")).await;
@@ -185,7 +184,7 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
             tried,
         )
         .await;
-    // A conflict, with both the standing and the arrived in hand; then no database.
+    // A key conflict, which handles both the stored and the new content. Then a database outage.
     let mut conflict = message("a");
     conflict["text"] = json!(format!("{TEXT}, another"));
     publisher.json("parrot", &conflict).await;
@@ -196,7 +195,7 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
     database.flow(crate::harness::Flow::Refuse);
     database.cut();
     publisher.json("sandbox", &message("d")).await;
-    wait_until("it says that it cannot write", async || {
+    wait_until("the failed claim is logged", async || {
         let text = std::fs::read_to_string(&log).expect("a log");
         text.contains("claim failed, retrying").then_some(())
     })
@@ -207,18 +206,22 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
         .await;
 
     let metrics = format!("http://{}/metrics", address(&log).await);
-    let mut told = vec![Http::new().get(&metrics).await.text];
+    let mut outputs = vec![Http::new().get(&metrics).await.text];
     child.kill().await.expect("killed");
     let log = std::fs::read_to_string(&log).expect("a log");
-    // Libraries print what they carry at these levels, if not in letters then in numbers.
-    let fine = |line: &&str| {
+    // At these levels, libraries log payloads as text or as bytes.
+    let is_verbose_library_line = |line: &&str| {
         [" INFO ", "DEBUG ", "TRACE "]
             .iter()
             .any(|level| line.contains(level))
             && !line.contains(" nuncio::")
     };
-    assert_eq!(log.lines().find(fine), None, "a library's own words");
-    told.push(log);
+    assert_eq!(
+        log.lines().find(is_verbose_library_line),
+        None,
+        "a library logged below WARN"
+    );
+    outputs.push(log);
     let kept: Vec<String> = sqlx::query_scalar(
         "select coalesce(last_text, '') from notification union all
          select actor || event || detail from history union all
@@ -232,11 +235,11 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
         kept.iter().any(|text| text.contains("is no good")),
         "{kept:#?}"
     );
-    told.extend(kept);
-    for text in &told {
-        for mark in [&[NUMBER, TEXT, KEY][..], &SECRETS[..]].concat() {
-            let line = text.lines().find(|line| line.contains(mark));
-            assert_eq!(line, None, "{mark}");
+    outputs.extend(kept);
+    for text in &outputs {
+        for marker in [&[NUMBER, TEXT, KEY][..], &SECRETS[..]].concat() {
+            let line = text.lines().find(|line| line.contains(marker));
+            assert_eq!(line, None, "{marker}");
         }
         assert!(!text.contains("panicked"), "{text}");
     }

@@ -1,4 +1,4 @@
-//! Answers that never end, lie about their length, or would break what they are written into.
+//! Response bodies that are endless, oversized, or have the wrong length.
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -6,11 +6,11 @@ use nuncio::simulation::sandbox::Fault;
 
 use crate::harness::{Channel, Gives, World};
 
-/// What a hundred answers without end may add to a worker's memory.
-const GROWTH: u64 = 20 * 1024;
+/// The memory, in KiB, that about a hundred such responses may add to a worker.
+const MAX_GROWTH_KIB: u64 = 20 * 1024;
 
 #[tokio::test]
-async fn answers_without_end_cost_neither_memory_nor_a_second_send() {
+async fn endless_responses_use_bounded_memory_and_cause_no_resend() {
     let world = World::new().await;
     let config = world
         .config()
@@ -26,7 +26,7 @@ async fn answers_without_end_cost_neither_memory_nor_a_second_send() {
         );
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
-    // What it takes without them.
+    // Measure the baseline with normal responses.
     for channel in ["logged", "blind"] {
         let warm = (0..50).map(|n| (channel.to_owned(), format!("warm-{n}")));
         publisher.send_all(warm).await;
@@ -36,7 +36,7 @@ async fn answers_without_end_cost_neither_memory_nor_a_second_send() {
 
     let faults = [Fault::Flood, Fault::Endless, Fault::WrongLength];
     let keys = || (0..48).map(|n| format!("order-{n}"));
-    let of = |n: usize| vec![faults[n % faults.len()]];
+    let fault_for = |n: usize| vec![faults[n % faults.len()]];
     let scripts = ["logged", "blind"].into_iter().flat_map(|channel| {
         keys()
             .enumerate()
@@ -44,7 +44,7 @@ async fn answers_without_end_cost_neither_memory_nor_a_second_send() {
     });
     world
         .sandbox
-        .script(scripts.map(|(reference, n)| (reference, of(n))))
+        .script(scripts.map(|(reference, n)| (reference, fault_for(n))))
         .await;
     // Both use one sandbox, so a listing for `logged` also returns the messages of `blind`, and must not settle them.
     for channel in ["blind", "logged"] {
@@ -54,7 +54,7 @@ async fn answers_without_end_cost_neither_memory_nor_a_second_send() {
     }
     let rows = world.rest(196).await;
     let grown = worker.peak_kib() - before;
-    assert!(grown < GROWTH, "{grown} KiB more");
+    assert!(grown < MAX_GROWTH_KIB, "{grown} KiB more");
     for row in rows.iter().filter(|row| row.key.starts_with("order")) {
         let settled = match &*row.channel {
             "logged" => (Phase::Sent, Some("look_up")),

@@ -1,4 +1,4 @@
-//! What became of a request says what it taught: by how far it got, never by "an error happened".
+//! A request's outcome depends on the stage that it reached, not merely on whether it failed.
 
 use std::time::Duration;
 
@@ -9,30 +9,30 @@ use nuncio::simulation::sandbox::Fault;
 
 use crate::harness::{Channel, Gives, World, recipient, wait_until};
 
-/// What is to be seen after the first round, with nobody to settle doubt.
+/// The expected state before any resolver runs.
 #[derive(Clone, Copy)]
-enum Seen {
-    /// Sent, at this request.
+enum Expected {
+    /// Sent after this many requests.
     Sent(usize),
-    /// In doubt, for this cause.
+    /// In doubt, with this cause.
     Doubt(&'static str),
 }
 
-use Seen::{Doubt, Sent};
+use Expected::{Doubt, Sent};
 
 const DAY: Duration = Duration::from_secs(86_400);
-const TWO: Duration = Duration::from_secs(2);
-const THREE: Duration = Duration::from_secs(3);
+const TWO_SECONDS: Duration = Duration::from_secs(2);
+const THREE_SECONDS: Duration = Duration::from_secs(3);
 
-/// Fault, what is seen, physical sends.
-const TABLE: [(Fault, Seen, u64); 23] = [
+/// The fault, the expected state, and the number of messages actually sent.
+const TABLE: [(Fault, Expected, u64); 23] = [
     (Fault::Ok, Sent(1), 1),
     (Fault::Slow(Duration::from_millis(300)), Sent(1), 1),
     (Fault::NulInBody, Sent(1), 1),
     (Fault::RetryAfterIn202, Sent(1), 1),
     (Fault::Refuse503, Sent(2), 1),
-    (Fault::Throttle(TWO), Sent(2), 1),
-    (Fault::ThrottleDate(THREE), Sent(2), 1),
+    (Fault::Throttle(TWO_SECONDS), Sent(2), 1),
+    (Fault::ThrottleDate(THREE_SECONDS), Sent(2), 1),
     (Fault::Drop, Doubt("connection_lost"), 0),
     (Fault::CutAfterAccept, Doubt("connection_lost"), 1),
     (Fault::WrongLength, Doubt("connection_lost"), 1),
@@ -57,7 +57,7 @@ fn key(fault: Fault) -> String {
         .replace(['(', ')', '.'], " ")
 }
 
-async fn at(world: &World, channel: &str, key: &str) -> Vec<DateTime<Utc>> {
+async fn request_times(world: &World, channel: &str, key: &str) -> Vec<DateTime<Utc>> {
     let arrived = world.sandbox.so_far(World::reference(channel, key)).await;
     let at = |request: &serde_json::Value| serde_json::from_value(request["at"].clone());
     arrived
@@ -68,7 +68,7 @@ async fn at(world: &World, channel: &str, key: &str) -> Vec<DateTime<Utc>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_answer_teaches_what_it_proves_and_no_more() {
+async fn each_fault_is_classified_by_what_it_proves() {
     let world = World::new().await;
     let channel = Channel::new("once", AtMostOnce, Gives::Nothing).times("8s", "60s");
     let config = world.config().channel(channel.concurrency(40));
@@ -76,7 +76,7 @@ async fn each_answer_teaches_what_it_proves_and_no_more() {
     let script = TABLE.map(|(fault, ..)| (recipient(&key(fault)), vec![fault]));
     world.sandbox.script(script).await;
     let mut worker = world.start_as(&config, "worker").await;
-    let resting = memory(worker.id(), "VmRSS");
+    let baseline = memory(worker.id(), "VmRSS");
     for (fault, ..) in TABLE {
         publisher.send("once", &key(fault)).await;
     }
@@ -88,7 +88,7 @@ async fn each_answer_teaches_what_it_proves_and_no_more() {
         message["to"] = number.into();
         publisher.json("once", &message).await;
     }
-    for (fault, seen, sent) in TABLE {
+    for (fault, state, sent) in TABLE {
         let key = key(fault);
         let settled =
             |row: &crate::harness::Row| row.phase == Phase::Sent || row.doubt_cause.is_some();
@@ -96,7 +96,7 @@ async fn each_answer_teaches_what_it_proves_and_no_more() {
             .row_when("has an outcome", "once", &key, settled)
             .await;
         let arrived = world.sandbox.so_far(World::reference("once", &key)).await;
-        match seen {
+        match state {
             Sent(requests) => {
                 assert_eq!(row.phase, Phase::Sent, "{row:#?}");
                 assert_eq!(arrived.requests.len(), requests, "{key}: {arrived:?}");
@@ -112,10 +112,10 @@ async fn each_answer_teaches_what_it_proves_and_no_more() {
             }
         }
         assert_eq!(arrived.accepted, sent, "{key}");
-        let said = row.last_text.unwrap_or_default();
+        let error = row.last_text.unwrap_or_default();
         assert!(
-            !said.contains(char::is_control) && said.chars().count() < 400,
-            "{said}"
+            !error.contains(char::is_control) && error.chars().count() < 400,
+            "{error}"
         );
     }
     for (key, phase) in [
@@ -127,30 +127,33 @@ async fn each_answer_teaches_what_it_proves_and_no_more() {
             .await;
         assert_eq!(row.sends, 1, "{row:#?}");
         assert!(
-            !row.last_text.expect("said").contains("1555000000"),
-            "the number is kept"
+            !row.last_text.expect("an error text").contains("1555000000"),
+            "the phone number was stored"
         );
     }
-    for (fault, pause) in [(Fault::Throttle(TWO), 2), (Fault::ThrottleDate(THREE), 2)] {
-        let at = at(&world, "once", &key(fault)).await;
+    for (fault, pause) in [
+        (Fault::Throttle(TWO_SECONDS), 2),
+        (Fault::ThrottleDate(THREE_SECONDS), 2),
+    ] {
+        let at = request_times(&world, "once", &key(fault)).await;
         assert!(
             at[1] - at[0] >= TimeDelta::seconds(pause),
             "{fault:?}: {at:?}"
         );
         assert!(at[1] - at[0] < TimeDelta::seconds(15), "{fault:?}: {at:?}");
     }
-    let grown = memory(worker.id(), "VmHWM").saturating_sub(resting);
-    assert!(grown < 20 * 1024, "{grown} KiB more, for endless answers");
+    let grown = memory(worker.id(), "VmHWM").saturating_sub(baseline);
+    assert!(grown < 20 * 1024, "{grown} KiB more, for endless responses");
 
-    // Nothing can be known, so at-most-once leaves every doubt to a person, and sends no more.
+    // There is no evidence, so at-most-once parks every row in doubt and sends nothing more.
     worker.kill().await;
     world.sandbox.release().await;
     world.let_pass(DAY).await;
     let ended = world.reconcile(&config, &[]).await;
     assert_eq!(ended.code, Some(1), "{}", ended.stdout);
-    for (fault, seen, _) in TABLE {
+    for (fault, state, _) in TABLE {
         let row = world.row("once", &key(fault)).await;
-        let expected = match seen {
+        let expected = match state {
             Sent(_) => Phase::Sent,
             Doubt(_) => Phase::Parked,
         };
@@ -165,7 +168,7 @@ async fn with_replay_and_a_log_every_fault_ends_as_one_send() {
     let channel = Channel::new("again", AtLeastOnce, Gives::ReplayAndLookUp).times("8s", "60s");
     let config = world.config().channel(channel.concurrency(40));
     let publisher = world.publisher(&config).await;
-    // An error in a 200 is stored under its key and repeated for as long as the window lasts.
+    // An error inside a 200 is stored under its key, and replayed for the whole deduplication window.
     let faults = || {
         TABLE
             .into_iter()
@@ -197,7 +200,7 @@ async fn with_replay_and_a_log_every_fault_ends_as_one_send() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_acceptance_that_the_provider_forgets_is_still_what_it_said() {
+async fn an_acceptance_is_final_even_if_the_provider_loses_the_message() {
     let world = World::new().await;
     let channel = Channel::new("once", AtMostOnce, Gives::LookUp);
     let config = world.config().channel(channel);
@@ -220,8 +223,8 @@ async fn an_acceptance_that_the_provider_forgets_is_still_what_it_said() {
 fn memory(id: u32, name: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{id}/status")).expect("it runs");
     let line = status.lines().find(|line| line.starts_with(name));
-    let figure = line.and_then(|line| line.split_whitespace().nth(1));
-    figure
-        .and_then(|figure| figure.parse().ok())
-        .expect("a figure")
+    let value = line.and_then(|line| line.split_whitespace().nth(1));
+    value
+        .and_then(|value| value.parse().ok())
+        .expect("a number")
 }

@@ -1,4 +1,4 @@
-//! A gateway that wants a token, and the service that gives them out.
+//! OAuth: a gateway that requires a token, and its token endpoint.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 use crate::harness::wording::stable;
-use crate::providers::account::{Account, accepted, says};
+use crate::providers::account::{Account, accepted, json_fault};
 use crate::providers::fake::{Book, Fake, Fault, Reply, Seen, Taken};
 
 const SETTINGS: &str = r#"
@@ -31,7 +31,7 @@ settle = "1m"
 retention = "1d"
 "#;
 
-/// What the gateway keeps of a token that it gave out. The last one is good, unless it is spoilt.
+/// The recipient under which the fake records issued tokens. Only the latest is valid, unless revoked.
 const TOKEN: &str = "a token";
 
 fn tokens(book: &Book) -> usize {
@@ -56,10 +56,10 @@ fn gateway(book: &mut Book, seen: &Seen) -> Reply {
         return Reply::json(200, json!({ "access_token": token, "expires_in": "3600" }));
     }
     let last = book.taken.iter().rfind(|taken| taken.to == TOKEN);
-    let is_good = last.is_some_and(|token| {
+    let is_valid = last.is_some_and(|token| {
         token.reference.is_empty() && seen.header("authorization") == format!("Bearer {}", token.id)
     });
-    if !is_good {
+    if !is_valid {
         return Reply::text(401, "who are you?");
     }
     if seen.path == "/log" {
@@ -69,32 +69,32 @@ fn gateway(book: &mut Book, seen: &Seen) -> Reply {
         return Reply::json(200, json!({ "found": found }));
     }
     let message = &seen.json()["messages"][0];
-    let text = |name: &str| message[name].as_str().expect("a text").to_owned();
+    let text = |name: &str| message[name].as_str().expect("a string").to_owned();
     Reply::json(
         200,
         json!({ "id": book.take(&text("ref"), &text("to"), json!({})) }),
     )
 }
 
-/// The service refuses every token that it has given out so far.
-fn spoil(account: &Account) {
+/// Revokes every token issued so far.
+fn revoke_tokens(account: &Account) {
     for taken in &mut account.fake.book().taken {
         if taken.to == TOKEN {
-            taken.reference = "spoilt".into();
+            taken.reference = "revoked".into();
         }
     }
 }
 
-async fn send_at_once(account: &Account, messages: usize) {
+async fn send_concurrently(account: &Account, messages: usize) {
     for outcome in join_all((0..messages).map(|_| account.send())).await {
         assert_eq!(label(&outcome), "accepted", "{outcome:?}");
     }
 }
 
 #[tokio::test]
-async fn many_requests_at_once_share_one_token_and_the_log_and_the_check_have_theirs() {
+async fn concurrent_sends_and_lookups_share_one_token() {
     let account = Account::open(gateway, SETTINGS).await;
-    send_at_once(&account, 32).await;
+    send_concurrently(&account, 32).await;
     {
         let book = account.fake.book();
         assert_eq!((tokens(&book), sent(&book)), (1, 32));
@@ -109,7 +109,7 @@ async fn many_requests_at_once_share_one_token_and_the_log_and_the_check_have_th
         );
     }
     let LookupResult::Found(ids) = account.look_up().await else {
-        panic!("the log has them");
+        panic!("the lookup should find the messages");
     };
     assert_eq!(ids.len(), 32);
     assert_eq!(tokens(&account.fake.book()), 1);
@@ -117,47 +117,47 @@ async fn many_requests_at_once_share_one_token_and_the_log_and_the_check_have_th
 }
 
 #[tokio::test]
-async fn a_token_that_ended_early_is_renewed_once_for_all_and_no_message_goes_out_twice() {
+async fn a_revoked_token_is_renewed_once_without_duplicate_sends() {
     let account = Account::open(gateway, SETTINGS).await;
     assert_eq!(account.send().await, accepted("id-2"));
-    spoil(&account);
-    send_at_once(&account, 32).await;
+    revoke_tokens(&account);
+    send_concurrently(&account, 32).await;
     {
         let book = account.fake.book();
         assert_eq!((tokens(&book), sent(&book)), (2, 33));
     }
-    spoil(&account);
+    revoke_tokens(&account);
     assert!(matches!(account.look_up().await, LookupResult::Found(_)));
     assert_eq!(tokens(&account.fake.book()), 3);
 }
 
 #[tokio::test]
-async fn a_service_that_refuses_new_tokens_too_is_asked_no_third_time() {
+async fn a_rejected_fresh_token_is_not_retried() {
     let account = Account::open(gateway, SETTINGS).await;
     account.fake.next(Fault::AnswerInstead(granted("one")));
-    account.fake.next(says(401, json!({})));
+    account.fake.next(json_fault(401, json!({})));
     account.fake.next(Fault::AnswerInstead(granted("two")));
-    account.fake.next(says(401, json!({})));
+    account.fake.next(json_fault(401, json!({})));
     assert_eq!(label(&account.send().await), "account_refused");
     let book = account.fake.book();
     assert_eq!((tokens(&book), sent(&book)), (2, 0));
 }
 
 #[tokio::test]
-async fn an_answer_that_may_hide_a_message_is_not_asked_for_again_whatever_its_status() {
+async fn a_401_classified_as_unknown_is_not_retried() {
     let doubtful = SETTINGS.replace(
         "answers = [",
         "answers = [{ status = 401, means = \"unknown\" }, ",
     );
     let account = Account::open(gateway, &doubtful).await;
     assert_eq!(label(&account.send().await), "accepted");
-    spoil(&account);
+    revoke_tokens(&account);
     assert_eq!(label(&account.send().await), "server_error");
     {
         let book = account.fake.book();
         assert_eq!((tokens(&book), sent(&book)), (1, 1));
     }
-    // The next one gets a token that is good.
+    // The next send fetches a valid token.
     assert_eq!(label(&account.send().await), "accepted");
 }
 
@@ -166,28 +166,28 @@ fn granted(token: &str) -> Reply {
 }
 
 #[tokio::test]
-async fn without_a_token_nothing_is_sent_and_the_reason_says_whose_fault_it_is() {
+async fn a_failed_token_fetch_sends_nothing_and_reports_the_cause() {
     let account = Account::open(gateway, SETTINGS).await;
     let repeated = json!({ "error": "invalid_client", "error_description": "not sms_secret" });
-    for (fault, expected, said) in [
+    for (fault, expected, expected_text) in [
         (
-            says(401, repeated),
+            json_fault(401, repeated),
             "account_refused",
             "invalid_client not ***",
         ),
         (
-            says(400, json!({ "error": "invalid_scope" })),
+            json_fault(400, json!({ "error": "invalid_scope" })),
             "account_refused",
             "invalid_scope",
         ),
-        (says(302, json!({})), "account_refused", "HTTP 302"),
+        (json_fault(302, json!({})), "account_refused", "HTTP 302"),
         (
-            says(200, json!({ "token": "hush" })),
+            json_fault(200, json!({ "token": "hush" })),
             "account_refused",
             "no access_token",
         ),
-        (says(429, json!({})), "throttled", "HTTP 429"),
-        (says(503, json!({})), "unreachable", "HTTP 503"),
+        (json_fault(429, json!({})), "throttled", "HTTP 429"),
+        (json_fault(503, json!({})), "unreachable", "HTTP 503"),
         (
             Fault::LoseAnswer,
             "unreachable",
@@ -200,23 +200,26 @@ async fn without_a_token_nothing_is_sent_and_the_reason_says_whose_fault_it_is()
             panic!("{expected}: {outcome:?}");
         };
         assert_eq!(label(&outcome), expected, "{text}");
-        assert!(text.contains(said) && !text.contains("hush"), "{text}");
+        assert!(
+            text.contains(expected_text) && !text.contains("hush"),
+            "{text}"
+        );
         assert_eq!(sent(&account.fake.book()), 0);
     }
     let wrong = SETTINGS.replace("env:SMS_SECRET", "env:OTHER");
-    let stranger = Account::new(&account.fake, &wrong);
-    let shown = stranger
+    let wrong_account = Account::new(&account.fake, &wrong);
+    let error = wrong_account
         .credentials()
         .await
-        .expect_err("it is another secret");
-    assert!(shown.contains("invalid_client"), "{shown}");
+        .expect_err("the secret is wrong");
+    assert!(error.contains("invalid_client"), "{error}");
 }
 
 #[tokio::test]
-async fn credentials_for_the_token_go_where_the_service_wants_them() {
+async fn client_credentials_can_be_sent_in_the_request_body() {
     let in_body = SETTINGS.replace("scope = ", "client_auth = \"body\", scope = ");
     let account = Account::open(gateway, &in_body).await;
-    send_at_once(&account, 1).await;
+    send_concurrently(&account, 1).await;
     let book = account.fake.book();
     let form = &book.taken[0].request;
     assert_eq!(form[1], json!(["client_id", "ann:1"]));
@@ -224,17 +227,17 @@ async fn credentials_for_the_token_go_where_the_service_wants_them() {
 }
 
 #[tokio::test]
-async fn a_token_that_does_not_come_leaves_the_request_half_of_its_time() {
+async fn a_token_fetch_gets_half_of_the_request_timeout() {
     let silent = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let address = silent.local_addr().expect("it has one");
+    let address = silent.local_addr().expect("a local address");
     let fake = Fake::serve(gateway).await;
     let token_url = format!("http://{address}/token");
     let account = Account::new(&fake, &SETTINGS.replace("FAKE/token", &token_url));
-    let client = Client::new().expect("there is TLS");
+    let client = Client::new().expect("TLS is available");
     let limit = Duration::from_millis(600);
     let failure = client.exchange(account.request(), limit).await;
     let Err(RequestFailure::NoToken { text, .. }) = failure else {
-        panic!("there is no token");
+        panic!("the token fetch should fail");
     };
     insta::assert_snapshot!(stable(&text), @"no token could be fetched: no complete response within 0.3 s");
 }

@@ -8,7 +8,7 @@ use crate::providers::account::Account;
 use crate::providers::fake::{Book, Reply, Seen};
 
 #[tokio::test]
-async fn resend_lists_back_to_the_start_of_the_period_and_a_bounce_suppresses_nobody() {
+async fn resend_lists_the_whole_period_and_a_bounce_suppresses_nobody() {
     let resend = |_: &mut Book, seen: &Seen| {
         assert_eq!((&*seen.path, seen.asked("limit")), ("/emails", "100"));
         let email = |event: &str, at: &str| {

@@ -7,7 +7,7 @@ use nuncio::provider::listing::PageQuery;
 use serde_json::{Value, json};
 
 use super::{REFERENCE, cost, hour, list, summary, time};
-use crate::providers::account::{Account, says};
+use crate::providers::account::{Account, json_fault};
 use crate::providers::fake::{Book, Reply, Seen};
 
 const TWILIO: &str = "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"env:TOKEN\"";
@@ -91,12 +91,14 @@ async fn a_link_to_another_host_is_never_followed() {
 }
 
 #[tokio::test]
-async fn a_response_that_is_not_a_page_fails_the_listing_without_being_quoted() {
+async fn an_invalid_page_fails_the_listing_without_being_quoted() {
     let page = json!({ "result": [{ "to": "+442079460018" }] });
     let account = Account::open(move |_, _| Reply::json(200, page.clone()), TWILIO).await;
     let error = list(&account, &hour()).await.unwrap_err();
     assert!(!error.contains("2079460018"), "{error}");
-    account.fake.next(says(503, json!({ "messages": [] })));
+    account
+        .fake
+        .next(json_fault(503, json!({ "messages": [] })));
     assert!(list(&account, &hour()).await.unwrap_err().contains("503"));
 }
 
@@ -144,7 +146,7 @@ async fn infobip_lists_by_cursor_and_a_rejection_proves_nothing() {
     assert!(!log.truncated);
 
     let full = json!({ "results": vec![json!({}); 1000] });
-    account.fake.next(says(200, full));
+    account.fake.next(json_fault(200, full));
     assert!(list(&account, &hour()).await.unwrap().0.truncated);
 }
 

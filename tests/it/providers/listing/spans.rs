@@ -10,7 +10,7 @@ use nuncio::time_zone::TimeZone;
 use serde_json::{Value, json};
 
 use super::{REFERENCE, hour, list, summary, time};
-use crate::providers::account::{Account, says};
+use crate::providers::account::{Account, json_fault};
 use crate::providers::fake::{Book, Reply, Seen};
 
 /// `count` times, evenly spread over `period`.
@@ -63,7 +63,7 @@ async fn sendgrid_lists_each_email_once_by_halving_full_spans() {
 }
 
 #[tokio::test]
-async fn a_second_with_more_than_a_page_is_truncated_and_the_rest_is_still_listed() {
+async fn an_overfull_second_is_truncated_and_the_rest_is_listed() {
     let (first, period) = (
         hour().start,
         hour().start..hour().start + TimeDelta::seconds(4),
@@ -86,7 +86,9 @@ async fn sendgrids_listed_statuses_are_read_like_its_events() {
     ];
     let emails =
         emails.map(|(status, reason)| sendgrid_email(status, hour().start, status, reason));
-    account.fake.next(says(200, json!({ "messages": emails })));
+    account
+        .fake
+        .next(json_fault(200, json!({ "messages": emails })));
     insta::assert_snapshot!(summary(&list(&account, &hour()).await.unwrap().0), @r"
     processed accepted
     deferred forwarded

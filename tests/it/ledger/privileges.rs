@@ -1,4 +1,4 @@
-//! What a database user needs, and what a database must be.
+//! Required database privileges and settings.
 
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -16,23 +16,23 @@ fn sms(world: &World) -> Config {
     world.config().channel(channel)
 }
 
-/// The owner and the worker of the manual, with its grants, in a world whose ledger is gone.
+/// Drops the ledger, and creates the manual's owner and worker roles with its grants.
 async fn roles(world: &World) -> [String; 2] {
     let name = world.database.url.path().trim_start_matches('/');
     let roles = ["owner", "worker"].map(|role| format!("{name}_{role}"));
     let [owner, worker] = &roles;
-    let rights = MANUAL.split("\\c nuncio\n").nth(1).expect("the grants");
-    let rights = rights.split("```").next().expect("their end");
-    let rights = rights.replace("nuncio_owner", owner);
-    let rights = rights.replace("to nuncio;", &format!("to {worker};"));
+    let grants = MANUAL.split("\\c nuncio\n").nth(1).expect("the grants");
+    let grants = grants.split("```").next().expect("their end");
+    let grants = grants.replace("nuncio_owner", owner);
+    let grants = grants.replace("to nuncio;", &format!("to {worker};"));
     let statements = format!(
         "drop schema public cascade; create role {owner} login; create role {worker} login;
          create schema public authorization {owner}; grant usage on schema public to {worker};
-         {rights}"
+         {grants}"
     );
     let mut session = world.database.session().await;
     let done = sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut session);
-    done.await.expect("the manual's statements are right");
+    done.await.expect("the manual's statements are valid");
     roles
 }
 
@@ -43,10 +43,10 @@ async fn drop_roles(world: &World, roles: [String; 2]) {
     );
     let mut session = world.database.session().await;
     let done = sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut session);
-    done.await.expect("they are the test's own");
+    done.await.expect("the roles are dropped");
 }
 
-fn logged_in(config: &Config, role: &str) -> Config {
+fn as_role(config: &Config, role: &str) -> Config {
     let mut config = config.clone();
     config
         .database_url()
@@ -61,7 +61,7 @@ async fn a_user_without_ddl_privileges_can_do_everything_but_migrate() {
     let config = sms(&world);
     let publisher = world.publisher(&config).await;
     let roles = roles(&world).await;
-    let [owner, worker] = roles.each_ref().map(|role| logged_in(&config, role));
+    let [owner, worker] = roles.each_ref().map(|role| as_role(&config, role));
 
     let ended = world.spawn(&worker, &[]).ended().await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
@@ -133,21 +133,21 @@ async fn no_schema_is_created_in_a_database_that_is_not_utf8() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_on_a_read_only_server_goes_on_once_it_can_be_written() {
+async fn startup_on_a_read_only_server_continues_once_it_is_writable() {
     let world = World::new().await;
-    // One session, which must not stay as it was begun.
+    // A single session, which must be replaced because it started read-only.
     let config = sms(&world).pool(1);
     execute(&world, "drop schema public cascade; create schema public").await;
     let name = world.database.url.path().trim_start_matches('/').to_owned();
     let mut session = world.database.session().await;
-    set(
+    execute_in(
         &mut session,
         &format!("alter database {name} set default_transaction_read_only = on"),
     )
     .await;
     let mut worker = world.spawn(&config, &[]);
     worker.says("read-only transaction").await;
-    set(
+    execute_in(
         &mut session,
         &format!("alter database {name} reset default_transaction_read_only"),
     )
@@ -156,16 +156,16 @@ async fn a_start_on_a_read_only_server_goes_on_once_it_can_be_written() {
     worker.stop().await;
 }
 
-async fn set(session: &mut PgConnection, statement: &str) {
+async fn execute_in(session: &mut PgConnection, statement: &str) {
     let done = sqlx::raw_sql(AssertSqlSafe(statement.to_owned())).execute(session);
-    done.await.expect("the database takes it");
+    done.await.expect("the statement succeeds");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retention_deletes_also_where_all_tables_are_published() {
+async fn pruning_works_when_all_tables_are_published_for_replication() {
     let world = World::new().await;
     let config = sms(&world);
-    // As ledgers of earlier versions have them.
+    // The replica identities that earlier versions created.
     execute(
         &world,
         "alter table acceptance replica identity default;
@@ -195,7 +195,7 @@ async fn a_worker_is_not_ready_while_the_disk_is_full() {
     let config = sms(&world);
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
-    // A heartbeat takes the place of the last one: it still finds room.
+    // Only inserts fail: on a full disk, a heartbeat can still reuse the space of the previous one.
     execute(
         &world,
         "create function full_disk() returns trigger language plpgsql as $$ begin
@@ -205,8 +205,8 @@ async fn a_worker_is_not_ready_while_the_disk_is_full() {
     .await;
     publisher.send("sms", "order-1").await;
     let readiness = wait_until("it is not ready", async || {
-        let answer = worker.readiness().await;
-        (answer.status == 503).then_some(answer)
+        let response = worker.readiness().await;
+        (response.status == 503).then_some(response)
     })
     .await;
     assert_eq!(readiness.json()["ledger"], Value::Bool(false));
