@@ -210,7 +210,7 @@ async fn a_send_panic_leaves_doubt_spares_the_worker_and_logs_no_content() {
     let quarantined = world.quarantine().await;
     let reasons: Vec<&str> = quarantined.iter().map(|one| &*one.reason).collect();
     assert_eq!(reasons, ["fault_of_nuncio"], "only the poison message");
-    assert!(output.contains("panic.rs:"), "no panic location: {output}");
+    assert!(output.contains("panics.rs:"), "no panic location: {output}");
     let lines = sqlx::query_scalar("select coalesce(last_text, '') from notification");
     let mut texts: Vec<String> = lines.fetch_all(&world.database.pool).await.expect("read");
     assert!(
