@@ -10,6 +10,7 @@
 #[path = "../../tests/it/harness/mod.rs"]
 mod harness;
 
+mod configured_rate;
 mod reconciling;
 mod scenarios;
 mod sending;

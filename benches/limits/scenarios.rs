@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::{reconciling, sending};
+use crate::{configured_rate, reconciling, sending};
 
 /// Name, the sandbox's send limit, and the sends per second that it allows.
 const SEND_LIMITS: [(&str, &str, f64); 5] = [
@@ -45,6 +45,8 @@ pub enum Scenario {
         workers: usize,
     },
     SmtpReconnect,
+    SharedRate,
+    SharedRateWithFaults,
     LimitedLog,
     LostRequests,
     KilledWorker,
@@ -71,6 +73,8 @@ pub fn all() -> Vec<(String, Scenario)> {
         ("reconcile-slow-log", Scenario::SlowLog),
         ("reconcile-large-backlog", Scenario::LargeBacklog),
         ("smtp-reconnect", Scenario::SmtpReconnect),
+        ("rate-shared", Scenario::SharedRate),
+        ("rate-worker-faults", Scenario::SharedRateWithFaults),
     ];
     let mut all = Vec::from(single.map(|(name, scenario)| (name.to_owned(), scenario)));
     for workers in [1, 4] {
@@ -123,6 +127,8 @@ impl Scenario {
             } => sending::codes(nuncio, workers, provider, channel, allowed_ms).await,
             Self::SmtpConnections { workers } => sending::smtp_connections(nuncio, workers).await,
             Self::SmtpReconnect => sending::smtp_reconnect(nuncio).await,
+            Self::SharedRate => configured_rate::shared(nuncio).await,
+            Self::SharedRateWithFaults => configured_rate::with_faults(nuncio).await,
             Self::LimitedLog => reconciling::limited_log(nuncio).await,
             Self::LostRequests => reconciling::lost_requests(nuncio).await,
             Self::KilledWorker => reconciling::killed_worker(nuncio).await,

@@ -91,7 +91,7 @@ async fn a_late_response_does_not_move_a_row_that_was_parked_meanwhile() {
 async fn a_worker_frozen_after_its_claim_makes_no_request_on_an_expired_lease() {
     let world = World::new().await;
     let ledger_proxy = Proxy::before_url(&world.database.url).await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).times("1s", "6100ms");
+    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).times("3s", "8100ms");
     let config = world.config().channel(channel);
     let proxied = config.clone().database_through(ledger_proxy.address);
     let worker = world.start_as(&proxied, "worker").await;

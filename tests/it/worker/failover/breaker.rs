@@ -189,7 +189,8 @@ async fn retry_after_pauses_every_worker_until_it_expires() {
         .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
     let publisher = world.publisher(&config).await;
     let throttled = World::reference("sms", "throttled");
-    let wait = std::time::Duration::from_secs(5);
+    // Longer than the test, so that both workers see the pause however slow they are.
+    let wait = std::time::Duration::from_secs(600);
     world
         .sandbox
         .script([(throttled, vec![Fault::Throttle(wait)])])
@@ -200,12 +201,20 @@ async fn retry_after_pauses_every_worker_until_it_expires() {
     for worker in [&mut first, &mut second] {
         wait_for_breaker(worker, "throttled").await;
     }
-    let opens_at: chrono::DateTime<chrono::Utc> =
-        sqlx::query_scalar("select opens_at from closed_provider")
-            .fetch_one(&world.database.pool)
-            .await
-            .expect("the provider is unavailable");
+    let is_queued = |row: &Row| row.phase == Phase::Queued;
+    world
+        .row_when("queued", "sms", "throttled", is_queued)
+        .await;
     publisher.send_all(keys("sms", 20)).await;
+
+    // Skip all but 5 s of the pause.
+    let opens_at: chrono::DateTime<chrono::Utc> = sqlx::query_scalar(
+        "with retry as (update entry set due_at = now() where key = 'throttled')
+         update closed_provider set opens_at = opens_at - interval '595 s' returning opens_at",
+    )
+    .fetch_one(&world.database.pool)
+    .await
+    .expect("the provider is unavailable");
     world.rest(21).await;
     for (_, key) in keys("sms", 20) {
         let arrived = world.sandbox.so_far(World::reference("sms", &key)).await;
@@ -214,7 +223,11 @@ async fn retry_after_pauses_every_worker_until_it_expires() {
         assert!(at >= opens_at, "{key} went out at {at}, before {opens_at}");
         assert_eq!(arrived.requests.len(), 1);
     }
-    assert_eq!(world.sandbox.so_far(throttled).await.requests.len(), 2);
+    let requests = world.sandbox.so_far(throttled).await.requests;
+    assert_eq!(requests.len(), 2);
+    let throttled_at: chrono::DateTime<chrono::Utc> =
+        serde_json::from_value(requests[0]["at"].clone()).expect("a time");
+    assert!(opens_at > throttled_at, "the pause was too short");
     first.stop().await;
     second.stop().await;
     world.audit(&config).await;

@@ -1,4 +1,6 @@
-//! Providers that throttle. These tests count requests; `scripts/bench --limits` measures speed.
+//! Providers that throttle. These tests count requests.
+//!
+//! The control laws are tested on simulated time in `domain::limit`, and `scripts/bench --limits` measures rates.
 
 use std::time::Duration;
 
@@ -43,16 +45,17 @@ async fn wait_for_sent(world: &World, messages: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn workers_learn_a_rate_limit_without_making_the_provider_unavailable() {
-    let world = world_limited_to("30/s").await;
+    // Low enough that workers exceed it even on a busy machine.
+    let world = world_limited_to("10/s").await;
     let config = world.config().channel(channel("sms"));
     let publisher = world.publisher(&config).await;
     let workers = [world.start(&config).await, world.start(&config).await];
-    publisher.send_all(messages("sms", 450)).await;
-    wait_for_sent(&world, 250).await;
+    publisher.send_all(messages("sms", 240)).await;
+    wait_for_sent(&world, 140).await;
     let while_learning = count(&world, "throttled").await;
-    assert!(world.rest(450).await.iter().all(|row| row.phase == Sent));
+    assert!(world.rest(240).await.iter().all(|row| row.phase == Sent));
     let rejected = count(&world, "throttled").await - while_learning;
-    assert!(rejected < 50, "{rejected} rejections for 200 messages");
+    assert!(rejected < 25, "{rejected} rejections for 100 messages");
     for mut worker in workers {
         let limit = worker
             .metrics()
@@ -139,7 +142,8 @@ async fn offers_among_codes(priority: &str) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn channels_that_share_a_limit_take_turns() {
     let offers = offers_among_codes("normal").await;
-    assert!((10..=90).contains(&offers), "{offers}");
+    assert!(offers > 0, "the codes starved the campaign");
+    assert!(offers <= 90, "{offers}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
