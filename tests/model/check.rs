@@ -1,4 +1,4 @@
-//! Runs the checker over one setting, and tells what it found.
+//! Runs the checker on one scenario and reports the result.
 
 use std::fmt::Write;
 use std::time::{Duration, Instant};
@@ -7,67 +7,66 @@ use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::Protocol;
 use crate::properties::CAN_BE_SENT;
-use crate::setting::Setting;
+use crate::scenario::Scenario;
 
-/// What a run found.
-pub struct Checked {
+pub struct Report {
     pub states: usize,
     pub depth: usize,
     pub took: Duration,
-    /// It can be sent at all.
-    pub lives: bool,
-    /// Each property that fell, with the shortest way to it.
-    pub broken: Vec<(&'static str, String)>,
+    /// Whether any behaviour sends the message.
+    pub can_be_sent: bool,
+    /// Each violated property, with its shortest counterexample.
+    pub violations: Vec<(&'static str, String)>,
 }
 
-/// The shortest way on which this property falls, with the fewest faults that it takes.
-pub fn fall(setting: &Setting, property: &'static str) -> Option<String> {
-    (1..=setting.faults).find_map(|faults| {
-        let setting = Setting {
+/// The shortest counterexample to `property` that uses the fewest faults.
+pub fn find_counterexample(scenario: &Scenario, property: &'static str) -> Option<String> {
+    (1..=scenario.faults).find_map(|faults| {
+        let scenario = Scenario {
             faults,
-            ..setting.clone()
+            ..scenario.clone()
         };
-        let checked = check(&setting, Some(property));
-        let (_, trace) = checked
-            .broken
+        let report = check(&scenario, Some(property));
+        let (_, trace) = report
+            .violations
             .into_iter()
             .find(|(name, _)| *name == property)?;
         Some(format!(
-            "\"{property}\" falls with {faults} faults, {} states seen:\n{trace}",
-            checked.states
+            "\"{property}\" is violated with {faults} faults, {} states explored:\n{trace}",
+            report.states
         ))
     })
 }
 
-/// Explores everything, unless a property falls: one of `wanted`, where one is.
-pub fn check(setting: &Setting, wanted: Option<&'static str>) -> Checked {
+/// Explores the state space until `wanted` is violated, or any property if `wanted` is `None`.
+pub fn check(scenario: &Scenario, wanted: Option<&'static str>) -> Report {
     let began = Instant::now();
     let finish = wanted.map_or(HasDiscoveries::AnyFailures, |name| {
         HasDiscoveries::AnyOf([name].into())
     });
-    let checker = Protocol(setting.clone())
+    let checker = Protocol(scenario.clone())
         .checker()
         .threads(2)
         .finish_when(finish)
         .spawn_bfs()
         .join();
     let mut found = checker.discoveries();
-    let lives = found.remove(CAN_BE_SENT).is_some();
-    let told = |path: stateright::Path<_, crate::steps::Step>| {
+    let can_be_sent = found.remove(CAN_BE_SENT).is_some();
+    let format_trace = |path: stateright::Path<_, crate::steps::Step>| {
         let mut text = String::new();
         for step in path.into_actions() {
             let _ = writeln!(text, "    {step:?}");
         }
         text
     };
-    Checked {
+    Report {
         states: checker.unique_state_count(),
         depth: checker.max_depth(),
         took: began.elapsed(),
-        lives,
-        broken: found
+        can_be_sent,
+        violations: found
             .into_iter()
-            .map(|(name, path)| (name, told(path)))
+            .map(|(name, path)| (name, format_trace(path)))
             .collect(),
     }
 }

@@ -5,7 +5,7 @@ use nuncio::domain::controls::ControlResult;
 use nuncio::domain::outcome::LookupResult;
 use nuncio::domain::resolve::Case;
 
-use crate::setting::{LogFault, Mutation, SETTLE, Setting, ticks};
+use crate::scenario::{LogFault, Mutation, SETTLE, Scenario, ticks};
 use crate::state::State;
 
 /// Whether the log works for the opening control, the row and the closing control. It changes at most once.
@@ -20,29 +20,29 @@ const BLIND_SPELLS: [[bool; 3]; 5] = [
 /// Every result that the lookup may have, with that of its controls and the faults that it takes. `truth` is what the
 /// log shows unless it is blind.
 pub fn lookups(
-    setting: &Setting,
+    scenario: &Scenario,
     state: &State,
     case: &Case,
     truth: LookupResult,
 ) -> Vec<(LookupResult, ControlResult, u8)> {
-    if setting.log_fault.is_none() {
+    if scenario.log_fault.is_none() {
         return vec![(truth, ControlResult::None, 0)];
     }
     let mut spells = vec![([true; 3], 0)];
-    if setting.log_fault == Some(LogFault::Blind) {
+    if scenario.log_fault == Some(LogFault::Blind) {
         spells.extend(BLIND_SPELLS.map(|spell| (spell, 1)));
     }
-    let control = |age, works: bool, skipped| match setting.mutated(skipped) {
+    let control = |age, works: bool, skipped| match scenario.mutated(skipped) {
         true => ControlResult::None,
-        false if works && setting.shows(age) => ControlResult::Found,
+        false if works && scenario.shows(age) => ControlResult::Found,
         false => ControlResult::not_found(ticks(age), ticks(SETTLE)),
     };
     let (record, oldest) = (
         state.provider.record_age(),
-        setting.oldest_record().max(SETTLE),
+        scenario.oldest_record().max(SETTLE),
     );
     // The model does not count a record's age beyond the point at which it matters.
-    let max_following = record.filter(|age| *age < setting.oldest_record());
+    let max_following = record.filter(|age| *age < scenario.oldest_record());
     let min_preceding = record.unwrap_or(0).max(SETTLE);
     let mut all = Vec::new();
     for ([opening, own, closing], faults) in spells {

@@ -1,4 +1,4 @@
-//! The real decisions of the product, and what is broken about them on purpose.
+//! The product's real decision functions, wrapped so that mutations can be applied.
 
 use nuncio::domain::capability::Lookup;
 use nuncio::domain::change::Change;
@@ -9,22 +9,22 @@ use nuncio::domain::resolve::{Case, Evidence, Verdict};
 use nuncio::domain::settle::Attempt;
 use nuncio::domain::{resolve as resolving, settle as settling};
 
-use crate::provider::Learnt;
-use crate::setting::{Mutation, SCHEDULE, SETTLE, Setting, TIMEOUT, ticks};
+use crate::provider::Observed;
+use crate::scenario::{Mutation, SCHEDULE, SETTLE, Scenario, TIMEOUT, ticks};
 use crate::state::State;
 
 /// Why the gate blocks a request now, with `lease_left` ticks left of its claim.
-pub fn blocked(setting: &Setting, state: &State, path: Path, lease_left: u8) -> Option<NotSent> {
+pub fn blocked(scenario: &Scenario, state: &State, path: Path, lease_left: u8) -> Option<NotSent> {
     let skips = if path == Path::Replay {
         Mutation::ReplaySkipsTheGate
     } else {
         Mutation::ClaimSkipsTheGate
     };
     let facts = Facts {
-        expired: state.expired && !setting.mutated(Mutation::NoLookAtTheEnd),
-        lease_too_short: lease_left < TIMEOUT && !setting.mutated(Mutation::NoLeaseCheck),
-        suppressed: state.opted_out && !setting.mutated(skips),
-        channel_paused: state.paused > 0 && !setting.mutated(skips),
+        expired: state.expired && !scenario.mutated(Mutation::NoExpiryCheck),
+        lease_too_short: lease_left < TIMEOUT && !scenario.mutated(Mutation::NoLeaseCheck),
+        suppressed: state.opted_out && !scenario.mutated(skips),
+        channel_paused: state.paused > 0 && !scenario.mutated(skips),
         ..Facts::default()
     };
     gate::evaluate(path, &facts)
@@ -32,10 +32,10 @@ pub fn blocked(setting: &Setting, state: &State, path: Path, lease_left: u8) -> 
         .map(|blocked| blocked.cause)
 }
 
-/// What the sender writes.
-pub fn settle(setting: &Setting, mut attempt: Attempt, learnt: Learnt) -> Change {
-    let mut outcome = learnt.outcome();
-    if setting.mutated(Mutation::RefusedInDoubtIsFailed) {
+/// The change that the sender writes.
+pub fn settle(scenario: &Scenario, mut attempt: Attempt, observed: Observed) -> Change {
+    let mut outcome = observed.outcome();
+    if scenario.mutated(Mutation::RefusedInDoubtIsFailed) {
         attempt.in_doubt = false;
     }
     let timed_out = matches!(
@@ -45,64 +45,67 @@ pub fn settle(setting: &Setting, mut attempt: Attempt, learnt: Learnt) -> Change
             ..
         }
     );
-    if timed_out && setting.mutated(Mutation::TimeoutIsNotSent) {
-        outcome = Learnt::NotSent(NotSent::NotProcessed).outcome();
+    if timed_out && scenario.mutated(Mutation::TimeoutIsNotSent) {
+        outcome = Observed::NotSent(NotSent::NotProcessed).outcome();
     }
     settling::settle(attempt, &outcome, &SCHEDULE, 1.0)
 }
 
-/// What the resolver asks or decides.
-pub fn resolve(setting: &Setting, case: &Case) -> Verdict {
+/// The resolver's verdict.
+pub fn resolve(scenario: &Scenario, case: &Case) -> Verdict {
     let real = |case: &Case| resolving::resolve(case, &SCHEDULE, 1.0);
-    let Some(mutation) = setting.mutation else {
+    let Some(mutation) = scenario.mutation else {
         return real(case);
     };
-    let verdict = real(&with_a_lie(mutation, case));
-    let says = |broken, applies| mutation == broken && applies;
+    let verdict = real(&mutate_case(mutation, case));
+    let is_active = |broken, applies| mutation == broken && applies;
     let lost_worker = case.cause == Doubt::WorkerLost;
-    let parked_for_good = verdict == Verdict::Park && !case.sends_left;
-    if says(Mutation::LostWorkerIsNotSent, lost_worker) {
+    let parked_without_sends = verdict == Verdict::Park && !case.sends_left;
+    if is_active(Mutation::LostWorkerIsNotSent, lost_worker) {
         Verdict::Requeue { new_key: false }
-    } else if says(Mutation::ExpiredInDoubtIsExpired, case.expired) {
+    } else if is_active(Mutation::ExpiredInDoubtIsExpired, case.expired) {
         Verdict::Expired
-    } else if says(Mutation::AttemptsUsedUpInDoubtIsFailed, parked_for_good) {
+    } else if is_active(
+        Mutation::AttemptsUsedUpInDoubtIsFailed,
+        parked_without_sends,
+    ) {
         Verdict::Failed
     } else {
         verdict
     }
 }
 
-/// The case as somebody would see it who has forgotten one thing.
-fn with_a_lie(mutation: Mutation, case: &Case) -> Case {
+/// Falsifies the input of the decision that `mutation` ignores.
+fn mutate_case(mutation: Mutation, case: &Case) -> Case {
     let mut case = case.clone();
     let failed = matches!(case.evidence, Evidence::LookUp(LookupResult::Failed { .. }));
-    let lies = |lie| mutation == lie;
-    if lies(Mutation::AbsentBeforeTheSettleTime) {
+    let is_active = |candidate| mutation == candidate;
+    if is_active(Mutation::AbsentBeforeTheSettleTime) {
         case.last_request_age = ticks(SETTLE);
     }
-    if lies(Mutation::FailedLookUpIsAbsent) && failed {
+    if is_active(Mutation::FailedLookUpIsAbsent) && failed {
         case.evidence = Evidence::LookUp(LookupResult::Absent);
     }
-    if lies(Mutation::AbsentByRecipientIsProof)
+    if is_active(Mutation::AbsentByRecipientIsProof)
         && let Lookup::ByRecipient { settle, retention } = case.capability.look_up
     {
         case.capability.look_up = Lookup::ByReference { settle, retention };
     }
-    if lies(Mutation::ReplayAfterTheWindow) {
+    if is_active(Mutation::ReplayAfterTheWindow) {
         case.key_age = ticks(0);
     }
-    if lies(Mutation::ReplayAfterTheWindow) || lies(Mutation::AgesOfTheTakeOver) {
+    if is_active(Mutation::ReplayAfterTheWindow) || is_active(Mutation::StaleAges) {
         case.since_read = ticks(0);
     }
-    case.request_unchanged |= lies(Mutation::ReplayOfChangedBytes);
-    case.older_key_in_doubt &= !lies(Mutation::NewerKeyEndsOlderDoubt);
-    if lies(Mutation::ResendsWithoutEnd) {
+    case.request_unchanged |= is_active(Mutation::ReplayOfChangedBytes);
+    case.older_key_in_doubt &= !is_active(Mutation::NewerKeyEndsOlderDoubt);
+    if is_active(Mutation::UnboundedResends) {
         case.possible_duplicates = 0;
     }
-    if lies(Mutation::UnreadIsSentAgain) && case.cause == Doubt::Unclassified {
+    if is_active(Mutation::UnclassifiedIsResent) && case.cause == Doubt::Unclassified {
         case.cause = Doubt::ServerError;
     }
-    if lies(Mutation::ResendUnderAtMostOnce) {
+    if is_active(Mutation::ResendUnderAtMostOnce) {
         case.policy = Policy::AtLeastOnce;
     }
     case

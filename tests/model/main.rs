@@ -1,46 +1,46 @@
-//! The protocol, model-checked: every interleaving, within bounds, of workers, resolvers, a
-//! broker, a provider, a person and time, around the real decisions of `nuncio::domain`.
+//! Model checking of the protocol: every bounded interleaving of workers, resolvers, a broker, a provider, an operator
+//! and time, using the real decision functions of `nuncio::domain`.
 //!
-//! [`setting`] says what is varied, [`steps`] what may happen, [`properties`] what must hold.
-//! `honest` holds them to it; `teeth` breaks decisions and guards, and each time the model finds
-//! a property that falls; `promises` shows what each assumption about the world is needed for.
+//! [`scenario`] defines the parameters, [`steps`] the transitions, and [`properties`] the invariants. `exhaustive`
+//! verifies the invariants. `mutations` breaks one decision or guard at a time and expects a violation. `assumptions`
+//! shows what fails without each assumption about the environment.
 //! `docs/internals/proof-model.md` has the results. `cargo test --test model -- --nocapture` prints them.
 
 mod check;
 mod controls;
 mod decisions;
-mod person;
+mod operator;
 mod process;
 mod properties;
 mod provider;
 mod resolver;
 mod restore;
 mod row;
-mod setting;
+mod scenario;
 mod state;
 mod steps;
 mod worker;
 
-mod honest;
-mod promises;
-mod teeth;
+mod assumptions;
+mod exhaustive;
+mod mutations;
 
 use std::ops::Deref;
 
 use stateright::{Model, Property};
 
-use setting::Setting;
+use scenario::Scenario;
 use state::State;
 use steps::{Step, Steps};
 
-/// The model of one setting.
+/// The model of one scenario.
 #[derive(Clone, Debug)]
-pub struct Protocol(Setting);
+pub struct Protocol(Scenario);
 
 impl Deref for Protocol {
-    type Target = Setting;
+    type Target = Scenario;
 
-    fn deref(&self) -> &Setting {
+    fn deref(&self) -> &Scenario {
         &self.0
     }
 }
@@ -50,7 +50,7 @@ impl Model for Protocol {
     type Action = Step;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State::first(&self.0)]
+        vec![State::initial(&self.0)]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Step>) {

@@ -1,10 +1,10 @@
-//! The processes: workers, resolvers, a person. Each may stop at any step, and come back late.
+//! The actors: workers, resolvers and an operator. Each may stall at any step and resume late.
 
 use nuncio::domain::change::Change;
 use nuncio::domain::phase::Phase;
 
-use crate::provider::{Flight, Learnt};
-use crate::row::Taken;
+use crate::provider::{Flight, Observed};
+use crate::row::Takeover;
 
 /// A claim that a worker holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -15,58 +15,56 @@ pub struct Held {
     pub generation: u8,
     pub provider: u8,
     pub bytes: u8,
-    /// Left of the lease, by the worker's own clock.
+    /// Remaining lease time, by the worker's own clock.
     pub left: u8,
-    /// The ledger has to be told what the request looks like; under a new key, if so.
+    /// Set if the request's fingerprint must still be recorded; `true` if under a new send key.
     pub stamp: Option<bool>,
 }
 
-/// One send task with its share of intake and of due rows.
+/// One send task, fed by intake and by due rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Worker {
     #[default]
     Idle,
-    /// Has a delivery that is not acked. `token` is set once it has begun to claim; `left` counts
-    /// from then.
+    /// Holds an unacked delivery. `token` is set when claiming starts, and `left` counts down from then.
     Delivered { token: u8, left: u8 },
-    /// Has a claim and has made no request.
+    /// Holds a claim; no request has been made yet.
     Held(Held),
-    /// Waits for the answer.
+    /// Waiting for the response.
     Requesting(Held, Flight),
-    /// Has an outcome that is not written.
+    /// The outcome is not yet written.
     Settling {
         attempt: u8,
         sends: u8,
         in_doubt: bool,
         provider: u8,
-        learnt: Learnt,
+        observed: Observed,
     },
 }
 
-/// One resolver with one row in hand.
+/// One resolver, which handles one row at a time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Resolver {
     #[default]
     Idle,
-    /// Has taken over a row, and asks. `replayed`: what a replay taught.
-    Asking {
-        taken: Taken,
+    /// Has taken over a row and is gathering evidence. `replayed` is the outcome of a replay.
+    Investigating {
+        takeover: Takeover,
         announced: bool,
-        replayed: Option<Learnt>,
+        replayed: Option<Observed>,
     },
-    /// Waits for the answer to a replay.
-    Replaying(Taken, Flight),
-    /// Has a decision that is not written.
+    /// Waiting for the response to a replay.
+    Replaying(Takeover, Flight),
+    /// The decision is not yet written.
     Writing { attempt: u8, change: Change },
 }
 
-/// A person who has looked at a row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Person {
+pub enum Operator {
     #[default]
-    Away,
-    /// Has seen it so, and will decide about that.
-    Saw {
+    Idle,
+    /// The snapshot that the next decision is based on.
+    Read {
         attempt: u8,
         phase: Phase,
         in_doubt: bool,
@@ -74,7 +72,7 @@ pub enum Person {
 }
 
 impl Worker {
-    /// The attempt whose claim it believes to hold.
+    /// The attempt that the worker believes it owns.
     pub fn attempt(&self) -> Option<u8> {
         match self {
             Self::Idle | Self::Delivered { .. } => None,
@@ -87,7 +85,7 @@ impl Worker {
         matches!(self, Self::Delivered { .. })
     }
 
-    pub fn waits_for_a_due_answer(&self) -> bool {
+    pub fn is_response_due(&self) -> bool {
         matches!(self, Self::Requesting(_, flight) if flight.left == 0)
     }
 
@@ -103,7 +101,7 @@ impl Worker {
         }
     }
 
-    /// Steps until it is idle again, and what time can still change.
+    /// The steps remaining until idle, and the ticks remaining on its timers.
     pub fn left(&self) -> (u32, u32) {
         match self {
             Self::Idle => (0, 0),
@@ -116,40 +114,42 @@ impl Worker {
 }
 
 impl Resolver {
-    /// The attempt that it has taken over.
+    /// The attempt that the resolver has taken over.
     pub fn attempt(&self) -> Option<u8> {
         match self {
             Self::Idle => None,
-            Self::Asking { taken, .. } | Self::Replaying(taken, _) => Some(taken.attempt),
+            Self::Investigating { takeover, .. } | Self::Replaying(takeover, _) => {
+                Some(takeover.attempt)
+            }
             Self::Writing { attempt, .. } => Some(*attempt),
         }
     }
 
-    pub fn waits_for_a_due_answer(&self) -> bool {
+    pub fn is_response_due(&self) -> bool {
         matches!(self, Self::Replaying(_, flight) if flight.left == 0)
     }
 
-    /// `oldest`: the age of a key above which time changes nothing.
+    /// `oldest` is the key age beyond which time has no effect.
     pub fn tick(&mut self, oldest: u8) {
-        let (taken, flight) = match self {
+        let (takeover, flight) = match self {
             Self::Idle | Self::Writing { .. } => return,
-            Self::Asking { taken, .. } => (taken, None),
-            Self::Replaying(taken, flight) => (taken, Some(flight)),
+            Self::Investigating { takeover, .. } => (takeover, None),
+            Self::Replaying(takeover, flight) => (takeover, Some(flight)),
         };
-        taken.left = taken.left.saturating_sub(1);
-        taken.since = (taken.since + 1).min(oldest);
+        takeover.left = takeover.left.saturating_sub(1);
+        takeover.since = (takeover.since + 1).min(oldest);
         if let Some(flight) = flight {
             flight.left = flight.left.saturating_sub(1);
         }
     }
 
-    /// Steps until it is idle again, and what time can still change.
+    /// The steps remaining until idle, and the ticks remaining on its timers.
     pub fn left(&self, oldest: u8) -> (u32, u32) {
-        let time = |taken: &Taken| u32::from(taken.left + oldest - taken.since);
+        let time = |takeover: &Takeover| u32::from(takeover.left + oldest - takeover.since);
         match self {
             Self::Idle => (0, 0),
-            Self::Asking {
-                taken,
+            Self::Investigating {
+                takeover,
                 announced,
                 replayed,
             } => {
@@ -158,9 +158,9 @@ impl Resolver {
                     (None, true) => 5,
                     (None, false) => 6,
                 };
-                (steps, time(taken))
+                (steps, time(takeover))
             }
-            Self::Replaying(taken, flight) => (4, time(taken) + u32::from(flight.left)),
+            Self::Replaying(takeover, flight) => (4, time(takeover) + u32::from(flight.left)),
             Self::Writing { .. } => (1, 0),
         }
     }

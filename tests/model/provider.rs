@@ -1,20 +1,22 @@
-//! The provider, or both where the channel moves from one to another: what is remembered, what was
-//! sent, and what may be answered.
+//! The provider, or both providers if the channel has two: stored idempotency keys, delivered messages and possible
+//! responses.
 
 use nuncio::domain::outcome::{Doubt, LookupResult, NotSent, Outcome};
 
-use crate::setting::{GIVEN_UP, Log, Memory, ON_ITS_WAY, Promise, Setting};
+use crate::scenario::{
+    Assumption, Deduplication, Log, MAX_TRANSIT, MAX_TRANSIT_ABANDONED, Scenario,
+};
 
-/// A request on the network or in the provider's works.
+/// A request in transit or being processed by the provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Flight {
     pub generation: u8,
     pub bytes: u8,
     /// Ticks within which it arrives or is lost.
     pub left: u8,
-    /// The provider has it and has not finished with it.
+    /// The provider has started processing it.
     pub begun: bool,
-    /// Which provider it goes to: 0, or the one that the channel moves to.
+    /// The index of the target provider.
     pub at: u8,
 }
 
@@ -28,7 +30,7 @@ pub enum Stored {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-struct Known {
+struct StoredKey {
     at: u8,
     generation: u8,
     bytes: u8,
@@ -36,7 +38,7 @@ struct Known {
     stored: Stored,
 }
 
-/// A message that physically went out.
+/// A message that was actually delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 struct Effect {
     at: u8,
@@ -44,16 +46,16 @@ struct Effect {
     age: u8,
 }
 
-/// What one attempt learnt; the real [`Outcome`] without its words.
+/// The result of one attempt: an [`Outcome`] without its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Learnt {
+pub enum Observed {
     Accepted,
     Refused,
     NotSent(NotSent),
     Unknown(Doubt),
 }
 
-impl Learnt {
+impl Observed {
     pub fn outcome(self) -> Outcome {
         let text = String::new();
         match self {
@@ -81,26 +83,25 @@ impl Learnt {
     }
 }
 
-/// One way in which a request may go: how it leaves the provider, what is learnt from it, and how
-/// many faults it takes.
-pub type Reaction = (Provider, Learnt, u8);
+/// One possible result of a request: the provider's new state, the outcome, and the number of faults it costs.
+pub type Reaction = (Provider, Observed, u8);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Provider {
-    known: Vec<Known>,
+    known: Vec<StoredKey>,
     effects: Vec<Effect>,
     /// The recipient has opted out: from now on the message is refused.
     refusing: bool,
-    /// Requests whose sender no longer waits.
+    /// Requests that their sender has abandoned.
     pub orphans: Vec<Flight>,
     /// A key has carried two bodies.
     pub mismatch: bool,
-    /// The provider has said so, rightly or not.
-    pub says_mismatch: bool,
-    /// A look-up by recipient has shown several records.
+    /// The provider has reported a key mismatch, correctly or not.
+    pub reported_mismatch: bool,
+    /// A lookup by recipient has returned several records.
     pub several: bool,
-    /// It has answered in words that no rule fits.
-    pub unread: bool,
+    /// The provider has returned a response that no rule matches.
+    pub unclassified: bool,
 }
 
 impl Provider {
@@ -118,11 +119,11 @@ impl Provider {
         self.refusing
     }
 
-    pub fn flight(setting: &Setting, at: u8, generation: u8, bytes: u8) -> Flight {
-        let left = if setting.keeps(Promise::RequestLandsInTime) {
-            ON_ITS_WAY
+    pub fn flight(scenario: &Scenario, at: u8, generation: u8, bytes: u8) -> Flight {
+        let left = if scenario.assumes(Assumption::RequestLandsInTime) {
+            MAX_TRANSIT
         } else {
-            ON_ITS_WAY + 5
+            MAX_TRANSIT + 5
         };
         Flight {
             generation,
@@ -133,111 +134,115 @@ impl Provider {
         }
     }
 
-    /// Everything that may come of a request that arrives, or that is finished with.
-    pub fn reactions(&self, setting: &Setting, flight: Flight) -> Vec<Reaction> {
+    /// Every possible result of a request arriving or completing.
+    pub fn reactions(&self, scenario: &Scenario, flight: Flight) -> Vec<Reaction> {
         if flight.begun {
-            return vec![(self.finished(flight), Learnt::Accepted, 0)];
+            return vec![(self.finished(flight), Observed::Accepted, 0)];
         }
-        let throttled = Learnt::NotSent(NotSent::Throttled);
-        let not_now = [throttled, Learnt::NotSent(NotSent::Account)];
-        let mut all: Vec<Reaction> = not_now
+        let throttled = Observed::NotSent(NotSent::Throttled);
+        let transient = [throttled, Observed::NotSent(NotSent::Account)];
+        let mut all: Vec<Reaction> = transient
             .into_iter()
-            .map(|answer| (self.clone(), answer, 1))
+            .map(|response| (self.clone(), response, 1))
             .collect();
-        if !setting.keeps(Promise::NotProcessedIsTrue) {
-            all.push((self.with(setting, flight, true, None), throttled, 1));
+        if !scenario.assumes(Assumption::NotProcessedIsTrue) {
+            all.push((self.with(scenario, flight, true, None), throttled, 1));
         }
         let known = self
             .known
             .iter()
             .find(|known| (known.at, known.generation) == (flight.at, flight.generation));
         if let Some(known) = known {
-            all.extend(self.repeated(setting, flight, known));
+            all.extend(self.repeated(scenario, flight, known));
         } else {
-            all.extend(self.fresh(setting, flight));
+            all.extend(self.fresh(scenario, flight));
         }
         all
     }
 
-    fn repeated(&self, setting: &Setting, flight: Flight, known: &Known) -> Vec<Reaction> {
-        let answer = match known.stored {
+    fn repeated(&self, scenario: &Scenario, flight: Flight, known: &StoredKey) -> Vec<Reaction> {
+        let response = match known.stored {
             _ if known.bytes != flight.bytes => {
                 let mut provider = self.clone();
                 provider.mismatch = true;
-                provider.says_mismatch = true;
-                return vec![(provider, Learnt::Unknown(Doubt::KeyMismatch), 0)];
+                provider.reported_mismatch = true;
+                return vec![(provider, Observed::Unknown(Doubt::KeyMismatch), 0)];
             }
-            Stored::InProgress => Learnt::Unknown(Doubt::InProgress),
-            Stored::Accepted => Learnt::Accepted,
-            Stored::Failed => Learnt::Unknown(Doubt::ReplayedFailure),
-            Stored::Refused => Learnt::Refused,
+            Stored::InProgress => Observed::Unknown(Doubt::InProgress),
+            Stored::Accepted => Observed::Accepted,
+            Stored::Failed => Observed::Unknown(Doubt::ReplayedFailure),
+            Stored::Refused => Observed::Refused,
         };
-        let mut all = vec![(self.clone(), answer, 0)];
-        if !setting.sure {
-            // A fault of the provider's: the body is the same.
+        let mut all = vec![(self.clone(), response, 0)];
+        if !scenario.reliable_evidence {
+            // A provider fault: the body is in fact the same.
             let provider = Self {
-                says_mismatch: true,
+                reported_mismatch: true,
                 ..self.clone()
             };
-            all.push((provider, Learnt::Unknown(Doubt::KeyMismatch), 1));
+            all.push((provider, Observed::Unknown(Doubt::KeyMismatch), 1));
         }
-        if !setting.keeps(Promise::MemoryComesFirst) {
-            all.push((self.refusing(), Learnt::Refused, 1));
+        if !scenario.assumes(Assumption::DedupeComesFirst) {
+            all.push((self.refusing(), Observed::Refused, 1));
         }
         all
     }
 
-    fn fresh(&self, setting: &Setting, flight: Flight) -> Vec<Reaction> {
-        let refused = if setting.memory == Memory::Replay {
-            self.with(setting, flight, false, Some(Stored::Refused))
+    fn fresh(&self, scenario: &Scenario, flight: Flight) -> Vec<Reaction> {
+        let refused = if scenario.dedupe == Deduplication::Replay {
+            self.with(scenario, flight, false, Some(Stored::Refused))
         } else {
             self.clone()
         };
         if self.refusing {
-            return vec![(refused, Learnt::Refused, 0)];
+            return vec![(refused, Observed::Refused, 0)];
         }
-        let accepted = self.with(setting, flight, true, Some(Stored::Accepted));
-        let error = Learnt::Unknown(Doubt::ServerError);
+        let accepted = self.with(scenario, flight, true, Some(Stored::Accepted));
+        let error = Observed::Unknown(Doubt::ServerError);
         let mut all = vec![
-            (accepted.clone(), Learnt::Accepted, 0),
-            (refused.clone().refusing(), Learnt::Refused, 1),
+            (accepted.clone(), Observed::Accepted, 0),
+            (refused.clone().refusing(), Observed::Refused, 1),
             (self.clone(), error, 1),
         ];
-        match setting.memory {
-            Memory::Nothing | Memory::Tombstone => all.push((accepted.clone(), error, 1)),
-            Memory::Replay if setting.sure => all.push((accepted.clone(), error, 1)),
-            Memory::Replay => {
+        match scenario.dedupe {
+            Deduplication::Nothing | Deduplication::Tombstone => {
+                all.push((accepted.clone(), error, 1))
+            }
+            Deduplication::Replay if scenario.reliable_evidence => {
+                all.push((accepted.clone(), error, 1))
+            }
+            Deduplication::Replay => {
                 for effect in [false, true] {
-                    let failed = self.with(setting, flight, effect, Some(Stored::Failed));
+                    let failed = self.with(scenario, flight, effect, Some(Stored::Failed));
                     all.push((failed, error, 1));
                 }
             }
         }
-        if setting.unread {
+        if scenario.unclassified {
             for mut provider in [refused.refusing(), accepted] {
-                provider.unread = true;
-                all.push((provider, Learnt::Unknown(Doubt::Unclassified), 1));
+                provider.unclassified = true;
+                all.push((provider, Observed::Unknown(Doubt::Unclassified), 1));
             }
         }
-        if setting.memory != Memory::Nothing {
-            let mut begun = self.with(setting, flight, false, Some(Stored::InProgress));
-            // The sender waits in vain, and gives up.
+        if scenario.dedupe != Deduplication::Nothing {
+            let mut begun = self.with(scenario, flight, false, Some(Stored::InProgress));
+            // The sender times out.
             begun.abandon(
-                setting,
+                scenario,
                 Flight {
                     begun: true,
                     ..flight
                 },
             );
-            all.push((begun, Learnt::Unknown(Doubt::Timeout), 1));
+            all.push((begun, Observed::Unknown(Doubt::Timeout), 1));
         }
         all
     }
 
-    /// A message goes out, or not, and something is stored under its key, or not.
+    /// Optionally delivers the message, and optionally stores a result under its key.
     fn with(
         &self,
-        setting: &Setting,
+        scenario: &Scenario,
         flight: Flight,
         effect: bool,
         stored: Option<Stored>,
@@ -252,9 +257,9 @@ impl Provider {
             provider.effects.sort_unstable();
         }
         if let Some(stored) = stored
-            && setting.memory != Memory::Nothing
+            && scenario.dedupe != Deduplication::Nothing
         {
-            provider.known.push(Known {
+            provider.known.push(StoredKey {
                 at: flight.at,
                 generation: flight.generation,
                 bytes: flight.bytes,
@@ -289,14 +294,14 @@ impl Provider {
         }
     }
 
-    /// What the log shows when it is asked for the message, under this key or for its recipient.
-    pub fn shown(&self, setting: &Setting, at: u8, generation: u8) -> LookupResult {
+    /// The result of a lookup by this send key or by recipient.
+    pub fn shown(&self, scenario: &Scenario, at: u8, generation: u8) -> LookupResult {
         let ids: Vec<String> = self
             .effects
             .iter()
             .filter(|effect| effect.at == at)
-            .filter(|effect| setting.log == Log::ByRecipient || effect.generation == generation)
-            .filter(|effect| setting.shows(effect.age))
+            .filter(|effect| scenario.log == Log::ByRecipient || effect.generation == generation)
+            .filter(|effect| scenario.shows(effect.age))
             .enumerate()
             .map(|(number, _)| number.to_string())
             .collect();
@@ -312,7 +317,7 @@ impl Provider {
         self.effects.iter().map(|effect| effect.age).max()
     }
 
-    /// The provider has lost all keys before their time.
+    /// The provider after losing all its keys early.
     pub fn forgetful(&self) -> Option<Self> {
         let provider = Self {
             known: Vec::new(),
@@ -321,10 +326,10 @@ impl Provider {
         (!self.known.is_empty()).then_some(provider)
     }
 
-    /// The sender of a request waits no longer; the request may still arrive.
-    pub fn abandon(&mut self, setting: &Setting, flight: Flight) {
-        let left = if setting.keeps(Promise::RequestLandsInTime) {
-            flight.left.min(GIVEN_UP)
+    /// The sender stops waiting; the request may still arrive.
+    pub fn abandon(&mut self, scenario: &Scenario, flight: Flight) {
+        let left = if scenario.assumes(Assumption::RequestLandsInTime) {
+            flight.left.min(MAX_TRANSIT_ABANDONED)
         } else {
             flight.left
         };
@@ -332,21 +337,21 @@ impl Provider {
         self.orphans.sort_unstable();
     }
 
-    /// Whether a request that is worked on has to be finished with before time goes on.
+    /// Whether a request in progress must complete before the next tick.
     pub fn is_due(&self) -> bool {
         self.orphans
             .iter()
             .any(|flight| flight.begun && flight.left == 0)
     }
 
-    pub fn tick(&mut self, setting: &Setting) {
+    pub fn tick(&mut self, scenario: &Scenario) {
         // A request that has not arrived by now never will.
         self.orphans
             .retain(|flight| flight.left > 0 || flight.begun);
         for known in &mut self.known {
-            known.age += u8::from(setting.window.is_some());
+            known.age += u8::from(scenario.window.is_some());
         }
-        if let Some(end) = setting.forgets_at() {
+        if let Some(end) = scenario.forgets_at() {
             self.known
                 .retain(|known| known.age < end || known.stored == Stored::InProgress);
             for known in &mut self.known {
@@ -354,7 +359,7 @@ impl Provider {
             }
         }
         for effect in &mut self.effects {
-            effect.age = (effect.age + 1).min(setting.oldest_record());
+            effect.age = (effect.age + 1).min(scenario.oldest_record());
         }
         for flight in &mut self.orphans {
             flight.left = flight.left.saturating_sub(1);
@@ -362,13 +367,13 @@ impl Provider {
         self.orphans.sort_unstable();
     }
 
-    pub fn time_left(&self, setting: &Setting) -> u32 {
-        let end = setting.forgets_at().unwrap_or(0) + 1;
+    pub fn time_left(&self, scenario: &Scenario) -> u32 {
+        let end = scenario.forgets_at().unwrap_or(0) + 1;
         let known = self.known.iter().map(|known| end - known.age.min(end));
         let effects = self
             .effects
             .iter()
-            .map(|effect| setting.oldest_record() - effect.age);
+            .map(|effect| scenario.oldest_record() - effect.age);
         let flights = self.orphans.iter().map(|flight| flight.left);
         known.chain(effects).chain(flights).map(u32::from).sum()
     }

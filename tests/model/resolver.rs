@@ -1,4 +1,4 @@
-//! A resolver's steps: takes over, asks, decides, writes. As `src/resolver/mod.rs` does.
+//! A resolver's steps, as in `src/resolver/mod.rs`: take over, gather evidence, decide, write.
 
 use nuncio::domain::change::Change;
 use nuncio::domain::controls::ControlResult;
@@ -13,48 +13,48 @@ use nuncio::domain::settle::Source;
 use crate::controls::lookups;
 use crate::decisions::{blocked, resolve as decide};
 use crate::process::Resolver;
-use crate::provider::{Flight, Learnt, Provider};
-use crate::row::{Lease, Taken};
-use crate::setting::{Log, Mutation, Promise, RESOLVE_WITHIN, Setting, TIMEOUT, ticks};
+use crate::provider::{Flight, Observed, Provider};
+use crate::row::{Lease, Takeover};
+use crate::scenario::{Assumption, Log, Mutation, RESOLVE_WITHIN, Scenario, TIMEOUT, ticks};
 use crate::state::State;
-use crate::steps::{Steps, What, due};
+use crate::steps::{Description, Steps, due};
 
 const WHO: &str = "resolver";
 
 pub fn steps(steps: &mut Steps<'_>) {
     for (index, resolver) in steps.state.resolvers.iter().enumerate() {
-        // Two in the same state have the same steps.
+        // Resolvers in the same state have the same steps.
         if index > 0 && steps.state.resolvers[index - 1] == *resolver {
             continue;
         }
         match *resolver {
             Resolver::Idle => idle(steps, index),
-            Resolver::Asking {
-                taken,
+            Resolver::Investigating {
+                takeover,
                 announced,
                 replayed,
-            } => asking(steps, index, taken, announced, replayed),
-            Resolver::Replaying(taken, flight) => replaying(steps, index, taken, flight),
+            } => gather_evidence(steps, index, takeover, announced, replayed),
+            Resolver::Replaying(takeover, flight) => replaying(steps, index, takeover, flight),
             Resolver::Writing { attempt, change } => writing(steps, index, attempt, change),
         }
         if *resolver != Resolver::Idle {
-            let mut next = becoming(steps, index, Resolver::Idle);
+            let mut next = with_state(steps, index, Resolver::Idle);
             if let Resolver::Replaying(_, flight) = resolver {
-                next.provider.abandon(steps.setting, *flight);
+                next.provider.abandon(steps.scenario, *flight);
             }
             steps.add(WHO, "is killed", 1, next);
         }
     }
 }
 
-fn becoming(steps: &Steps<'_>, index: usize, resolver: Resolver) -> State {
+fn with_state(steps: &Steps<'_>, index: usize, resolver: Resolver) -> State {
     let mut next = steps.now();
     next.resolvers[index] = resolver;
     next
 }
 
 fn idle(steps: &mut Steps<'_>, index: usize) {
-    // Nobody claims a queued row that is proved to be sent.
+    // Workers do not claim a queued row that has proof of being sent.
     let proved = steps.state.row.is_some_and(|row| row.proved);
     let from_the_queue = proved && due(steps.state, Phase::Queued);
     if !(due(steps.state, Phase::Sending) || from_the_queue) {
@@ -62,48 +62,48 @@ fn idle(steps: &mut Steps<'_>, index: usize) {
     }
     let mut next = steps.now();
     let Some(row) = &mut next.row else { return };
-    if row.doubt.is_none() && steps.setting.mutated(Mutation::OnlyKnownDoubtIsTakenOver) {
+    if row.doubt.is_none() && steps.scenario.mutated(Mutation::OnlyKnownDoubtIsTakenOver) {
         return;
     }
     if row.lease == Lease::Claim {
-        row.give_time();
-        steps.add(WHO, "gives its worker some time more", 0, next);
+        row.grant_grace();
+        steps.add(WHO, "grants the worker a grace period", 0, next);
         return;
     }
-    let taken = row.take_over(steps.setting);
-    next.resolvers[index] = Resolver::Asking {
-        taken,
-        announced: steps.setting.mutated(Mutation::ReplayIsNotAnnounced),
+    let takeover = row.take_over(steps.scenario);
+    next.resolvers[index] = Resolver::Investigating {
+        takeover,
+        announced: steps.scenario.mutated(Mutation::ReplayIsNotAnnounced),
         replayed: None,
     };
     steps.add(WHO, "takes the row over", 0, next);
 }
 
-/// Asks what the decision wants asked, and goes on to the next step of it.
-fn asking(
+/// Gathers the evidence that the verdict requires, then takes the next step.
+fn gather_evidence(
     steps: &mut Steps<'_>,
     index: usize,
-    taken: Taken,
+    takeover: Takeover,
     announced: bool,
-    replayed: Option<Learnt>,
+    replayed: Option<Observed>,
 ) {
-    let setting = steps.setting;
-    let mut case = case(setting, steps.state, &taken);
-    if let Some(learnt) = replayed {
-        let outcome = learnt.outcome();
+    let scenario = steps.scenario;
+    let mut case = case(scenario, steps.state, &takeover);
+    if let Some(observed) = replayed {
+        let outcome = observed.outcome();
         case.learn(&outcome);
         case.evidence = Evidence::Replay(outcome);
     }
-    match decide(setting, &case) {
+    match decide(scenario, &case) {
         Verdict::Replay if !announced => {
             let mut next = steps.now();
-            let stands = next
+            let guard_matches = next
                 .row
                 .as_mut()
-                .is_some_and(|row| row.announce(taken.attempt));
-            next.resolvers[index] = if stands {
-                Resolver::Asking {
-                    taken,
+                .is_some_and(|row| row.announce(takeover.attempt));
+            next.resolvers[index] = if guard_matches {
+                Resolver::Investigating {
+                    takeover,
                     announced: true,
                     replayed,
                 }
@@ -112,26 +112,26 @@ fn asking(
             };
             steps.add(WHO, "announces a replay", 0, next);
         }
-        Verdict::Replay if taken.left < TIMEOUT => {
-            let late = Some(Learnt::NotSent(NotSent::LeaseTooShort));
-            let next = Resolver::Asking {
-                taken,
+        Verdict::Replay if takeover.left < TIMEOUT => {
+            let late = Some(Observed::NotSent(NotSent::LeaseTooShort));
+            let next = Resolver::Investigating {
+                takeover,
                 announced,
                 replayed: late,
             };
-            let next = becoming(steps, index, next);
-            steps.add(WHO, "came back too late to replay", 0, next);
+            let next = with_state(steps, index, next);
+            steps.add(WHO, "resumes too late to replay", 0, next);
         }
         Verdict::Replay => {
-            let mut at = taken.provider;
-            at += u8::from(setting.mutated(Mutation::ReplayAtAnotherProvider));
-            let bytes = rendered(setting, steps.state, &taken);
-            let flight = Provider::flight(setting, at, taken.generation, bytes);
-            let mut next = becoming(steps, index, Resolver::Replaying(taken, flight));
-            next.request_goes_out(taken.attempt, TIMEOUT);
+            let mut at = takeover.provider;
+            at += u8::from(scenario.mutated(Mutation::ReplayAtAnotherProvider));
+            let bytes = rendered(scenario, steps.state, &takeover);
+            let flight = Provider::flight(scenario, at, takeover.generation, bytes);
+            let mut next = with_state(steps, index, Resolver::Replaying(takeover, flight));
+            next.record_request(takeover.attempt, TIMEOUT);
             steps.add(WHO, "replays", 0, next);
         }
-        Verdict::LookUp => look_up(steps, index, &taken, &case, replayed.is_some()),
+        Verdict::LookUp => look_up(steps, index, &takeover, &case, replayed.is_some()),
         verdict @ (Verdict::Sent { .. }
         | Verdict::Failed
         | Verdict::Expired
@@ -143,167 +143,187 @@ fn asking(
         | Verdict::Park
         | Verdict::Unconfirmed) => {
             let change = Change::resolved(&verdict, case.cause, replayed.is_some());
-            let next = decided(steps, index, &taken, change);
-            steps.add(WHO, What::Decided("asks no more", change), 0, next);
+            let next = decided(steps, index, &takeover, change);
+            steps.add(
+                WHO,
+                Description::Decided("needs no more evidence", change),
+                0,
+                next,
+            );
         }
     }
 }
 
-fn look_up(steps: &mut Steps<'_>, index: usize, taken: &Taken, case: &Case, requested: bool) {
-    let setting = steps.setting;
-    let truth = match is_other_scope(setting, steps.state, taken) {
+fn look_up(steps: &mut Steps<'_>, index: usize, takeover: &Takeover, case: &Case, requested: bool) {
+    let scenario = steps.scenario;
+    let truth = match is_other_scope(scenario, steps.state, takeover) {
         true => LookupResult::Absent,
-        false => (steps.state.provider).shown(setting, taken.provider, taken.generation),
+        false => (steps.state.provider).shown(scenario, takeover.provider, takeover.generation),
     };
-    let mut answers = Vec::new();
-    if !setting.sure {
+    let mut results = Vec::new();
+    if !scenario.reliable_evidence {
         let failed = LookupResult::Failed {
             retry_after: None,
             text: String::new(),
         };
-        answers.push((failed, 1));
+        results.push((failed, 1));
     }
-    if setting.log == Log::ByRecipient {
-        // The log writes the recipient another way: no proof of absence, ever.
-        answers.push((LookupResult::Absent, 1));
+    if scenario.log == Log::ByRecipient {
+        // The log may format the recipient differently, so absence is never proof.
+        results.push((LookupResult::Absent, 1));
     }
-    if !setting.keeps(Promise::RecordIsOurs) {
-        answers.push((LookupResult::Found(vec!["foreign".into()]), 1));
+    if !scenario.assumes(Assumption::RecordIsOurs) {
+        results.push((LookupResult::Found(vec!["foreign".into()]), 1));
     }
-    let answers = answers.into_iter();
-    let unchecked = answers.map(|(answer, faults)| (answer, ControlResult::None, faults));
-    for (answer, controls, faults) in lookups(setting, steps.state, case, truth)
+    let results = results.into_iter();
+    let unchecked = results.map(|(result, faults)| (result, ControlResult::None, faults));
+    for (result, controls, faults) in lookups(scenario, steps.state, case, truth)
         .into_iter()
         .chain(unchecked)
     {
-        let several = matches!(&answer, LookupResult::Found(ids) if ids.len() > 1);
-        let words = match answer {
+        let several = matches!(&result, LookupResult::Found(ids) if ids.len() > 1);
+        let description = match result {
             LookupResult::Found(_) => "finds it in the log",
             LookupResult::Absent => "does not find it in the log",
-            LookupResult::Failed { .. } => "gets no answer from the log",
+            LookupResult::Failed { .. } => "fails to query the log",
         };
         let case = Case {
-            evidence: Evidence::LookUp(answer),
+            evidence: Evidence::LookUp(result),
             controls,
             ..case.clone()
         };
-        let change = Change::resolved(&decide(setting, &case), case.cause, requested);
-        // The look-ups of other rows may have succeeded meanwhile.
+        let change = Change::resolved(&decide(scenario, &case), case.cause, requested);
+        // Lookups for other rows may have succeeded in the meantime.
         let progressing = Case {
             failing_for: ticks(0),
             ..case
         };
-        let waits = Change::resolved(&decide(setting, &progressing), case.cause, requested);
+        let waits = Change::resolved(&decide(scenario, &progressing), case.cause, requested);
         if waits != change {
-            let next = decided(steps, index, taken, waits);
-            steps.add(WHO, What::Decided(words, waits), faults.max(1), next);
+            let next = decided(steps, index, takeover, waits);
+            steps.add(
+                WHO,
+                Description::Decided(description, waits),
+                faults.max(1),
+                next,
+            );
         }
-        let mut next = decided(steps, index, taken, change);
-        next.provider.several |= setting.log == Log::ByRecipient && several;
-        steps.add(WHO, What::Decided(words, change), faults, next);
+        let mut next = decided(steps, index, takeover, change);
+        next.provider.several |= scenario.log == Log::ByRecipient && several;
+        steps.add(WHO, Description::Decided(description, change), faults, next);
     }
 }
 
-fn decided(steps: &Steps<'_>, index: usize, taken: &Taken, change: Change) -> State {
-    let attempt = taken.attempt;
-    becoming(steps, index, Resolver::Writing { attempt, change })
+fn decided(steps: &Steps<'_>, index: usize, takeover: &Takeover, change: Change) -> State {
+    let attempt = takeover.attempt;
+    with_state(steps, index, Resolver::Writing { attempt, change })
 }
 
-fn replaying(steps: &mut Steps<'_>, index: usize, taken: Taken, flight: Flight) {
+fn replaying(steps: &mut Steps<'_>, index: usize, takeover: Takeover, flight: Flight) {
     let provider = steps.state.provider.clone();
-    let learns = |learnt| Resolver::Asking {
-        taken,
+    let after_replay = |observed| Resolver::Investigating {
+        takeover,
         announced: true,
-        replayed: Some(learnt),
+        replayed: Some(observed),
     };
-    for (after, learnt, faults) in provider.reactions(steps.setting, flight) {
-        let mut next = becoming(steps, index, learns(learnt));
+    for (after, observed, faults) in provider.reactions(steps.scenario, flight) {
+        let mut next = with_state(steps, index, after_replay(observed));
         next.provider = after.clone();
         if let Some(row) = &mut next.row {
-            let unread = Learnt::Unknown(Doubt::Unclassified);
-            let again = Learnt::Unknown(Doubt::ReplayedFailure);
-            row.repeated |=
-                learnt == unread || (learnt == again && taken.cause == Doubt::Unclassified);
+            let unclassified = Observed::Unknown(Doubt::Unclassified);
+            let again = Observed::Unknown(Doubt::ReplayedFailure);
+            row.repeated |= observed == unclassified
+                || (observed == again && takeover.cause == Doubt::Unclassified);
         }
-        steps.add(WHO, What::Heard("gets its answer", learnt), faults, next);
+        steps.add(
+            WHO,
+            Description::Received("receives the response", observed),
+            faults,
+            next,
+        );
         if after != provider {
-            let lost = learns(Learnt::Unknown(Doubt::ConnectionLost));
-            let mut next = becoming(steps, index, lost);
+            let lost = after_replay(Observed::Unknown(Doubt::ConnectionLost));
+            let mut next = with_state(steps, index, lost);
             next.provider = after;
-            let what = What::Heard("loses its answer", learnt);
+            let what = Description::Received("loses the response", observed);
             steps.add(WHO, what, faults + 1, next);
         }
     }
-    let mut next = becoming(steps, index, learns(Learnt::Unknown(Doubt::Timeout)));
-    next.provider.abandon(steps.setting, flight);
-    steps.add(WHO, "gives up waiting", 1, next);
+    let mut next = with_state(
+        steps,
+        index,
+        after_replay(Observed::Unknown(Doubt::Timeout)),
+    );
+    next.provider.abandon(steps.scenario, flight);
+    steps.add(WHO, "times out", 1, next);
 }
 
 fn writing(steps: &mut Steps<'_>, index: usize, attempt: u8, change: Change) {
-    let mut next = becoming(steps, index, Resolver::Idle);
-    let what = if next.write(steps.setting, attempt, Phase::Sending, &change) {
-        What::Wrote(change.to)
+    let mut next = with_state(steps, index, Resolver::Idle);
+    let what = if next.write(steps.scenario, attempt, Phase::Sending, &change) {
+        Description::Wrote(change.to)
     } else {
         if matches!(change.source, Some(Source::Replay | Source::LookUp)) {
-            next.hear(steps.setting);
+            next.record_acceptance(steps.scenario);
         }
-        What::Plain("writes nothing: somebody else decided")
+        Description::Plain("writes nothing: the claim was lost")
     };
     steps.add(WHO, what, 0, next);
 }
 
-/// The bytes of the request as the row's provider would get it now.
-fn rendered(setting: &Setting, state: &State, taken: &Taken) -> u8 {
-    if setting.may_move {
-        taken.provider
+/// The request bytes that the row's provider would receive now.
+fn rendered(scenario: &Scenario, state: &State, takeover: &Takeover) -> u8 {
+    if scenario.may_move {
+        takeover.provider
     } else {
         state.bytes
     }
 }
 
-fn is_other_scope(setting: &Setting, state: &State, taken: &Taken) -> bool {
-    setting.changes_scope && taken.request.is_some_and(|bytes| bytes != state.bytes)
+fn is_other_scope(scenario: &Scenario, state: &State, takeover: &Takeover) -> bool {
+    scenario.changes_scope && takeover.request.is_some_and(|bytes| bytes != state.bytes)
 }
 
 /// The case as the resolver builds it.
-fn case(setting: &Setting, state: &State, taken: &Taken) -> Case {
-    let is_the_channels = !setting.may_move || taken.provider == state.provider_in_use(setting);
+fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
+    let is_configured = !scenario.may_move || takeover.provider == state.provider_in_use(scenario);
     let mut case = Case {
-        policy: match is_the_channels {
-            true => setting.policy,
+        policy: match is_configured {
+            true => scenario.policy,
             false => Policy::AtMostOnce,
         },
-        capability: setting.capability(),
-        evidence: match taken.proved {
+        capability: scenario.capability(),
+        evidence: match takeover.proved {
             true => Evidence::Receipt(Delivery::Accepted),
             false => Evidence::None,
         },
-        cause: taken.cause,
-        key_age: ticks(taken.key_age),
-        since_read: ticks(taken.since),
-        last_request_age: ticks(taken.last_request_age),
-        doubt_age: ticks(taken.doubt_age),
+        cause: takeover.cause,
+        key_age: ticks(takeover.key_age),
+        since_read: ticks(takeover.since),
+        last_request_age: ticks(takeover.last_request_age),
+        doubt_age: ticks(takeover.doubt_age),
         failing_for: ticks(RESOLVE_WITHIN),
         expired: false,
         superseded: false,
         suppressed: false,
-        paused: state.paused > 0 && !setting.mutated(Mutation::ReplaySkipsTheGate),
-        request_unchanged: taken.request == Some(rendered(setting, state, taken)),
-        in_gap: taken.in_gap,
-        other_scope: is_other_scope(setting, state, taken)
-            && !setting.mutated(Mutation::ScopeIsIgnored),
+        paused: state.paused > 0 && !scenario.mutated(Mutation::ReplaySkipsTheGate),
+        request_unchanged: takeover.request == Some(rendered(scenario, state, takeover)),
+        in_gap: takeover.in_gap,
+        other_scope: is_other_scope(scenario, state, takeover)
+            && !scenario.mutated(Mutation::ScopeIsIgnored),
         controls: ControlResult::None,
-        older_key_in_doubt: taken.older_key_in_doubt,
-        sends_left: taken.sends < setting.max_sends,
-        possible_duplicates: taken.possible_duplicates.into(),
-        resends: setting.resends(),
-        replay_exhausted: taken.repeated,
-        empty_reads: taken.empty_reads.into(),
+        older_key_in_doubt: takeover.older_key_in_doubt,
+        sends_left: takeover.sends < scenario.max_sends,
+        possible_duplicates: takeover.possible_duplicates.into(),
+        resends: scenario.resends(),
+        replay_exhausted: takeover.repeated,
+        empty_reads: takeover.empty_reads.into(),
         checks: 0,
         request_timeout: ticks(TIMEOUT),
         resolve_within: ticks(RESOLVE_WITHIN),
     };
-    if let Some(phase) = blocked(setting, state, Path::Replay, taken.left).and_then(final_phase) {
+    if let Some(phase) = blocked(scenario, state, Path::Replay, takeover.left).and_then(final_phase)
+    {
         case.block(phase);
     }
     case

@@ -5,7 +5,7 @@ use nuncio::domain::phase::Phase;
 
 use crate::process::{Resolver, Worker};
 use crate::row::{InDoubt, Lease, Row};
-use crate::setting::{LEASE, Mutation, Setting};
+use crate::scenario::{LEASE, Mutation, Scenario};
 use crate::steps::Steps;
 
 /// The doubt generation that stands for every send key at every provider.
@@ -20,13 +20,13 @@ pub enum Backup {
 }
 
 pub fn steps(steps: &mut Steps<'_>) {
-    let setting = steps.setting;
+    let scenario = steps.scenario;
     match steps.state.backup {
         Backup::NotTaken
-            if setting.may_restore && !steps.state.phase().is_some_and(Phase::is_final) =>
+            if scenario.may_restore && !steps.state.phase().is_some_and(Phase::is_final) =>
         {
             let mut next = steps.now();
-            next.backup = Backup::Taken(next.row.map(|row| mark(setting, row)));
+            next.backup = Backup::Taken(next.row.map(|row| mark(scenario, row)));
             steps.add("operator", "takes a backup", 1, next);
         }
         Backup::Taken(row) => restore(steps, row),
@@ -38,17 +38,17 @@ fn restore(steps: &mut Steps<'_>, row: Option<Row>) {
     let mut next = steps.now();
     for worker in std::mem::take(&mut next.workers) {
         if let Worker::Requesting(_, flight) = worker {
-            next.provider.abandon(steps.setting, flight);
+            next.provider.abandon(steps.scenario, flight);
         }
     }
     for resolver in std::mem::take(&mut next.resolvers) {
         if let Resolver::Replaying(_, flight) = resolver {
-            next.provider.abandon(steps.setting, flight);
+            next.provider.abandon(steps.scenario, flight);
         }
     }
     let counted = |row: Option<Row>| row.map_or(0, |row| row.possible_duplicates);
-    next.seen.lost_count = counted(next.row) - counted(row);
-    next.seen.proved = row.is_some_and(|row| row.proved);
+    next.history.lost_count = counted(next.row) - counted(row);
+    next.history.proved = row.is_some_and(|row| row.proved);
     // The producer publishes what the ledger has lost.
     next.queue = u8::from(row.is_none());
     next.tokens = 0;
@@ -58,8 +58,8 @@ fn restore(steps: &mut Steps<'_>, row: Option<Row>) {
 }
 
 /// `gaps.rs` and `unknown.rs`: the row may have been sent in the gap.
-pub fn mark(setting: &Setting, row: Row) -> Row {
-    let generation = if setting.mutated(Mutation::GapCoversOneKey) {
+pub fn mark(scenario: &Scenario, row: Row) -> Row {
+    let generation = if scenario.mutated(Mutation::GapCoversOneKey) {
         row.generation
     } else {
         IN_GAP

@@ -1,7 +1,6 @@
 //! The ledger's row and its writes, as the statements in `src/ledger` make them.
 //!
-//! What no decision here depends on is left out: `checks` only lengthens pauses, and every pause
-//! is one tick.
+//! Columns that affect no modelled decision are omitted: `checks` only lengthens the backoff, which is always one tick.
 
 use nuncio::domain::change::{Change, DoubtAfter};
 use nuncio::domain::outcome::Doubt;
@@ -9,9 +8,9 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::settle::Source;
 
 use crate::restore::IN_GAP;
-use crate::setting::{LEASE, MORE, Mutation, RESOLVE_WITHIN, SETTLE, Setting, in_ticks};
+use crate::scenario::{LEASE, LEASE_GRACE, Mutation, RESOLVE_WITHIN, SETTLE, Scenario, in_ticks};
 
-/// Why a row is in doubt, since when, and under which send key that began.
+/// Why a row is in doubt, since when, and under which send key the doubt began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct InDoubt {
     pub age: u8,
@@ -19,13 +18,13 @@ pub struct InDoubt {
     pub cause: Doubt,
 }
 
-/// What a row in `sending` waits for, as `due_at` and `last_request_at` tell.
+/// What a row in `sending` is waiting for, as derived from `due_at` and `last_request_at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lease {
-    /// The end of a claim, or of a replay: at the same moment as the last possible request.
+    /// The end of a claim or replay, which is also the latest time of a request.
     Claim,
-    /// The time that its worker got after the first look.
-    More,
+    /// The end of the grace period granted when the lease was first seen expired.
+    Grace,
     /// Anything else.
     Other,
 }
@@ -38,33 +37,33 @@ pub struct Row {
     pub sends: u8,
     pub generation: u8,
     pub provider: u8,
-    /// The bytes of the request under this send key, by their version.
+    /// The version of the request bytes under this send key.
     pub request: Option<u8>,
     /// The token of the claim from the queue; 0 for any later claim.
     pub owner: u8,
     /// Ticks until it is due or its lease ends.
     pub due: u8,
-    /// Since the first request under this send key can have been made.
+    /// Ticks since the earliest possible request under this send key.
     pub first_request: Option<u8>,
     /// The claim that holds the row has set `first_request`: `OwnClaim::starts_window`.
     pub starts_window: bool,
-    /// Since the last moment at which a request can be under way; negative while that is to come.
+    /// Ticks since the latest time at which a request can be in flight; negative if that is in the future.
     pub last_request: i8,
     pub doubt: Option<InDoubt>,
     pub empty_reads: u8,
     pub possible_duplicates: u8,
     pub source: Option<Source>,
-    /// What `due` is the end of.
+    /// What `due` counts down to.
     pub lease: Lease,
-    /// `delivery` is set: a receipt, or an answer that came late, proves that it was sent.
+    /// `delivery` is set: a receipt or a late response proves that the message was sent.
     pub proved: bool,
-    /// A repeat of its request is kept as one that another would not better.
+    /// A replay was recorded whose result another replay would not improve.
     pub repeated: bool,
 }
 
-/// What a take-over reads.
+/// The snapshot that a takeover reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Taken {
+pub struct Takeover {
     pub attempt: u8,
     pub sends: u8,
     pub generation: u8,
@@ -80,7 +79,7 @@ pub struct Taken {
     pub possible_duplicates: u8,
     pub proved: bool,
     pub repeated: bool,
-    /// Left of the take-over's lease, and since it was made, by the resolver's own clock.
+    /// Remaining lease time and time since the takeover, by the resolver's own clock.
     pub left: u8,
     pub since: u8,
 }
@@ -117,7 +116,7 @@ impl Row {
     }
 
     /// `due.rs`, `claim_due`.
-    pub fn claim_due(&mut self, setting: &Setting, provider: u8, expired: bool) {
+    pub fn claim_due(&mut self, scenario: &Scenario, provider: u8, expired: bool) {
         self.phase = match (expired, self.doubt) {
             (true, None) => Phase::Expired,
             (true, Some(_)) => Phase::Unconfirmed,
@@ -125,7 +124,7 @@ impl Row {
         };
         self.attempt += 1;
         self.owner = 0;
-        if setting.mutated(Mutation::DueClaimMovesDoubt) {
+        if scenario.mutated(Mutation::DueClaimMovesDoubt) {
             self.provider = provider;
         }
         self.starts_window = self.first_request.is_none();
@@ -137,10 +136,10 @@ impl Row {
             self.lease = Lease::Claim;
             self.repeated = false;
         }
-        self.forget_what_rests();
+        self.clear_timers_if_final();
     }
 
-    /// `due.rs`, `stamp`. Says whether the claim is still held.
+    /// `due.rs`, `stamp`. Returns whether the claim is still held.
     pub fn stamp(&mut self, attempt: u8, provider: u8, request: u8, new_key: bool) -> bool {
         if self.attempt != attempt || self.phase != Phase::Sending {
             return false;
@@ -155,10 +154,10 @@ impl Row {
         true
     }
 
-    /// `stale.rs`, `give_time`: the first look at a lease that has ended.
-    pub fn give_time(&mut self) {
-        self.lease = Lease::More;
-        self.due = MORE;
+    /// Grants a grace period when a lease is first seen expired.
+    pub fn grant_grace(&mut self) {
+        self.lease = Lease::Grace;
+        self.due = LEASE_GRACE;
         self.doubt.get_or_insert(InDoubt {
             age: 0,
             generation: self.generation,
@@ -166,8 +165,8 @@ impl Row {
         });
     }
 
-    /// `receipts.rs`, `deliver`, and what follows from it in `hearing.rs`.
-    pub fn hear(&mut self) {
+    /// Records a receipt and applies the resulting transition.
+    pub fn record_acceptance(&mut self) {
         self.proved = true;
         let held =
             self.phase == Phase::Sending && self.last_request < 0 && self.lease == Lease::Claim;
@@ -178,12 +177,12 @@ impl Row {
         self.doubt = None;
         self.source = Some(Source::Receipt);
         self.lease = Lease::Other;
-        self.forget_what_rests();
+        self.clear_timers_if_final();
     }
 
     /// `stale.rs`, `take_over`.
-    pub fn take_over(&mut self, setting: &Setting) -> Taken {
-        if !setting.mutated(Mutation::TakeOverKeepsTheAttempt) {
+    pub fn take_over(&mut self, scenario: &Scenario) -> Takeover {
+        if !scenario.mutated(Mutation::TakeOverKeepsTheAttempt) {
             self.attempt += 1;
         }
         self.owner = 0;
@@ -196,7 +195,7 @@ impl Row {
             cause: Doubt::WorkerLost,
         });
         self.due = LEASE;
-        Taken {
+        Takeover {
             attempt: self.attempt,
             sends: self.sends,
             generation: self.generation,
@@ -217,7 +216,7 @@ impl Row {
         }
     }
 
-    /// `stale.rs`, `announce`. Says whether the claim is still held.
+    /// `stale.rs`, `announce`. Returns whether the claim is still held.
     pub fn announce(&mut self, attempt: u8) -> bool {
         if self.attempt != attempt || self.phase != Phase::Sending {
             return false;
@@ -227,12 +226,19 @@ impl Row {
         true
     }
 
-    /// `moves.rs`, `apply`. Says whether the move took place.
-    pub fn apply(&mut self, setting: &Setting, attempt: u8, from: Phase, change: &Change) -> bool {
-        let stands = (self.attempt == attempt || setting.mutated(Mutation::GuardWithoutAttempt))
-            && (self.phase == from || setting.mutated(Mutation::GuardWithoutPhase))
+    /// Applies a guarded transition. Returns whether the guard matched.
+    pub fn apply(
+        &mut self,
+        scenario: &Scenario,
+        attempt: u8,
+        from: Phase,
+        change: &Change,
+    ) -> bool {
+        let guard_matches = (self.attempt == attempt
+            || scenario.mutated(Mutation::GuardWithoutAttempt))
+            && (self.phase == from || scenario.mutated(Mutation::GuardWithoutPhase))
             && (!self.proved || matches!(change.to, Phase::Sent | Phase::Sending));
-        if !stands {
+        if !guard_matches {
             return false;
         }
         self.phase = change.to;
@@ -260,25 +266,25 @@ impl Row {
             self.first_request = None;
             self.request = None;
         }
-        if let Some(place) = change.goes_to {
-            self.provider = u8::try_from(place).unwrap_or(u8::MAX);
+        if let Some(index) = change.goes_to {
+            self.provider = u8::try_from(index).unwrap_or(u8::MAX);
         }
         self.empty_reads += u8::from(change.empty_read);
-        if !setting.mutated(Mutation::ResendIsNotCounted) {
+        if !scenario.mutated(Mutation::ResendIsNotCounted) {
             self.possible_duplicates += u8::from(change.possible_duplicate);
         }
-        self.forget_what_rests();
+        self.clear_timers_if_final();
         true
     }
 
-    /// The database's clock goes on by one tick.
-    pub fn tick(&mut self, setting: &Setting) {
+    /// Advances the database clock by one tick.
+    pub fn tick(&mut self, scenario: &Scenario) {
         if self.phase.is_final() {
             return;
         }
         self.due = self.due.saturating_sub(1);
         if let Some(age) = &mut self.first_request {
-            *age = (*age + 1).min(setting.oldest_key());
+            *age = (*age + 1).min(scenario.oldest_key());
         }
         self.last_request = (self.last_request + 1).min(SETTLE as i8);
         if let Some(doubt) = &mut self.doubt {
@@ -286,20 +292,20 @@ impl Row {
         }
     }
 
-    /// How much time can still change.
-    pub fn time_left(&self, setting: &Setting) -> u32 {
+    /// The total ticks remaining on the row's timers.
+    pub fn time_left(&self, scenario: &Scenario) -> u32 {
         if self.phase.is_final() {
             return 0;
         }
         let first = self
             .first_request
-            .map_or(0, |age| setting.oldest_key() - age);
+            .map_or(0, |age| scenario.oldest_key() - age);
         let doubt = self.doubt.map_or(0, |doubt| RESOLVE_WITHIN - doubt.age);
         let last = (SETTLE as i8 - self.last_request).unsigned_abs();
         u32::from(self.due) + u32::from(first) + u32::from(doubt) + u32::from(last)
     }
 
-    /// The constraints of the migration, by name; the first that is broken.
+    /// The name of the first violated schema constraint.
     pub fn broken_constraint(&self) -> Option<&'static str> {
         use Phase::{
             Cancelled, Expired, Failed, Parked, Sending, Sent, Superseded, Suppressed, Unconfirmed,
@@ -333,8 +339,8 @@ impl Row {
         .find_map(|(name, holds)| (!holds).then_some(name))
     }
 
-    /// Times of a row that rests decide nothing more: rows that differ by them are one.
-    fn forget_what_rests(&mut self) {
+    /// Clears a final row's timers, which no longer matter, so that equivalent states compare equal.
+    fn clear_timers_if_final(&mut self) {
         if !self.phase.is_final() {
             return;
         }

@@ -1,45 +1,45 @@
-//! Every step that some process, the broker, the provider, a person or time may take next.
+//! Every next step of a process, the broker, the provider, an operator or time.
 
 use std::fmt;
 
 use nuncio::domain::change::Change;
 use nuncio::domain::phase::Phase;
 
-use crate::provider::Learnt;
-use crate::setting::{PAUSE, Promise, Setting};
+use crate::provider::Observed;
+use crate::scenario::{Assumption, PAUSE, Scenario};
 use crate::state::State;
-use crate::{person, resolver, restore, worker};
+use crate::{operator, resolver, restore, worker};
 
-/// What happens in a step, put into words only when it is shown.
+/// A step's description, formatted only when a trace is printed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum What {
+pub enum Description {
     Plain(&'static str),
-    Heard(&'static str, Learnt),
+    Received(&'static str, Observed),
     Wrote(Phase),
     Decided(&'static str, Change),
 }
 
-impl From<&'static str> for What {
-    fn from(words: &'static str) -> Self {
-        Self::Plain(words)
+impl From<&'static str> for Description {
+    fn from(text: &'static str) -> Self {
+        Self::Plain(text)
     }
 }
 
-impl fmt::Display for What {
+impl fmt::Display for Description {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Plain(words) => f.write_str(words),
-            Self::Heard(words, learnt) => write!(f, "{words}: {learnt:?}"),
+            Self::Plain(text) => f.write_str(text),
+            Self::Received(text, observed) => write!(f, "{text}: {observed:?}"),
             Self::Wrote(phase) => write!(f, "writes {phase}"),
-            Self::Decided(words, change) => {
-                write!(f, "{words}, and decides: {}", change.to)?;
-                for (word, set) in [
+            Self::Decided(text, change) => {
+                write!(f, "{text}, and decides: {}", change.to)?;
+                for (label, set) in [
                     ("under a new key", change.new_key),
                     ("a possible duplicate", change.possible_duplicate),
                     ("an empty read", change.empty_read),
                 ] {
                     if set {
-                        write!(f, ", {word}")?;
+                        write!(f, ", {label}")?;
                     }
                 }
                 Ok(())
@@ -48,12 +48,11 @@ impl fmt::Display for What {
     }
 }
 
-/// A step, named by who takes it and what happens. It carries the state that it leads to, so that
-/// it is worked out once.
+/// A transition, which carries its target state so that the state is computed only once.
 #[derive(Clone, PartialEq)]
 pub struct Step {
     pub who: &'static str,
-    pub what: What,
+    pub what: Description,
     pub next: State,
 }
 
@@ -69,98 +68,106 @@ impl fmt::Debug for Step {
 
 /// Collects the steps of one state.
 pub struct Steps<'a> {
-    pub setting: &'a Setting,
+    pub scenario: &'a Scenario,
     pub state: &'a State,
-    left: [u32; 6],
+    rank: [u32; 6],
     found: Vec<Step>,
 }
 
 impl<'a> Steps<'a> {
-    /// All steps that may come next.
-    pub fn of(setting: &'a Setting, state: &'a State) -> Vec<Step> {
+    /// All enabled steps.
+    pub fn of(scenario: &'a Scenario, state: &'a State) -> Vec<Step> {
         let mut steps = Self {
-            setting,
+            scenario,
             state,
-            left: state.left(setting),
+            rank: state.rank(scenario),
             found: Vec::with_capacity(8),
         };
         worker::steps(&mut steps);
         resolver::steps(&mut steps);
-        person::steps(&mut steps);
+        operator::steps(&mut steps);
         restore::steps(&mut steps);
         steps.world();
-        if steps.found.is_empty() && !state.is_at_rest() {
+        if steps.found.is_empty() && !state.is_terminal() {
             steps.stuck();
         }
         steps.found
     }
 
-    /// Nothing can be done, and the row is open: a step of its own, so that a property sees it.
+    /// Makes a deadlock on an open row an explicit step, so that a property can detect it.
     fn stuck(&mut self) {
         let mut next = self.now();
-        next.seen.stuck = true;
+        next.history.stuck = true;
         if next != *self.state {
-            let what = What::Plain("can do nothing more");
+            let what = Description::Plain("can do nothing more");
             let who = "nobody";
             self.found.push(Step { who, what, next });
         }
     }
 
     /// Adds a step that takes `faults` from the budget.
-    pub fn add(&mut self, who: &'static str, what: impl Into<What>, faults: u8, next: State) {
-        let Some(next) = next.pay(faults) else { return };
+    pub fn add(
+        &mut self,
+        who: &'static str,
+        what: impl Into<Description>,
+        faults: u8,
+        next: State,
+    ) {
+        let Some(next) = next.spend_faults(faults) else {
+            return;
+        };
         let step = Step {
             who,
             what: what.into(),
-            next: next.in_order(),
+            next: next.canonical(),
         };
-        // Every step leaves less to be done: no behaviour goes on for ever.
+        // Every step lowers the rank, so every behaviour terminates.
         assert!(
-            step.next.left(self.setting) < self.left || self.setting.mutation.is_some(),
-            "{step:?} leads in a circle: {:#?}",
+            step.next.rank(self.scenario) < self.rank || self.scenario.mutation.is_some(),
+            "{step:?} does not lower the rank: {:#?}",
             self.state
         );
         self.found.push(step);
     }
 
-    /// The same state, to be changed.
+    /// A copy of the current state to modify.
     pub fn now(&self) -> State {
         self.state.clone()
     }
 
     fn world(&mut self) {
-        let setting = self.setting;
-        if let Some(later) = self.state.later(setting) {
-            self.add("time", "goes on", 0, later);
+        let scenario = self.scenario;
+        if let Some(after_tick) = self.state.after_tick(scenario) {
+            self.add("time", "advances", 0, after_tick);
         }
         if self.state.redeliveries > 0 {
             let mut next = self.now();
             next.redeliveries -= 1;
             next.queue += 1;
-            self.add("broker", "delivers again", 0, next);
+            self.add("broker", "redelivers", 0, next);
         }
-        if setting.may_expire && !self.state.expired {
+        if scenario.may_expire && !self.state.expired {
             let mut next = self.now();
             next.expired = true;
             self.add("time", "passes expires_at", 1, next);
         }
-        if setting.may_opt_out && !self.state.opted_out {
+        if scenario.may_opt_out && !self.state.opted_out {
             let mut next = self.now();
             next.opted_out = true;
             self.add("recipient", "opts out", 1, next);
         }
-        if setting.may_pause && self.state.paused == 0 && !self.state.is_at_rest() {
+        if scenario.may_pause && self.state.paused == 0 && !self.state.is_terminal() {
             let mut next = self.now();
             next.paused = PAUSE;
             self.add("operator", "pauses the channel", 1, next);
         }
-        if (setting.may_change || setting.may_move) && self.state.bytes == 0 {
+        if (scenario.may_change || scenario.may_move) && self.state.bytes == 0 {
             let mut next = self.now();
             next.bytes = 1;
             self.add("world", "the configuration changes", 1, next);
         }
         self.orphans();
-        if !setting.keeps(Promise::KeyRemembered)
+        if !scenario.assumes(Assumption::KeyRemembered)
             && let Some(provider) = self.state.provider.forgetful()
         {
             let mut next = self.now();
@@ -169,7 +176,7 @@ impl<'a> Steps<'a> {
         }
     }
 
-    /// Requests whose sender has given up, and that arrive all the same.
+    /// Abandoned requests that still arrive.
     fn orphans(&mut self) {
         let flights = &self.state.provider.orphans;
         for (index, flight) in flights.iter().enumerate() {
@@ -178,7 +185,7 @@ impl<'a> Steps<'a> {
             }
             let mut provider = self.state.provider.clone();
             provider.orphans.remove(index);
-            for (provider, learnt, faults) in provider.reactions(self.setting, *flight) {
+            for (provider, observed, faults) in provider.reactions(self.scenario, *flight) {
                 let mut next = self.now();
                 if provider == next.provider {
                     continue;
@@ -186,7 +193,7 @@ impl<'a> Steps<'a> {
                 next.provider = provider;
                 self.add(
                     "provider",
-                    What::Heard("late, to nobody", learnt),
+                    Description::Received("processes an abandoned request", observed),
                     faults,
                     next,
                 );
@@ -195,7 +202,7 @@ impl<'a> Steps<'a> {
     }
 }
 
-/// Whether the row stands open for that kind of claim.
+/// Whether the row is due in this phase.
 pub fn due(state: &State, phase: Phase) -> bool {
     state
         .row

@@ -12,18 +12,18 @@ use nuncio::domain::settle::Attempt;
 
 use crate::decisions;
 use crate::process::{Held, Worker};
-use crate::provider::{Flight, Learnt, Provider};
+use crate::provider::{Flight, Observed, Provider};
 use crate::restore::{self, Backup};
 use crate::row::Row;
-use crate::setting::{LEASE, Mutation, TIMEOUT};
+use crate::scenario::{LEASE, Mutation, TIMEOUT};
 use crate::state::State;
-use crate::steps::{Steps, What, due};
+use crate::steps::{Description, Steps, due};
 
 const WHO: &str = "worker";
 
 pub fn steps(steps: &mut Steps<'_>) {
     for (index, worker) in steps.state.workers.iter().enumerate() {
-        // Two in the same state have the same steps.
+        // Workers in the same state have the same steps.
         if index > 0 && steps.state.workers[index - 1] == *worker {
             continue;
         }
@@ -37,22 +37,22 @@ pub fn steps(steps: &mut Steps<'_>) {
                 sends,
                 in_doubt,
                 provider,
-                learnt,
+                observed,
             } => {
                 let claim = Attempt {
                     number: attempt.into(),
                     sends: sends.into(),
-                    max_sends: steps.setting.max_sends.into(),
+                    max_sends: steps.scenario.max_sends.into(),
                     in_doubt,
-                    // The only one of a channel is the first, whichever it is.
-                    provider: if steps.setting.fails_over {
+                    // A channel's only provider always has index 0.
+                    provider: if steps.scenario.fails_over {
                         provider.into()
                     } else {
                         0
                     },
                     another: None,
                 };
-                settling(steps, index, attempt, claim, learnt);
+                settling(steps, index, attempt, claim, observed);
             }
         }
         if *worker != Worker::Idle {
@@ -61,19 +61,19 @@ pub fn steps(steps: &mut Steps<'_>) {
     }
 }
 
-fn becoming(steps: &Steps<'_>, index: usize, worker: Worker) -> State {
+fn with_state(steps: &Steps<'_>, index: usize, worker: Worker) -> State {
     let mut next = steps.now();
     next.workers[index] = worker;
     next
 }
 
 fn killed(steps: &mut Steps<'_>, index: usize) {
-    let mut next = becoming(steps, index, Worker::Idle);
+    let mut next = with_state(steps, index, Worker::Idle);
     match steps.state.workers[index] {
-        Worker::Delivered { .. } if !steps.setting.mutated(Mutation::AckBeforeTheClaim) => {
+        Worker::Delivered { .. } if !steps.scenario.mutated(Mutation::AckBeforeTheClaim) => {
             next.queue += 1;
         }
-        Worker::Requesting(_, flight) => next.provider.abandon(steps.setting, flight),
+        Worker::Requesting(_, flight) => next.provider.abandon(steps.scenario, flight),
         Worker::Idle | Worker::Delivered { .. } | Worker::Held(_) | Worker::Settling { .. } => {}
     }
     steps.add(WHO, "is killed", 1, next);
@@ -82,12 +82,12 @@ fn killed(steps: &mut Steps<'_>, index: usize) {
 fn idle(steps: &mut Steps<'_>, index: usize) {
     if steps.state.queue > 0 {
         let delivered = Worker::Delivered { token: 0, left: 0 };
-        let mut next = becoming(steps, index, delivered);
+        let mut next = with_state(steps, index, delivered);
         next.queue -= 1;
         steps.add(WHO, "takes a delivery", 0, next);
     }
     if due(steps.state, Phase::Queued) && steps.state.paused == 0 {
-        for (providers, faults) in steps.setting.availabilities() {
+        for (providers, faults) in steps.scenario.availabilities() {
             claim_due(steps, index, providers, *faults);
         }
     }
@@ -95,25 +95,25 @@ fn idle(steps: &mut Steps<'_>, index: usize) {
 
 fn claim_due(steps: &mut Steps<'_>, index: usize, providers: &[Availability], faults: u8) {
     let mut next = steps.now();
-    let in_use = next.provider_in_use(steps.setting);
+    let in_use = next.provider_in_use(steps.scenario);
     let Some(row) = &mut next.row else { return };
-    let provider = if steps.setting.fails_over {
-        let passed_over = steps.setting.mutated(Mutation::ClosedInDoubtIsPassedOver);
+    let provider = if steps.scenario.fails_over {
+        let ignores_doubt = steps.scenario.mutated(Mutation::FailoverInDoubt);
         let turn = (row.attempt > 0).then_some(row.provider.into());
-        let in_doubt = row.doubt.is_some() && !passed_over;
+        let in_doubt = row.doubt.is_some() && !ignores_doubt;
         match route::next(providers, turn, in_doubt) {
-            Some(place) => u8::from(place > 0),
+            Some(index) => u8::from(index > 0),
             None => return,
         }
     } else {
         in_use
     };
     let (known, was) = (row.request, row.provider);
-    row.claim_due(steps.setting, provider, next.expired);
-    let left = steps.setting.may_move && was != provider;
+    row.claim_due(steps.scenario, provider, next.expired);
+    let left = steps.scenario.may_move && was != provider;
     if row.phase == Phase::Sending && row.doubt.is_some() && left {
         let held = held(row, provider, next.bytes, LEASE);
-        next.workers[index] = settling_with(held, Learnt::NotSent(NotSent::ProviderLeft));
+        next.workers[index] = settling_with(held, Observed::NotSent(NotSent::ProviderLeft));
     } else if row.phase == Phase::Sending {
         let stamp = match known {
             None => Some(false),
@@ -141,7 +141,7 @@ fn held(row: &Row, provider: u8, bytes: u8, left: u8) -> Held {
     }
 }
 
-/// The claim, acked with its commit. A kill between the two is the broker delivering again.
+/// Claims and acks in one step. A crash between the two is modelled as a redelivery.
 fn delivered(steps: &mut Steps<'_>, index: usize, token: u8, left: u8) {
     let mut next = steps.now();
     let (token, left) = if token == 0 {
@@ -150,34 +150,39 @@ fn delivered(steps: &mut Steps<'_>, index: usize, token: u8, left: u8) {
     } else {
         (token, left)
     };
-    let provider = next.provider_in_use(steps.setting);
+    let provider = next.provider_in_use(steps.scenario);
     let row = match next.row {
         None if next.backup == Backup::Restored
-            && !steps.setting.mutated(Mutation::LostRowIsNew) =>
+            && !steps.scenario.mutated(Mutation::LostRowIsNew) =>
         {
             let row = Row::claimed(provider, next.bytes, token, false);
-            *next.row.insert(restore::mark(steps.setting, row))
+            *next.row.insert(restore::mark(steps.scenario, row))
         }
         None => {
             let row = Row::claimed(provider, next.bytes, token, next.expired);
             next.row = Some(row);
-            let mut unsure = next.clone();
-            unsure.workers[index] = Worker::Delivered { token, left };
-            steps.add(WHO, "claims, and the commit is not confirmed", 1, unsure);
+            let mut unconfirmed = next.clone();
+            unconfirmed.workers[index] = Worker::Delivered { token, left };
+            steps.add(
+                WHO,
+                "claims, and the commit is not confirmed",
+                1,
+                unconfirmed,
+            );
             row
         }
         Some(row) => row,
     };
     let ours = row.owner == token && row.attempt == 1;
-    let claims = if steps.setting.mutated(Mutation::RedeliveryClaimsAgain) {
+    let claims = if steps.scenario.mutated(Mutation::RedeliveryClaimsAgain) {
         row.phase == Phase::Sending
     } else {
         ours && row.phase == Phase::Sending
     };
     next.workers[index] = if claims {
-        // What it has rendered is what it has claimed with.
+        // The worker sends the request that it recorded with the claim.
         Worker::Held(Held {
-            // That somebody has looked at its lease says nothing about an earlier attempt: there is none.
+            // A grace period does not imply an earlier attempt: this is the first.
             in_doubt: false,
             ..held(&row, row.provider, row.request.unwrap_or(0), left)
         })
@@ -195,11 +200,11 @@ fn delivered(steps: &mut Steps<'_>, index: usize, token: u8, left: u8) {
 fn claimed(steps: &mut Steps<'_>, index: usize, held: Held) {
     if let Some(new_key) = held.stamp {
         let mut next = steps.now();
-        let stands = next
+        let guard_matches = next
             .row
             .as_mut()
             .is_some_and(|row| row.stamp(held.attempt, held.provider, held.bytes, new_key));
-        next.workers[index] = if stands {
+        next.workers[index] = if guard_matches {
             Worker::Held(Held {
                 generation: held.generation + u8::from(new_key),
                 stamp: None,
@@ -216,66 +221,76 @@ fn claimed(steps: &mut Steps<'_>, index: usize, held: Held) {
         Held { attempt: 1, .. } => Path::FirstClaim,
         Held { .. } => Path::DueClaim,
     };
-    if let Some(cause) = decisions::blocked(steps.setting, steps.state, path, held.left) {
-        let learnt = Learnt::NotSent(cause);
-        let next = becoming(steps, index, settling_with(held, learnt));
-        steps.add(WHO, What::Heard("is stopped by the gate", learnt), 0, next);
+    if let Some(cause) = decisions::blocked(steps.scenario, steps.state, path, held.left) {
+        let observed = Observed::NotSent(cause);
+        let next = with_state(steps, index, settling_with(held, observed));
+        steps.add(
+            WHO,
+            Description::Received("is stopped by the gate", observed),
+            0,
+            next,
+        );
         return;
     }
-    let flight = Provider::flight(steps.setting, held.provider, held.generation, held.bytes);
-    let mut next = becoming(steps, index, Worker::Requesting(held, flight));
-    next.request_goes_out(held.attempt, TIMEOUT);
-    next.seen.sent_in_doubt |=
-        held.in_doubt && steps.setting.policy == Policy::AtMostOnce && next.seen.forced == 0;
+    let flight = Provider::flight(steps.scenario, held.provider, held.generation, held.bytes);
+    let mut next = with_state(steps, index, Worker::Requesting(held, flight));
+    next.record_request(held.attempt, TIMEOUT);
+    next.history.sent_in_doubt |=
+        held.in_doubt && steps.scenario.policy == Policy::AtMostOnce && next.history.forced == 0;
     steps.add(WHO, "makes its request", 0, next);
 }
 
-fn settling_with(held: Held, learnt: Learnt) -> Worker {
+fn settling_with(held: Held, observed: Observed) -> Worker {
     Worker::Settling {
         attempt: held.attempt,
         sends: held.sends,
         in_doubt: held.in_doubt,
         provider: held.provider,
-        learnt,
+        observed,
     }
 }
 
 fn requesting(steps: &mut Steps<'_>, index: usize, held: Held, flight: Flight) {
     let provider = steps.state.provider.clone();
-    for (after, learnt, faults) in provider.reactions(steps.setting, flight) {
-        let mut next = becoming(steps, index, settling_with(held, learnt));
+    for (after, observed, faults) in provider.reactions(steps.scenario, flight) {
+        let mut next = with_state(steps, index, settling_with(held, observed));
         next.provider = after.clone();
-        steps.add(WHO, What::Heard("gets its answer", learnt), faults, next);
+        steps.add(
+            WHO,
+            Description::Received("receives the response", observed),
+            faults,
+            next,
+        );
         if after != provider {
-            let lost = Learnt::Unknown(Doubt::ConnectionLost);
-            let mut next = becoming(steps, index, settling_with(held, lost));
+            let lost = Observed::Unknown(Doubt::ConnectionLost);
+            let mut next = with_state(steps, index, settling_with(held, lost));
             next.provider = after;
-            let what = What::Heard("loses its answer", learnt);
+            let what = Description::Received("loses the response", observed);
             steps.add(WHO, what, faults + 1, next);
         }
     }
-    let gave_up = Learnt::Unknown(Doubt::Timeout);
-    let mut next = becoming(steps, index, settling_with(held, gave_up));
-    next.provider.abandon(steps.setting, flight);
-    steps.add(WHO, "gives up waiting", 1, next);
+    let gave_up = Observed::Unknown(Doubt::Timeout);
+    let mut next = with_state(steps, index, settling_with(held, gave_up));
+    next.provider.abandon(steps.scenario, flight);
+    steps.add(WHO, "times out", 1, next);
 }
 
-/// Who may be tried instead depends on how the others stand at this moment.
-fn settling(steps: &mut Steps<'_>, index: usize, attempt: u8, claim: Attempt, learnt: Learnt) {
+/// The failover target depends on which providers are available at this moment.
+fn settling(steps: &mut Steps<'_>, index: usize, attempt: u8, claim: Attempt, observed: Observed) {
     let mut before = None;
-    for (providers, faults) in steps.setting.availabilities() {
+    for (providers, faults) in steps.scenario.availabilities() {
         let another = route::after(providers, claim.provider);
-        let change = decisions::settle(steps.setting, Attempt { another, ..claim }, learnt);
+        let change = decisions::settle(steps.scenario, Attempt { another, ..claim }, observed);
         if before.replace(change) != Some(change) {
-            settle(steps, index, attempt, change, learnt, *faults);
+            settle(steps, index, attempt, change, observed, *faults);
         }
         // Other messages may show that the refusal is part of a run.
-        if learnt == Learnt::Refused
+        if observed == Observed::Refused
             && let Outcome::NotSent { cause, .. } =
-                Attribution::Run.apply(learnt.outcome(), claim.in_doubt, true)
+                Attribution::Run.apply(observed.outcome(), claim.in_doubt, true)
         {
-            let held = Learnt::NotSent(cause);
-            let change = decisions::settle(steps.setting, Attempt { another, ..claim }, held);
+            let held = Observed::NotSent(cause);
+            let change = decisions::settle(steps.scenario, Attempt { another, ..claim }, held);
             settle(steps, index, attempt, change, held, faults + 1);
         }
     }
@@ -286,11 +301,11 @@ fn settle(
     index: usize,
     attempt: u8,
     change: Change,
-    learnt: Learnt,
+    observed: Observed,
     faults: u8,
 ) {
     let mut next = steps.now();
-    let done = next.write(steps.setting, attempt, Phase::Sending, &change);
+    let done = next.write(steps.scenario, attempt, Phase::Sending, &change);
     if done {
         steps.add(
             WHO,
@@ -299,14 +314,14 @@ fn settle(
             next.clone(),
         );
     }
-    if !done && learnt == Learnt::Accepted {
-        next.hear(steps.setting);
+    if !done && observed == Observed::Accepted {
+        next.record_acceptance(steps.scenario);
     }
     next.workers[index] = Worker::Idle;
     let what = if done {
-        What::Wrote(change.to)
+        Description::Wrote(change.to)
     } else {
-        What::Plain("settles nothing: somebody else decided")
+        Description::Plain("settles nothing: the claim was lost")
     };
     steps.add(WHO, what, faults, next);
 }

@@ -1,7 +1,6 @@
-//! What one run of the model is about: a policy, a provider, the trouble that may happen, and
-//! what is broken on purpose.
+//! The parameters of one model run: policy, provider capabilities, possible faults and mutation.
 //!
-//! Time goes in ticks. A request may take one tick, a claim lasts two, a log settles in two.
+//! Time advances in ticks. A request may take one tick, a claim lasts two, and a log settles in two.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,48 +10,46 @@ use nuncio::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
 use nuncio::domain::policy::Policy;
 use nuncio::domain::schedule::{Resends, Schedule};
 
-/// One step of time.
 pub const TICK: Duration = Duration::from_secs(60);
 /// The request timeout.
 pub const TIMEOUT: u8 = 1;
-/// How long a claim, or a take-over, belongs to its owner.
+/// The duration of a claim or takeover.
 pub const LEASE: u8 = 2;
-/// What living workers have after the first look at an ended lease.
-pub const MORE: u8 = 1;
-/// The settle time of the log, as it is configured.
+/// The grace period for live workers after their lease is first seen expired.
+pub const LEASE_GRACE: u8 = 1;
+/// The log's configured settle time.
 pub const SETTLE: u8 = 2;
-/// After so many ticks of failing look-ups a row counts as undecidable.
+/// After this many ticks of failing lookups, a row is undecidable.
 pub const RESOLVE_WITHIN: u8 = 3;
-/// How long a request may be on its way while its sender waits for the answer …
-pub const ON_ITS_WAY: u8 = 2;
-/// … and once the sender has given up.
-pub const GIVEN_UP: u8 = 1;
+/// How long a request may be in transit while its sender waits for the response.
+pub const MAX_TRANSIT: u8 = 2;
+/// How long a request may stay in transit after its sender has given up.
+pub const MAX_TRANSIT_ABANDONED: u8 = 1;
 /// How long an operator pauses the channel.
 pub const PAUSE: u8 = 2;
 /// How long the log hides a record.
 pub const LAG: u8 = 1;
-/// How much longer than its window the provider remembers a key: as long as a replay that was
-/// begun in time can be on its way.
-pub const GRACE: u8 = 2;
+/// How long the provider keeps a key beyond its window: the transit time of a replay that started within the window.
+pub const KEY_GRACE: u8 = 2;
 
-/// Every pause is one tick: what differs between them is of no matter to what may happen.
+/// Every backoff is one tick, because its length does not affect which behaviours are possible.
 pub const SCHEDULE: Schedule = Schedule {
     first: TICK,
     longest: TICK,
     max_retry_after: TICK,
 };
 
-/// What the provider does with a key that it has seen.
+/// How the provider handles a repeated idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Memory {
+pub enum Deduplication {
     Nothing,
-    /// The first answer is given again, refusals and failures too.
+    /// Returns the first response again, including refusals and failures.
     Replay,
-    /// "I already have it."
+    /// Reports the request as a duplicate.
     Tombstone,
 }
 
-/// What can be asked of the provider's log.
+/// How the provider's log can be searched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Log {
     Nothing,
@@ -60,7 +57,7 @@ pub enum Log {
     ByRecipient,
 }
 
-/// How a log by reference breaks its promise.
+/// How a log that is searched by reference can misbehave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFault {
     /// It finds nothing at times, and may go blind or recover between two lookups.
@@ -71,26 +68,26 @@ pub enum LogFault {
     Forgetful,
 }
 
-/// What has to be assumed about the world. Each has a counterexample without it.
+/// An assumption about the environment. Dropping any one yields a counterexample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Promise {
+pub enum Assumption {
     /// The log shows every record within the settle time.
     LogSettles,
-    /// A request has its effect within the settle time after its claim ended, or never.
+    /// A request takes effect within the settle time after its claim ended, or never.
     RequestLandsInTime,
     /// The provider remembers a key for the whole window.
     KeyRemembered,
-    /// … and a little longer, for a replay that began within it and lands late.
+    /// The key outlives the window long enough for a replay that started within it and arrives late.
     KeyOutlastsLateReplay,
-    /// A repeated key is answered from memory, before anything else about the request is looked at.
-    MemoryComesFirst,
-    /// What the provider calls "not processed" was not processed.
+    /// A repeated key is deduplicated before the request is validated.
+    DedupeComesFirst,
+    /// A request that the provider reports as not processed was not processed.
     NotProcessedIsTrue,
-    /// A record that fits recipient and time, and is no other notification's, is ours.
+    /// A record that matches recipient and time, and belongs to no other notification, is ours.
     RecordIsOurs,
 }
 
-/// A decision or a guard that is broken on purpose. See `teeth`.
+/// A deliberately broken decision or guard. See `mutations`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
     GuardWithoutAttempt,
@@ -99,7 +96,7 @@ pub enum Mutation {
     RedeliveryClaimsAgain,
     AckBeforeTheClaim,
     NoLeaseCheck,
-    NoLookAtTheEnd,
+    NoExpiryCheck,
     TimeoutIsNotSent,
     RefusedInDoubtIsFailed,
     LostWorkerIsNotSent,
@@ -110,18 +107,18 @@ pub enum Mutation {
     ReplayAfterTheWindow,
     ReplayOfChangedBytes,
     ReplayIsNotAnnounced,
-    AgesOfTheTakeOver,
+    StaleAges,
     NewerKeyEndsOlderDoubt,
     ExpiredInDoubtIsExpired,
     ResendUnderAtMostOnce,
     ResendIsNotCounted,
     ReplayAtAnotherProvider,
-    PersonIgnoresTheVersion,
+    OperatorIgnoresTheVersion,
     AttemptsUsedUpInDoubtIsFailed,
     DueClaimMovesDoubt,
-    ClosedInDoubtIsPassedOver,
-    ResendsWithoutEnd,
-    UnreadIsSentAgain,
+    FailoverInDoubt,
+    UnboundedResends,
+    UnclassifiedIsResent,
     LateProofIsDropped,
     GapCoversOneKey,
     LostRowIsNew,
@@ -134,23 +131,23 @@ pub enum Mutation {
 
 /// One configuration of the model.
 #[derive(Clone, Debug)]
-pub struct Setting {
+pub struct Scenario {
     pub policy: Policy,
-    pub memory: Memory,
+    pub dedupe: Deduplication,
     pub log: Log,
-    /// How long a key is remembered; `None`: for longer than anything lasts here.
+    /// The dedupe window; `None` is unlimited.
     pub window: Option<u8>,
-    /// How long the log keeps a record; `None`: likewise.
+    /// The log's retention; `None` is unlimited.
     pub retention: Option<u8>,
     pub max_sends: u8,
-    /// Possible duplicates that at-least-once makes by itself.
-    pub most: u8,
-    /// Things that may go wrong in one behaviour, in all.
+    /// The limit on automatic resends in doubt under at-least-once.
+    pub max_possible_duplicates: u8,
+    /// The fault budget of one behaviour.
     pub faults: u8,
     /// Extra copies of the message that the broker may deliver.
     pub redeliveries: u8,
-    /// Times that a person looks at the row and decides.
-    pub person: u8,
+    /// How many times an operator may read the row and act on it.
+    pub operator_actions: u8,
     pub may_expire: bool,
     /// The recipient may be put on the suppression list.
     pub may_opt_out: bool,
@@ -162,35 +159,34 @@ pub struct Setting {
     pub may_change: bool,
     /// The channel may move to another provider of the same kind.
     pub may_move: bool,
-    /// The channel has two providers of the same kind, and either may be closed for a while.
+    /// The channel has two providers of the same kind, and either may be temporarily unavailable.
     pub fails_over: bool,
-    /// The configuration has no rule for some of the provider's answers.
-    pub unread: bool,
-    /// The log answers when asked, and the provider stores no failure under a key: then nothing
-    /// is left to the policy.
-    pub sure: bool,
+    /// Some of the provider's responses match no rule.
+    pub unclassified: bool,
+    /// Lookups never fail and the provider stores no failure under a key, so evidence resolves all doubt.
+    pub reliable_evidence: bool,
     /// The log misbehaves, and other messages were accepted before and after each request.
     pub log_fault: Option<LogFault>,
     /// A changed configuration also searches another part of the log.
     pub changes_scope: bool,
-    pub broken: Option<Promise>,
+    pub violated: Option<Assumption>,
     pub mutation: Option<Mutation>,
 }
 
-impl Setting {
-    /// Two workers, two resolvers, two extra copies of nothing: the usual trouble.
-    pub const fn new(policy: Policy, memory: Memory, log: Log) -> Self {
+impl Scenario {
+    /// The default scenario: three faults, one redelivery and no optional events.
+    pub const fn new(policy: Policy, dedupe: Deduplication, log: Log) -> Self {
         Self {
             policy,
-            memory,
+            dedupe,
             log,
             window: Some(3),
             retention: None,
             max_sends: 2,
-            most: 2,
+            max_possible_duplicates: 2,
             faults: 3,
             redeliveries: 1,
-            person: 0,
+            operator_actions: 0,
             may_expire: false,
             may_opt_out: false,
             may_pause: false,
@@ -198,11 +194,11 @@ impl Setting {
             may_change: false,
             may_move: false,
             fails_over: false,
-            unread: false,
-            sure: false,
+            unclassified: false,
+            reliable_evidence: false,
             log_fault: None,
             changes_scope: false,
-            broken: None,
+            violated: None,
             mutation: None,
         }
     }
@@ -211,11 +207,11 @@ impl Setting {
         self.mutation == Some(mutation)
     }
 
-    pub fn keeps(&self, promise: Promise) -> bool {
-        self.broken != Some(promise)
+    pub fn assumes(&self, assumption: Assumption) -> bool {
+        self.violated != Some(assumption)
     }
 
-    /// How the channel's providers may stand, and what that takes from the budget of faults.
+    /// The possible availabilities of the channel's providers, each with its cost in faults.
     pub fn availabilities(&self) -> &'static [([Availability; 2], u8)] {
         use Availability::{Available, Unavailable};
         if self.fails_over {
@@ -229,15 +225,15 @@ impl Setting {
         }
     }
 
-    /// What the real decisions are told about the provider.
+    /// The provider capability that is passed to the real decision functions.
     pub fn capability(&self) -> Capability {
         let window = self.window.map_or(Duration::MAX, ticks);
         let (settle, retention) = (ticks(SETTLE), self.retention.map_or(Duration::MAX, ticks));
         Capability {
-            dedupe: match self.memory {
-                Memory::Nothing => Dedupe::None,
-                Memory::Replay => Dedupe::Replay { window },
-                Memory::Tombstone => Dedupe::Tombstone { window },
+            dedupe: match self.dedupe {
+                Deduplication::Nothing => Dedupe::None,
+                Deduplication::Replay => Dedupe::Replay { window },
+                Deduplication::Tombstone => Dedupe::Tombstone { window },
             },
             look_up: match self.log {
                 Log::Nothing => Lookup::None,
@@ -248,10 +244,10 @@ impl Setting {
         }
     }
 
-    /// What the real decisions are told about sending again: at once, since a pause is only time.
+    /// The resend settings for the real decision functions. A delay would only add ticks, so there is none.
     pub fn resends(&self) -> Resends {
         Resends {
-            max: self.most.into(),
+            max: self.max_possible_duplicates.into(),
             first: Duration::ZERO,
             longest: Duration::ZERO,
         }
@@ -259,8 +255,8 @@ impl Setting {
 
     /// When the provider really forgets a key.
     pub fn forgets_at(&self) -> Option<u8> {
-        let grace = if self.keeps(Promise::KeyOutlastsLateReplay) {
-            GRACE
+        let grace = if self.assumes(Assumption::KeyOutlastsLateReplay) {
+            KEY_GRACE
         } else {
             0
         };
@@ -269,7 +265,7 @@ impl Setting {
 
     /// How long the log really hides a record.
     pub fn lag(&self) -> u8 {
-        if self.keeps(Promise::LogSettles) && self.log_fault != Some(LogFault::Late) {
+        if self.assumes(Assumption::LogSettles) && self.log_fault != Some(LogFault::Late) {
             LAG
         } else {
             SETTLE + 2
@@ -287,13 +283,13 @@ impl Setting {
         age >= self.lag() && self.real_retention().is_none_or(|end| age < end)
     }
 
-    /// The ages above which the age of a key, or of a record, no longer matters.
+    /// The age beyond which a key's age no longer matters.
     pub fn oldest_key(&self) -> u8 {
-        let window = match self.memory {
-            Memory::Nothing => 0,
-            Memory::Replay | Memory::Tombstone => self.window.unwrap_or(0),
+        let window = match self.dedupe {
+            Deduplication::Nothing => 0,
+            Deduplication::Replay | Deduplication::Tombstone => self.window.unwrap_or(0),
         };
-        window.max(self.kept())
+        window.max(self.log_retention())
     }
 
     pub fn oldest_record(&self) -> u8 {
@@ -305,7 +301,7 @@ impl Setting {
         }
     }
 
-    fn kept(&self) -> u8 {
+    fn log_retention(&self) -> u8 {
         match self.log {
             Log::Nothing => 0,
             Log::ByReference | Log::ByRecipient => self.retention.unwrap_or(0),
@@ -322,20 +318,20 @@ pub fn in_ticks(duration: Duration) -> u8 {
     u8::try_from(duration.as_secs().div_ceil(TICK.as_secs())).unwrap_or(u8::MAX)
 }
 
-impl fmt::Display for Setting {
+impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let memory = match self.memory {
-            Memory::Nothing => "no dedupe",
-            Memory::Replay => "replay",
-            Memory::Tombstone => "tombstone",
+        let dedupe = match self.dedupe {
+            Deduplication::Nothing => "no dedupe",
+            Deduplication::Replay => "replay",
+            Deduplication::Tombstone => "tombstone",
         };
         let log = match self.log {
             Log::Nothing => "no log",
             Log::ByReference => "log by reference",
             Log::ByRecipient => "log by recipient",
         };
-        write!(f, "{}, {memory}, {log}", self.policy)?;
-        for (word, set) in [
+        write!(f, "{}, {dedupe}, {log}", self.policy)?;
+        for (label, set) in [
             (", may expire", self.may_expire),
             (", opt-out", self.may_opt_out),
             (", pause", self.may_pause),
@@ -346,12 +342,15 @@ impl fmt::Display for Setting {
             (", log forgets", self.retention.is_some()),
             (", log misbehaves", self.log_fault.is_some()),
             (", scope changes", self.changes_scope),
-            (", answers without a rule", self.unread),
-            (", one possible duplicate", self.most == 1),
-            (", a person", self.person > 0),
-            (", evidence to be had", self.sure),
+            (", unclassified responses", self.unclassified),
+            (
+                ", one possible duplicate",
+                self.max_possible_duplicates == 1,
+            ),
+            (", operator", self.operator_actions > 0),
+            (", reliable evidence", self.reliable_evidence),
         ] {
-            f.write_str(if set { word } else { "" })?;
+            f.write_str(if set { label } else { "" })?;
         }
         write!(f, ", {} faults", self.faults)
     }

@@ -1,4 +1,4 @@
-//! A person's steps: looks at a row, and decides about what was seen.
+//! An operator's steps: read a row, then act on that possibly stale snapshot.
 
 use std::time::Duration;
 
@@ -6,23 +6,23 @@ use nuncio::domain::change::{Change, DoubtAfter};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::settle::Source;
 
-use crate::process::Person;
+use crate::process::Operator;
 use crate::row::Row;
-use crate::setting::Mutation;
+use crate::scenario::Mutation;
 use crate::state::State;
 use crate::steps::Steps;
 
-const WHO: &str = "person";
+const WHO: &str = "operator";
 
 pub fn steps(steps: &mut Steps<'_>) {
-    match steps.state.person {
-        Person::Away => look(steps),
-        Person::Saw {
+    match steps.state.operator {
+        Operator::Idle => read_row(steps),
+        Operator::Read {
             attempt,
             phase: Phase::Queued,
             in_doubt,
         } => cancel(steps, attempt, in_doubt),
-        Person::Saw {
+        Operator::Read {
             attempt,
             phase: Phase::Failed,
             ..
@@ -34,33 +34,34 @@ pub fn steps(steps: &mut Steps<'_>) {
             };
             write(
                 steps,
-                "resends what has failed",
+                "resends the failed row",
                 attempt,
                 Phase::Failed,
                 resend,
                 |_| {},
             );
         }
-        Person::Saw { attempt, phase, .. } => decide(steps, attempt, phase),
+        Operator::Read { attempt, phase, .. } => decide(steps, attempt, phase),
     }
 }
 
-fn look(steps: &mut Steps<'_>) {
+fn read_row(steps: &mut Steps<'_>) {
     let Some(row) = steps.state.row else { return };
-    // Of what the resolver works on, only what no request is under way for.
-    let asked_about = row.phase == Phase::Sending && row.doubt.is_some() && row.last_request >= 0;
-    let decides = asked_about || matches!(row.phase, Phase::Queued | Phase::Parked | Phase::Failed);
-    if steps.state.visits == 0 || !decides {
+    // A row that the resolver is working on is eligible only while no request is in flight.
+    let is_resolving = row.phase == Phase::Sending && row.doubt.is_some() && row.last_request >= 0;
+    let decides =
+        is_resolving || matches!(row.phase, Phase::Queued | Phase::Parked | Phase::Failed);
+    if steps.state.operator_actions == 0 || !decides {
         return;
     }
     let mut next = steps.now();
-    next.visits -= 1;
-    next.person = Person::Saw {
+    next.operator_actions -= 1;
+    next.operator = Operator::Read {
         attempt: row.attempt,
         phase: row.phase,
         in_doubt: row.doubt.is_some(),
     };
-    steps.add(WHO, "looks at it", 0, next);
+    steps.add(WHO, "reads the row", 0, next);
 }
 
 fn cancel(steps: &mut Steps<'_>, attempt: u8, in_doubt: bool) {
@@ -71,40 +72,33 @@ fn cancel(steps: &mut Steps<'_>, attempt: u8, in_doubt: bool) {
     };
     write(
         steps,
-        "stops it",
+        "cancels the row",
         attempt,
         Phase::Queued,
-        kept(to),
+        keeping_doubt(to),
         |next| {
-            next.seen.closed = true;
+            next.history.closed = true;
         },
     );
 }
 
-/// The person tells the truth: sent is what was sent.
+/// The operator is assumed to be truthful: only a message that was sent is marked as sent.
 fn decide(steps: &mut Steps<'_>, attempt: u8, from: Phase) {
     if steps.state.provider.effects() > 0 {
         let sent = Change {
             source: Some(Source::Operator),
             ..Change::to(Phase::Sent)
         };
-        write(
-            steps,
-            "has proof that it was sent",
-            attempt,
-            from,
-            sent,
-            |_| {},
-        );
+        write(steps, "marks the row as sent", attempt, from, sent, |_| {});
     }
     write(
         steps,
-        "closes it",
+        "closes the row",
         attempt,
         from,
-        kept(Phase::Unconfirmed),
+        keeping_doubt(Phase::Unconfirmed),
         |next| {
-            next.seen.closed = true;
+            next.history.closed = true;
         },
     );
     if from != Phase::Parked {
@@ -115,15 +109,15 @@ fn decide(steps: &mut Steps<'_>, attempt: u8, from: Phase) {
             wait: Some(Duration::ZERO),
             new_key,
             possible_duplicate: true,
-            ..kept(Phase::Queued)
+            ..keeping_doubt(Phase::Queued)
         };
-        write(steps, "sends it again", attempt, from, resend, |next| {
-            next.seen.forced += 1;
+        write(steps, "resends the row", attempt, from, resend, |next| {
+            next.history.forced += 1;
         });
     }
 }
 
-fn kept(to: Phase) -> Change {
+fn keeping_doubt(to: Phase) -> Change {
     Change {
         doubt: DoubtAfter::Kept,
         ..Change::to(to)
@@ -139,18 +133,18 @@ fn write(
     then: impl Fn(&mut State),
 ) {
     let mut next = steps.now();
-    next.person = Person::Away;
-    let under_way = |row: Row| from == Phase::Sending && row.last_request < 0;
-    if next.row.is_some_and(under_way) {
-        steps.add(WHO, "is told that a request is under way", 0, next);
+    next.operator = Operator::Idle;
+    let in_flight = |row: Row| from == Phase::Sending && row.last_request < 0;
+    if next.row.is_some_and(in_flight) {
+        steps.add(WHO, "is refused: a request is in flight", 0, next);
         return;
     }
-    if steps.setting.mutated(Mutation::PersonIgnoresTheVersion) {
+    if steps.scenario.mutated(Mutation::OperatorIgnoresTheVersion) {
         if let Some(row) = next.row {
-            next.seen.illegal_move |= row.phase.check_transition(change.to).is_err();
-            next.write(steps.setting, row.attempt, row.phase, &change);
+            next.history.illegal_move |= row.phase.check_transition(change.to).is_err();
+            next.write(steps.scenario, row.attempt, row.phase, &change);
         }
-    } else if next.write(steps.setting, attempt, from, &change) {
+    } else if next.write(steps.scenario, attempt, from, &change) {
         then(&mut next);
     }
     steps.add(WHO, what, 0, next);

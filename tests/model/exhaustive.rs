@@ -1,0 +1,229 @@
+//! Without mutations, every property holds in every reachable state.
+
+use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
+
+use crate::check::check;
+use crate::scenario::{Deduplication, Log, LogFault, Scenario};
+
+const POLICIES: [Policy; 2] = [AtMostOnce, AtLeastOnce];
+const MEMORIES: [Deduplication; 3] = [
+    Deduplication::Nothing,
+    Deduplication::Replay,
+    Deduplication::Tombstone,
+];
+const LOGS: [Log; 3] = [Log::Nothing, Log::ByReference, Log::ByRecipient];
+
+/// The fault budget of one behaviour. `MODEL_FAULTS=3` takes minutes in an optimised build.
+fn faults() -> u8 {
+    let configured = std::env::var("MODEL_FAULTS").ok();
+    configured.map_or(2, |text| text.parse().unwrap_or(2))
+}
+
+fn assert_all_hold(scenarios: impl IntoIterator<Item = Scenario>) {
+    let mut sum = 0;
+    for scenario in scenarios {
+        let scenario = Scenario {
+            faults: faults(),
+            ..scenario
+        };
+        let report = check(&scenario, None);
+        println!(
+            "{scenario}: {} states, {} steps deep, {:.1?}",
+            report.states, report.depth, report.took
+        );
+        if let Some((name, trace)) = report.violations.first() {
+            panic!("{scenario}: violated \"{name}\":\n{trace}");
+        }
+        assert!(
+            report.can_be_sent,
+            "{scenario}: the message can never be sent"
+        );
+        sum += report.states;
+    }
+    println!("{sum} states in total");
+}
+
+fn scenarios(change: impl Fn(Scenario) -> Option<Scenario>) -> Vec<Scenario> {
+    let mut all = Vec::new();
+    for policy in POLICIES {
+        for dedupe in MEMORIES {
+            for log in LOGS {
+                all.extend(change(Scenario::new(policy, dedupe, log)));
+            }
+        }
+    }
+    all
+}
+
+#[test]
+fn every_property_holds_for_every_policy_and_provider() {
+    assert_all_hold(scenarios(Some));
+}
+
+#[test]
+fn every_property_holds_with_expiry() {
+    assert_all_hold(scenarios(|scenario| {
+        (scenario.dedupe != Deduplication::Tombstone).then_some(Scenario {
+            may_expire: true,
+            redeliveries: 0,
+            ..scenario
+        })
+    }));
+}
+
+#[test]
+fn every_property_holds_when_the_configuration_may_change() {
+    assert_all_hold(scenarios(|scenario| {
+        (scenario.log != Log::ByRecipient).then_some(Scenario {
+            may_change: true,
+            redeliveries: 0,
+            ..scenario
+        })
+    }));
+}
+
+#[test]
+fn every_property_holds_with_limited_log_retention() {
+    assert_all_hold(scenarios(|scenario| {
+        (scenario.log != Log::Nothing && scenario.dedupe == Deduplication::Nothing).then_some(
+            Scenario {
+                retention: Some(3),
+                redeliveries: 0,
+                ..scenario
+            },
+        )
+    }));
+}
+
+#[test]
+fn every_property_holds_when_the_log_misbehaves_or_its_scope_changes() {
+    let faults = [LogFault::Blind, LogFault::Late, LogFault::Forgetful];
+    for log_fault in faults.map(Some).into_iter().chain([None]) {
+        assert_all_hold(scenarios(|scenario| {
+            (scenario.log == Log::ByReference && scenario.dedupe != Deduplication::Tombstone)
+                .then_some(Scenario {
+                    log_fault,
+                    may_change: log_fault.is_none(),
+                    changes_scope: log_fault.is_none(),
+                    redeliveries: 0,
+                    ..scenario
+                })
+        }));
+    }
+}
+
+#[test]
+fn every_property_holds_with_operator_decisions() {
+    assert_all_hold(scenarios(|scenario| {
+        (scenario.dedupe != Deduplication::Tombstone).then_some(Scenario {
+            operator_actions: 1,
+            redeliveries: 0,
+            ..scenario
+        })
+    }));
+}
+
+#[test]
+fn every_property_holds_when_the_duplicate_limit_is_reached_first() {
+    assert_all_hold(scenarios(|scenario| {
+        (scenario.policy == AtLeastOnce && scenario.dedupe != Deduplication::Tombstone).then_some(
+            Scenario {
+                max_possible_duplicates: 1,
+                max_sends: 4,
+                redeliveries: 0,
+                ..scenario
+            },
+        )
+    }));
+}
+
+#[test]
+fn every_property_holds_with_unclassified_responses() {
+    assert_all_hold(scenarios(|scenario| {
+        Some(Scenario {
+            unclassified: true,
+            redeliveries: 0,
+            ..scenario
+        })
+    }));
+}
+
+#[test]
+fn delivery_is_exactly_once_when_evidence_is_available() {
+    assert_all_hold(scenarios(|scenario| {
+        let evidence =
+            scenario.dedupe != Deduplication::Nothing || scenario.log == Log::ByReference;
+        (evidence && scenario.log != Log::ByRecipient).then_some(Scenario {
+            window: None,
+            reliable_evidence: true,
+            redeliveries: 0,
+            ..scenario
+        })
+    }));
+}
+
+#[test]
+fn every_property_holds_with_failover() {
+    assert_all_hold(scenarios(|scenario| {
+        (scenario.dedupe != Deduplication::Tombstone).then_some(Scenario {
+            fails_over: true,
+            redeliveries: 0,
+            ..scenario
+        })
+    }));
+}
+
+#[test]
+fn every_property_holds_with_operator_decisions_and_failover() {
+    assert_all_hold(scenarios(|scenario| {
+        (scenario.dedupe == Deduplication::Nothing).then_some(Scenario {
+            fails_over: true,
+            operator_actions: 1,
+            redeliveries: 0,
+            ..scenario
+        })
+    }));
+}
+
+#[test]
+fn every_property_holds_when_the_channel_may_move_to_another_provider() {
+    assert_all_hold(scenarios(|scenario| {
+        (scenario.dedupe != Deduplication::Tombstone).then_some(Scenario {
+            may_move: true,
+            redeliveries: 0,
+            ..scenario
+        })
+    }));
+}
+
+#[test]
+fn every_property_holds_with_opt_outs_and_pauses() {
+    assert_all_hold(scenarios(|scenario| {
+        (scenario.dedupe != Deduplication::Tombstone && scenario.log != Log::ByRecipient).then_some(
+            Scenario {
+                may_opt_out: true,
+                may_pause: true,
+                redeliveries: 0,
+                ..scenario
+            },
+        )
+    }));
+}
+
+#[test]
+fn every_property_holds_when_the_ledger_may_be_restored() {
+    assert_all_hold(scenarios(|scenario| {
+        let is_extreme = matches!(
+            (scenario.dedupe, scenario.log),
+            (Deduplication::Nothing, Log::Nothing) | (Deduplication::Replay, Log::ByReference)
+        );
+        is_extreme.then_some(Scenario {
+            may_restore: true,
+            fails_over: true,
+            may_change: true,
+            may_opt_out: true,
+            redeliveries: 0,
+            ..scenario
+        })
+    }));
+}

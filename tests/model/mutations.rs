@@ -1,0 +1,312 @@
+//! Mutation tests: breaking any one decision or guard must violate a property.
+
+use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+
+use crate::check::find_counterexample;
+use crate::properties::{
+    AT_MOST_ONE, BOUNDED, CLAIMED, COUNTED, GATED, IN_TIME, LEGAL, NO_EFFECT, NOTHING_VANISHES,
+    ONE_BODY, ONE_OWNER, ONE_PROVIDER, PROOF_KEPT, TERMINATES, UNCLASSIFIED,
+};
+use crate::scenario::{Deduplication, Log, LogFault, Mutation, Scenario};
+
+fn assert_detected(mutation: Mutation, scenario: Scenario, property: &'static str) {
+    let scenario = Scenario {
+        mutation: Some(mutation),
+        ..scenario
+    };
+    let Some(trace) = find_counterexample(&scenario, property) else {
+        panic!("{mutation:?} was not detected");
+    };
+    println!("{mutation:?}: {trace}");
+}
+
+/// At-most-once, with neither deduplication nor a log.
+const NO_EVIDENCE: Scenario = Scenario::new(AtMostOnce, Deduplication::Nothing, Log::Nothing);
+const BY_REFERENCE: Scenario = Scenario::new(AtMostOnce, Deduplication::Nothing, Log::ByReference);
+const BY_RECIPIENT: Scenario = Scenario::new(AtMostOnce, Deduplication::Nothing, Log::ByRecipient);
+const REPLAY: Scenario = Scenario::new(AtMostOnce, Deduplication::Replay, Log::Nothing);
+const REPLAY_AND_LOOKUP: Scenario =
+    Scenario::new(AtMostOnce, Deduplication::Replay, Log::ByReference);
+const AT_LEAST_ONCE: Scenario = Scenario::new(AtLeastOnce, Deduplication::Nothing, Log::Nothing);
+
+#[test]
+fn detects_a_write_without_an_attempt_guard() {
+    assert_detected(Mutation::GuardWithoutAttempt, NO_EVIDENCE, ONE_OWNER);
+}
+
+#[test]
+fn detects_a_write_without_a_phase_guard() {
+    assert_detected(Mutation::GuardWithoutPhase, NO_EVIDENCE, LEGAL);
+}
+
+#[test]
+fn detects_a_takeover_that_keeps_the_attempt() {
+    assert_detected(Mutation::TakeOverKeepsTheAttempt, NO_EVIDENCE, ONE_OWNER);
+}
+
+#[test]
+fn detects_a_redelivery_that_claims_again() {
+    assert_detected(Mutation::RedeliveryClaimsAgain, NO_EVIDENCE, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_an_ack_before_the_claim() {
+    assert_detected(Mutation::AckBeforeTheClaim, NO_EVIDENCE, NOTHING_VANISHES);
+}
+
+#[test]
+fn detects_a_request_after_lease_expiry() {
+    assert_detected(Mutation::NoLeaseCheck, NO_EVIDENCE, CLAIMED);
+    assert_detected(Mutation::NoLeaseCheck, BY_REFERENCE, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_a_timeout_treated_as_not_sent() {
+    assert_detected(Mutation::TimeoutIsNotSent, NO_EVIDENCE, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_a_refusal_that_clears_earlier_doubt() {
+    assert_detected(Mutation::RefusedInDoubtIsFailed, AT_LEAST_ONCE, NO_EFFECT);
+}
+
+#[test]
+fn detects_a_lost_worker_treated_as_not_sent() {
+    assert_detected(Mutation::LostWorkerIsNotSent, NO_EVIDENCE, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_abandoned_rows_that_are_never_taken_over() {
+    assert_detected(Mutation::OnlyKnownDoubtIsTakenOver, NO_EVIDENCE, TERMINATES);
+}
+
+#[test]
+fn detects_absence_trusted_before_the_settle_time() {
+    assert_detected(
+        Mutation::AbsentBeforeTheSettleTime,
+        BY_REFERENCE,
+        AT_MOST_ONE,
+    );
+}
+
+#[test]
+fn detects_a_failed_lookup_treated_as_absence() {
+    assert_detected(Mutation::FailedLookUpIsAbsent, BY_REFERENCE, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_absence_trusted_without_both_controls() {
+    for (mutation, fault) in [
+        (Mutation::NoOpeningControl, LogFault::Late),
+        (Mutation::NoOpeningControl, LogFault::Blind),
+        (Mutation::NoClosingControl, LogFault::Forgetful),
+        (Mutation::NoClosingControl, LogFault::Blind),
+    ] {
+        let scenario = Scenario {
+            log_fault: Some(fault),
+            ..BY_REFERENCE
+        };
+        assert_detected(mutation, scenario, AT_MOST_ONE);
+    }
+}
+
+#[test]
+fn detects_absence_in_another_scope_treated_as_proof() {
+    let scenario = Scenario {
+        may_change: true,
+        changes_scope: true,
+        ..BY_REFERENCE
+    };
+    assert_detected(Mutation::ScopeIsIgnored, scenario, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_absence_by_recipient_treated_as_proof() {
+    assert_detected(
+        Mutation::AbsentByRecipientIsProof,
+        BY_RECIPIENT,
+        AT_MOST_ONE,
+    );
+}
+
+#[test]
+fn detects_a_replay_after_the_dedupe_window() {
+    assert_detected(Mutation::ReplayAfterTheWindow, REPLAY, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_a_replay_with_a_different_body() {
+    let scenario = Scenario {
+        may_change: true,
+        ..REPLAY
+    };
+    assert_detected(Mutation::ReplayOfChangedBytes, scenario, ONE_BODY);
+}
+
+#[test]
+fn detects_a_replay_not_recorded_in_the_ledger() {
+    assert_detected(
+        Mutation::ReplayIsNotAnnounced,
+        REPLAY_AND_LOOKUP,
+        AT_MOST_ONE,
+    );
+}
+
+#[test]
+fn detects_a_dedupe_window_checked_against_stale_ages() {
+    assert_detected(Mutation::StaleAges, REPLAY, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_log_retention_checked_against_stale_ages() {
+    let scenario = Scenario {
+        retention: Some(3),
+        ..BY_REFERENCE
+    };
+    assert_detected(Mutation::StaleAges, scenario, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_a_newer_key_clearing_doubt_about_an_older_one() {
+    let scenario = Scenario::new(AtLeastOnce, Deduplication::Replay, Log::Nothing);
+    assert_detected(Mutation::NewerKeyEndsOlderDoubt, scenario, NO_EFFECT);
+}
+
+#[test]
+fn detects_a_request_without_a_final_expiry_check() {
+    let scenario = Scenario {
+        may_expire: true,
+        ..BY_REFERENCE
+    };
+    assert_detected(Mutation::NoExpiryCheck, scenario, IN_TIME);
+}
+
+#[test]
+fn detects_expiry_that_clears_doubt() {
+    let scenario = Scenario {
+        may_expire: true,
+        ..BY_REFERENCE
+    };
+    assert_detected(Mutation::ExpiredInDoubtIsExpired, scenario, NO_EFFECT);
+}
+
+#[test]
+fn detects_a_resend_under_at_most_once() {
+    assert_detected(Mutation::ResendUnderAtMostOnce, NO_EVIDENCE, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_an_uncounted_resend() {
+    assert_detected(Mutation::ResendIsNotCounted, AT_LEAST_ONCE, COUNTED);
+}
+
+#[test]
+fn detects_unbounded_resends() {
+    let scenario = Scenario {
+        max_possible_duplicates: 1,
+        max_sends: 4,
+        ..AT_LEAST_ONCE
+    };
+    assert_detected(Mutation::UnboundedResends, scenario, BOUNDED);
+}
+
+#[test]
+fn detects_a_resend_after_an_unclassified_response() {
+    let scenario = Scenario {
+        unclassified: true,
+        ..AT_LEAST_ONCE
+    };
+    assert_detected(Mutation::UnclassifiedIsResent, scenario, UNCLASSIFIED);
+}
+
+#[test]
+fn detects_a_dropped_late_acceptance() {
+    assert_detected(Mutation::LateProofIsDropped, NO_EVIDENCE, PROOF_KEPT);
+}
+
+#[test]
+fn detects_a_replay_at_another_provider() {
+    assert_detected(Mutation::ReplayAtAnotherProvider, REPLAY, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_failover_from_an_unavailable_provider_while_in_doubt() {
+    let scenario = Scenario {
+        fails_over: true,
+        ..AT_LEAST_ONCE
+    };
+    assert_detected(Mutation::FailoverInDoubt, scenario, ONE_PROVIDER);
+}
+
+#[test]
+fn detects_failover_after_a_timeout() {
+    let scenario = Scenario {
+        fails_over: true,
+        ..NO_EVIDENCE
+    };
+    assert_detected(Mutation::TimeoutIsNotSent, scenario, ONE_PROVIDER);
+}
+
+#[test]
+fn detects_an_operator_decision_on_a_stale_version() {
+    let scenario = Scenario {
+        operator_actions: 1,
+        ..NO_EVIDENCE
+    };
+    assert_detected(Mutation::OperatorIgnoresTheVersion, scenario, LEGAL);
+}
+
+#[test]
+fn detects_exhausted_attempts_treated_as_failure_while_in_doubt() {
+    assert_detected(
+        Mutation::AttemptsUsedUpInDoubtIsFailed,
+        AT_LEAST_ONCE,
+        NO_EFFECT,
+    );
+}
+
+#[test]
+fn detects_an_in_doubt_row_moving_to_another_provider() {
+    let scenario = Scenario {
+        may_move: true,
+        faults: 4,
+        redeliveries: 0,
+        ..Scenario::new(AtLeastOnce, Deduplication::Nothing, Log::ByReference)
+    };
+    assert_detected(Mutation::DueClaimMovesDoubt, scenario, NO_EFFECT);
+}
+
+#[test]
+fn detects_a_path_that_ignores_an_opt_out_or_a_pause() {
+    for mutation in [Mutation::ClaimSkipsTheGate, Mutation::ReplaySkipsTheGate] {
+        for may_pause in [false, true] {
+            let scenario = Scenario {
+                may_pause,
+                may_opt_out: !may_pause,
+                redeliveries: 0,
+                ..REPLAY
+            };
+            assert_detected(mutation, scenario, GATED);
+        }
+    }
+}
+
+#[test]
+fn detects_a_gap_that_covers_only_the_recorded_send_key() {
+    let scenario = Scenario {
+        may_restore: true,
+        fails_over: true,
+        redeliveries: 0,
+        ..BY_REFERENCE
+    };
+    assert_detected(Mutation::GapCoversOneKey, scenario, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_a_lost_row_treated_as_new() {
+    let scenario = Scenario {
+        may_restore: true,
+        ..NO_EVIDENCE
+    };
+    assert_detected(Mutation::LostRowIsNew, scenario, AT_MOST_ONE);
+}
