@@ -1,70 +1,70 @@
-//! What a schedule can do, and its words.
+//! The actions of a schedule, and their text syntax.
 
 use std::fmt;
 use std::time::Duration;
 
 use crate::harness::{Cut, Flow};
 
-/// One thing that is done to a running system.
+/// A fault or recovery step applied to the running system.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// SIGKILL, and a new process in its place at once.
+    /// SIGKILL, then start a replacement immediately.
     Kill(usize),
     /// SIGSTOP.
     Stop(usize),
     /// SIGCONT.
     Continue(usize),
-    /// SIGTERM, and a new process beside it at once.
+    /// SIGTERM, starting a replacement immediately.
     Restart(usize),
-    /// SIGHUP, as when its terminal is closed, and a new process beside it at once.
+    /// SIGHUP, as when the terminal closes, starting a replacement immediately.
     HangUp(usize),
-    /// Postgres is shut down with its sessions ended, and started.
+    /// Restart Postgres with a fast shutdown.
     PostgresRestart,
-    /// Postgres is shut down as by a power cut, and recovers.
+    /// Restart Postgres with an immediate shutdown, which forces crash recovery.
     PostgresCrash,
-    /// The ledger is dumped while everybody goes on.
+    /// Dump the ledger while the workers run.
     LedgerBackup,
-    /// The dump is restored under the workers, and what was published so far comes again.
+    /// Restore the dump while the workers run, then republish everything.
     LedgerRestore,
-    /// Every worker is told to stop, the dump restored, and the workers started; all comes again.
+    /// Stop the workers, restore the dump, start the workers, then republish everything.
     LedgerRestoreAlone,
-    /// A standby is made, which gets nothing more from here on.
+    /// Create a standby that receives no further changes.
     StandbyMade,
-    /// The server crashes and the standby is promoted in its place; all comes again.
+    /// Crash the primary, promote the standby, then republish everything.
     StandbyPromoted,
-    /// The database takes no writes, and every session ends.
+    /// Make the database read-only and terminate every session.
     PostgresReadOnly,
-    /// It takes them again. Sessions that think otherwise stay.
+    /// Make the database writable again. Existing read-only sessions stay open.
     PostgresWritable,
-    /// What the proxy in front of Postgres does.
+    /// Set the flow of the Postgres proxy.
     Database(Flow),
-    /// Every connection to Postgres is cut.
+    /// Cut every connection to Postgres.
     DatabaseCut,
-    /// The next execution of a statement is cut, before or after it took place.
+    /// Cut the connection before or after the next execution of a statement.
     DatabaseCutAround(Cut, Statement),
-    /// The broker's application is stopped and started.
+    /// Stop and start the RabbitMQ application.
     RabbitRestart,
-    /// The broker closes every connection.
+    /// Make the broker close every connection.
     RabbitClose,
-    /// A channel's queue is deleted, with what is in it; the producer then publishes all again.
+    /// Delete a channel's queue with its messages, then republish everything.
     RabbitDelete(String),
-    /// The broker has no memory left, and blocks who publishes.
+    /// Raise the broker's memory alarm, which blocks publishers.
     RabbitAlarm,
-    /// It has.
+    /// Clear the memory alarm.
     RabbitCalm,
-    /// How long a delivery may stay unacked, for consumers that come from now on.
+    /// Set the ack timeout for new consumers.
     RabbitAckTimeout(Duration),
-    /// What the proxy in front of RabbitMQ does.
+    /// Set the flow of the RabbitMQ proxy.
     Broker(Flow),
-    /// Every connection to RabbitMQ is cut.
+    /// Cut every connection to RabbitMQ.
     BrokerCut,
-    /// Everything that was published so far is published again.
+    /// Republish everything.
     Replay,
 }
 
 impl Action {
-    /// The ledger forgets what has happened since.
-    pub fn loses_time(&self) -> bool {
+    /// Whether the ledger loses its recent writes.
+    pub fn loses_writes(&self) -> bool {
         matches!(
             self,
             Self::LedgerRestore | Self::LedgerRestoreAlone | Self::StandbyPromoted
@@ -72,14 +72,14 @@ impl Action {
     }
 }
 
-/// A statement of the ledger, by what it is for.
+/// A ledger statement that a fault can target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Statement {
     /// A batch of new notifications.
     Claim,
     /// A batch of rows that came due.
     Due,
-    /// What was accepted of a batch of claims.
+    /// A batch of acceptances.
     Accept,
     /// A batch of other decisions.
     Settle,
@@ -88,7 +88,6 @@ pub enum Statement {
 }
 
 impl Statement {
-    /// Every one.
     pub const ALL: [Self; 5] = [
         Self::Claim,
         Self::Due,
@@ -97,7 +96,7 @@ impl Statement {
         Self::TakeOver,
     ];
 
-    /// A text that is in it and in no other.
+    /// A substring that identifies the statement.
     pub fn text(self) -> &'static str {
         match self {
             Self::Claim => "insert into entry",
@@ -136,7 +135,7 @@ impl fmt::Display for Action {
             Self::StandbyPromoted => write!(f, "standby promoted"),
             Self::PostgresReadOnly => write!(f, "postgres read-only"),
             Self::PostgresWritable => write!(f, "postgres writable"),
-            Self::Database(flow) => write!(f, "database {}", Words(*flow)),
+            Self::Database(flow) => write!(f, "database {}", FlowSyntax(*flow)),
             Self::DatabaseCut => write!(f, "database cut"),
             Self::DatabaseCutAround(Cut::Before, statement) => {
                 write!(f, "database cut-before {}", statement.name())
@@ -152,16 +151,16 @@ impl fmt::Display for Action {
             Self::RabbitAckTimeout(time) => {
                 write!(f, "rabbitmq ack-timeout {}ms", time.as_millis())
             }
-            Self::Broker(flow) => write!(f, "broker {}", Words(*flow)),
+            Self::Broker(flow) => write!(f, "broker {}", FlowSyntax(*flow)),
             Self::BrokerCut => write!(f, "broker cut"),
             Self::Replay => write!(f, "replay"),
         }
     }
 }
 
-struct Words(Flow);
+struct FlowSyntax(Flow);
 
-impl fmt::Display for Words {
+impl fmt::Display for FlowSyntax {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Flow::Pass => write!(f, "pass"),
@@ -173,7 +172,7 @@ impl fmt::Display for Words {
     }
 }
 
-/// Reads an action's words.
+/// Parses an action.
 pub(super) fn read(words: &[&str]) -> Option<Action> {
     Some(match words {
         ["kill", worker] => Action::Kill(worker.parse().ok()?),
@@ -224,7 +223,6 @@ fn read_flow(words: &[&str]) -> Option<Flow> {
     })
 }
 
-/// A time as schedules write it.
 pub(super) fn read_time(text: &str) -> Option<Duration> {
     humantime::parse_duration(text).ok()
 }

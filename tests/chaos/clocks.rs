@@ -1,9 +1,9 @@
-//! No wall clock of a worker enters a decision.
+//! No decision depends on a worker's wall clock.
 
 use std::path::{Path, PathBuf};
 
-/// Where the product reads a wall clock, and why it may.
-const READ: &[(&str, &str)] = &[
+/// The files that may read the wall clock, each with its reason.
+const ALLOWED: &[(&str, &str)] = &[
     ("src/app/counters.rs", "a metric: when the process started"),
     (
         "src/check/account/message.rs",
@@ -11,40 +11,34 @@ const READ: &[(&str, &str)] = &[
     ),
     (
         "src/check/account/probe.rs",
-        "the period in which a test message is sought",
+        "the search period for a test message",
     ),
     (
         "src/check/providers.rs",
-        "a look-up that only tries whether the provider answers",
+        "a lookup that only tests connectivity",
     ),
-    ("src/console/session.rs", "until when a person is logged in"),
-    (
-        "src/events/webhook.rs",
-        "a signature that says when it was made",
-    ),
+    ("src/console/session.rs", "session expiry"),
+    ("src/events/webhook.rs", "a signature's timestamp"),
     (
         "src/cli/publish.rs",
-        "when a message was made, by the clock of whoever publishes it",
+        "a message's creation time, by the publisher's clock",
     ),
     (
         "src/ops/time.rs",
-        "the day of a time that a person types without one",
+        "the default date for a time given without one",
     ),
-    (
-        "src/preview/mod.rs",
-        "whether a message would be too late, of which only a preview is shown",
-    ),
+    ("src/preview/mod.rs", "the expiry check of a preview"),
     (
         "src/provider/request.rs",
         "a signature that the provider compares with its own clock",
     ),
     (
         "src/provider/adapters/smtp/relay.rs",
-        "the Date line of a mail",
+        "the Date header of an email",
     ),
     (
         "src/receipts/parse.rs",
-        "how old the signature of a receipt may be",
+        "the age limit of a receipt's signature",
     ),
     (
         "src/resolver/scheduler.rs",
@@ -52,31 +46,32 @@ const READ: &[(&str, &str)] = &[
     ),
 ];
 
-/// Ways to read one.
-const WAYS: [&str; 3] = ["SystemTime::now", "Utc::now", "Local::now"];
+const CLOCK_CALLS: [&str; 3] = ["SystemTime::now", "Utc::now", "Local::now"];
 
-/// Parts that run in no worker: the sandbox is a provider, with clocks of its own.
-const ELSEWHERE: [&str; 1] = ["src/simulation"];
+/// Code that does not run in a worker: the sandbox is a provider, with its own clock.
+const EXEMPT: [&str; 1] = ["src/simulation"];
 
 #[test]
-fn the_wall_clock_is_read_only_where_it_decides_nothing() {
+fn only_allowlisted_files_read_the_wall_clock() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut read: Vec<String> = sources(&root.join("src"))
+    let mut readers: Vec<String> = sources(&root.join("src"))
         .into_iter()
         .filter(|path| {
             let text = std::fs::read_to_string(path).expect("a source can be read");
-            WAYS.iter().any(|way| text.contains(way))
+            CLOCK_CALLS.iter().any(|call| text.contains(call))
         })
         .map(|path| {
-            let path = path.strip_prefix(root).expect("it is below");
-            path.to_str().expect("its name is text").to_owned()
+            let path = path
+                .strip_prefix(root)
+                .expect("the path is inside the repository");
+            path.to_str().expect("the path is UTF-8").to_owned()
         })
-        .filter(|path| !ELSEWHERE.iter().any(|part| path.starts_with(part)))
+        .filter(|path| !EXEMPT.iter().any(|part| path.starts_with(part)))
         .collect();
-    read.sort_unstable();
-    let mut allowed: Vec<&str> = READ.iter().map(|(path, _)| *path).collect();
+    readers.sort_unstable();
+    let mut allowed: Vec<&str> = ALLOWED.iter().map(|(path, _)| *path).collect();
     allowed.sort_unstable();
-    assert_eq!(read, allowed);
+    assert_eq!(readers, allowed);
 }
 
 fn sources(folder: &Path) -> Vec<PathBuf> {
@@ -90,6 +85,6 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
                 vec![path]
             }
         })
-        .filter(|path| path.extension().is_some_and(|ending| ending == "rs"))
+        .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
         .collect()
 }

@@ -1,47 +1,44 @@
-//! The workers of a round: each has a place, and a new process comes into it when one goes.
+//! The workers of a round. Each has an index, which its replacement inherits.
 
 use rustix::process::Signal;
 
 use crate::harness::{Config, Ended, Worker, World};
 
-/// Where Debian has it. It is loaded into a worker whose clock is to be wrong.
+/// Debian's path of the library that skews a worker's clock.
 const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
 
-/// The workers.
 pub struct Fleet<'w> {
     world: &'w World,
     config: Config,
-    /// How wrong clocks are, in minutes.
+    /// Clock skew in minutes.
     clocks: u32,
-    places: Vec<Worker>,
-    /// Told to stop, and not yet seen to end.
+    running: Vec<Worker>,
+    /// Signalled to stop, but not yet seen to exit.
     stopping: Vec<Worker>,
-    /// How those that were told to stop have ended.
+    /// The exits of the workers that were stopped.
     ended: Vec<Ended>,
 }
 
 impl<'w> Fleet<'w> {
-    /// Nobody yet.
     pub fn new(world: &'w World, config: &Config, clocks: u32) -> Self {
         assert!(
             clocks == 0 || std::path::Path::new(FAKETIME).exists(),
-            "wrong clocks need the package libfaketime: {FAKETIME} is not there"
+            "clock skew needs the package libfaketime: {FAKETIME} is missing"
         );
         Self {
             world,
             config: config.clone(),
             clocks,
-            places: Vec::new(),
+            running: Vec::new(),
             stopping: Vec::new(),
             ended: Vec::new(),
         }
     }
 
-    /// Starts so many.
     pub fn start(&mut self, workers: usize) {
-        for place in 0..workers {
-            let worker = self.spawn(place);
-            self.places.push(worker);
+        for index in 0..workers {
+            let worker = self.spawn(index);
+            self.running.push(worker);
         }
     }
 
@@ -53,7 +50,7 @@ impl<'w> Fleet<'w> {
     /// The address at which each worker listens for `notifications` or `receipts`.
     pub async fn listeners(&mut self, name: &str) -> Vec<String> {
         let mut addresses = Vec::new();
-        for worker in &mut self.places {
+        for worker in &mut self.running {
             let line = worker.says(&format!("listening for {name}")).await;
             let (_, address) = line
                 .split_once("address=")
@@ -63,61 +60,60 @@ impl<'w> Fleet<'w> {
         addresses
     }
 
-    /// How many there are.
     pub fn size(&self) -> usize {
-        self.places.len()
+        self.running.len()
     }
 
     /// Waits until all are ready.
     pub async fn ready(&mut self) {
-        for worker in &mut self.places {
+        for worker in &mut self.running {
             worker.ready().await;
         }
     }
 
-    /// SIGKILL, and the next one.
-    pub async fn kill(&mut self, place: usize) {
-        self.places[place].kill().await;
-        self.places[place] = self.spawn(place);
+    /// Sends SIGKILL and starts a replacement.
+    pub async fn kill(&mut self, index: usize) {
+        self.running[index].kill().await;
+        self.running[index] = self.spawn(index);
     }
 
     /// SIGSTOP.
-    pub fn stand_still(&self, place: usize) {
-        self.places[place].stand_still();
+    pub fn stand_still(&self, index: usize) {
+        self.running[index].stand_still();
     }
 
     /// SIGCONT.
-    pub fn go_on(&self, place: usize) {
-        self.places[place].go_on();
+    pub fn go_on(&self, index: usize) {
+        self.running[index].go_on();
     }
 
-    /// SIGCONT to everybody, whoever stands still.
-    pub fn all_go_on(&self) {
-        for worker in self.places.iter().chain(&self.stopping) {
+    /// Sends SIGCONT to every worker.
+    pub fn resume_all(&self) {
+        for worker in self.running.iter().chain(&self.stopping) {
             worker.go_on();
         }
     }
 
-    /// A signal to stop, and the next one beside it.
-    pub fn restart(&mut self, place: usize, signal: Signal) {
-        let next = self.spawn(place);
-        let old = std::mem::replace(&mut self.places[place], next);
+    /// Starts a replacement and signals the old worker to stop.
+    pub fn restart(&mut self, index: usize, signal: Signal) {
+        let next = self.spawn(index);
+        let old = std::mem::replace(&mut self.running[index], next);
         old.terminate_by(signal);
         self.stopping.push(old);
     }
 
-    /// Whoever has ended by itself is a failure.
-    pub fn all_run(&mut self) {
-        for worker in &mut self.places {
+    /// Fails if any worker has exited unexpectedly.
+    pub fn assert_all_running(&mut self) {
+        for worker in &mut self.running {
             if let Some(ended) = worker.has_ended() {
-                panic!("a worker has ended by itself ({:?})", ended.code);
+                panic!("a worker exited unexpectedly ({:?})", ended.code);
             }
         }
     }
 
-    /// SIGTERM to all, and waits for the end. All must end well.
+    /// Sends SIGTERM to every worker and asserts that each exits with code 0.
     pub async fn stop(&mut self) {
-        for worker in self.places.drain(..) {
+        for worker in self.running.drain(..) {
             worker.terminate();
             self.stopping.push(worker);
         }
@@ -125,30 +121,26 @@ impl<'w> Fleet<'w> {
             self.ended.push(worker.ended().await);
         }
         for ended in &self.ended {
-            assert_eq!(
-                ended.code,
-                Some(0),
-                "the end of a worker that was told to stop"
-            );
+            assert_eq!(ended.code, Some(0), "exit code of a stopped worker");
         }
     }
 
-    /// Memory of the largest one, in bytes.
+    /// The largest resident set size, in bytes.
     pub fn largest(&self) -> u64 {
-        let sizes = self.places.iter().map(Worker::resident);
+        let sizes = self.running.iter().map(Worker::resident);
         sizes.max().unwrap_or_default()
     }
 
-    fn spawn(&self, place: usize) -> Worker {
-        let sign = if place.is_multiple_of(2) { '-' } else { '+' };
-        let wrong = [
+    fn spawn(&self, index: usize) -> Worker {
+        let sign = if index.is_multiple_of(2) { '-' } else { '+' };
+        let skewed = [
             ("LD_PRELOAD", FAKETIME.to_owned()),
             ("FAKETIME", format!("{sign}{}m", self.clocks)),
-            // Timers measure durations: only the wall clock is wrong.
+            // Timers measure durations, so only the wall clock is skewed.
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
             ("DONT_FAKE_MONOTONIC", "1".to_owned()),
         ];
-        let environment = if self.clocks == 0 { &[] } else { &wrong[..] };
+        let environment = if self.clocks == 0 { &[] } else { &skewed[..] };
         self.world.spawn_with(&self.config, &[], environment)
     }
 }

@@ -1,4 +1,4 @@
-//! The long run, which `scripts/chaos` starts and tells by its environment what to do.
+//! The long run, which `scripts/chaos` starts and configures through environment variables.
 
 use std::panic::AssertUnwindSafe;
 use std::time::{Duration, Instant};
@@ -12,8 +12,7 @@ use crate::schedule::Schedule;
 use crate::servers::SERVERS;
 use crate::tally::Tally;
 
-/// What to run.
-struct Orders {
+struct Options {
     minutes: u64,
     rounds: Option<u64>,
     seed: u64,
@@ -21,67 +20,66 @@ struct Orders {
     schedule: Option<Schedule>,
 }
 
-impl Orders {
-    /// Without any: one round of everything together, beside the short selection.
+impl Options {
+    /// The default is one `mix` round, which runs alongside the short selection.
     fn from_environment() -> Self {
         let of = |name: &str| std::env::var(format!("NUNCIO_CHAOS_{name}")).ok();
         let number = |name: &str| {
             of(name).map(|text| {
                 text.parse::<u64>()
-                    .unwrap_or_else(|_| panic!("NUNCIO_CHAOS_{name} is no number: {text:?}"))
+                    .unwrap_or_else(|_| panic!("NUNCIO_CHAOS_{name} is not a number: {text:?}"))
             })
         };
         let schedule = of("SCHEDULE").map(|text| {
             text.parse()
-                .unwrap_or_else(|line| panic!("no line of a schedule: {line:?}"))
+                .unwrap_or_else(|line| panic!("invalid schedule line: {line:?}"))
         });
         let minutes = number("MINUTES");
         let rounds = number("ROUNDS");
-        let alone = minutes.is_none() && rounds.is_none();
+        let is_default = minutes.is_none() && rounds.is_none();
         Self {
             minutes: minutes.unwrap_or(u64::MAX / 60),
-            rounds: if alone || schedule.is_some() {
+            rounds: if is_default || schedule.is_some() {
                 Some(1)
             } else {
                 rounds
             },
             seed: number("SEED").unwrap_or(1),
-            only: of("ONLY").or_else(|| alone.then(|| "mix".to_owned())),
+            only: of("ONLY").or_else(|| is_default.then(|| "mix".to_owned())),
             schedule,
         }
     }
 
-    /// The schedule of a round: each with the next seed, each kind in its turn. The kind is the
-    /// seed's, so that a run may be broken off and gone on with at the next seed.
+    /// Each round uses the next seed. The seed determines the kind, so an interrupted run can resume at the next seed.
     fn schedule(&self, round: u64) -> Schedule {
         if let Some(schedule) = &self.schedule {
             return schedule.clone();
         }
         let seed = self.seed + round;
-        let turn = usize::try_from(seed).expect("not so many") % draw::KINDS.len();
+        let turn = usize::try_from(seed).expect("the seed fits in usize") % draw::KINDS.len();
         let kind = self.only.as_deref().unwrap_or(draw::KINDS[turn].name);
         draw::schedule(kind, seed)
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn promises_hold_in_a_long_run() {
-    let orders = Orders::from_environment();
-    let _alone = SERVERS.write().await;
+async fn guarantees_hold_in_a_long_run() {
+    let options = Options::from_environment();
+    let _exclusive = SERVERS.write().await;
     let began = Instant::now();
-    let limit = Duration::from_secs(orders.minutes * 60);
+    let limit = Duration::from_secs(options.minutes * 60);
     let mut tally = Tally::default();
     let mut failed = Vec::new();
-    for round in 0..orders.rounds.unwrap_or(u64::MAX) {
+    for round in 0..options.rounds.unwrap_or(u64::MAX) {
         if began.elapsed() >= limit {
             break;
         }
-        let schedule = orders.schedule(round);
+        let schedule = options.schedule(round);
         eprint!("{schedule}");
         let started = Instant::now();
-        let played = AssertUnwindSafe(round::run(&schedule)).catch_unwind().await;
+        let result = AssertUnwindSafe(round::run(&schedule)).catch_unwind().await;
         let seconds = started.elapsed().as_secs_f64();
-        match played {
+        match result {
             Ok(counts) => {
                 eprintln!("held, {seconds:.1} s\n");
                 tally.add(&counts);
@@ -91,7 +89,7 @@ async fn promises_hold_in_a_long_run() {
                     "scripts/chaos --rounds 1 --only {} --seed {}",
                     schedule.name, schedule.seed
                 );
-                eprintln!("BROKEN, {seconds:.1} s; again with: {replay}\n");
+                eprintln!("BROKEN, {seconds:.1} s; repeat with: {replay}\n");
                 failed.push(replay);
             }
         }
@@ -99,7 +97,7 @@ async fn promises_hold_in_a_long_run() {
     eprintln!("{:.0} s\n{tally}", began.elapsed().as_secs_f64());
     assert!(
         failed.is_empty(),
-        "promises were broken:\n{}",
+        "guarantees were violated:\n{}",
         failed.join("\n")
     );
 }
@@ -109,7 +107,7 @@ async fn promises_hold_in_a_long_run() {
 async fn guarantees_hold_for_all_pairs_of_features_under_every_fault() {
     /// Rounds mostly wait, so several run at once.
     const CONCURRENT_ROUNDS: usize = 3;
-    let seed = Orders::from_environment().seed;
+    let seed = Options::from_environment().seed;
     let mut rounds: Vec<_> = Fault::ALL
         .into_iter()
         .flat_map(|fault| Round::covering(fault, seed))

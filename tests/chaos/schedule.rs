@@ -1,5 +1,4 @@
-//! A schedule: a setting, and what is done to it when. It can be printed and read back, so that a
-//! failing one can be run again.
+//! A schedule: a setup and timed actions. It can be printed and parsed, so that a failing one can be repeated.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,81 +8,73 @@ use nuncio::simulation::sandbox::ApiLimit;
 
 use crate::action::{self, Action, read_time};
 
-/// What a round does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
-    /// Which kind of fault it was drawn for.
+    /// The kind of fault.
     pub name: String,
-    /// What it was drawn from, and the sandbox's faults with it.
+    /// Seeds both the schedule and the sandbox's faults.
     pub seed: u64,
-    /// What it is done to.
-    pub setting: Setting,
-    /// In order: a step waits for its moment, and for the one before it to be done.
+    pub setup: Setup,
+    /// Each step waits for its trigger and for the previous step.
     pub steps: Vec<Step>,
 }
 
 /// Processes and load.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Setting {
+pub struct Setup {
     /// Processes, each with both roles.
     pub workers: usize,
-    /// Connections to the database of each.
+    /// Database connections per worker.
     pub pool: u32,
     /// Notifications on each of the four channels.
     pub messages: usize,
-    /// Times that each is published.
+    /// How many times each is published.
     pub copies: usize,
     /// The time over which they are published. Zero: all before the first worker starts.
     pub over: Duration,
-    /// How wrong the wall clocks of the workers are, in minutes: the first worker's is slow by as
-    /// much, the second's fast, and so on.
+    /// Clock skew in minutes: the first worker is slow, the second fast, and so on.
     pub clocks: u32,
     /// How long a claim lasts.
     pub lease: Duration,
-    /// The provider has faults that leave doubt; else it is only busy at times.
+    /// The provider has faults that cause doubt; otherwise it is only overloaded at times.
     pub storm: bool,
-    /// Some of its answers fit no rule of the configuration.
-    pub unread: bool,
+    /// Some responses match no rule.
+    pub unclassified: bool,
     /// The provider's limit on sends, for all channels together.
     pub send_limit: ApiLimit,
-    /// Its limit on look-ups.
+    /// The provider's limit on lookups.
     pub log_limit: ApiLimit,
 }
 
-/// One step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// Its moment.
     pub when: When,
-    /// What is done.
     pub action: Action,
 }
 
-/// A moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum When {
-    /// So long after the beginning of the load.
+    /// This long after the load starts.
     At(Duration),
-    /// So long after the step before it was done, which may have taken a while.
+    /// This long after the previous step finished.
     After(Duration),
-    /// So long after the provider has physically sent so many, or cannot any more.
+    /// This long after the provider has sent this many messages, or waiting for that has timed out.
     Sent(u64, Duration),
 }
 
 impl Schedule {
-    /// A step more.
     pub fn then(&mut self, when: When, action: Action) {
         self.steps.push(Step { when, action });
     }
 
-    /// With a provider that leaves no doubt, and claims that outlast the trouble: whatever else
-    /// happens, every message must then be sent once, and none be left to a person.
+    /// Uses a provider that causes no doubt, and leases that outlast the faults. Every message must then be sent
+    /// exactly once, and none parked.
     pub fn calm(&mut self) {
-        self.setting.storm = false;
-        self.setting.lease = Duration::from_secs(30);
+        self.setup.storm = false;
+        self.setup.lease = Duration::from_secs(30);
     }
 
-    /// Whether a step's action is like this.
+    /// Whether any action matches.
     pub fn does(&self, like: impl Fn(&Action) -> bool) -> bool {
         self.steps.iter().any(|step| like(&step.action))
     }
@@ -91,26 +82,28 @@ impl Schedule {
 
 impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let setting = &self.setting;
+        let setup = &self.setup;
         writeln!(f, "schedule {} seed {}", self.name, self.seed)?;
         writeln!(
             f,
             "setting workers {} pool {} messages {} copies {} over {}ms clocks {} lease {}ms \
              provider {} send-limit {} log-limit {}",
-            setting.workers,
-            setting.pool,
-            setting.messages,
-            setting.copies,
-            setting.over.as_millis(),
-            setting.clocks,
-            setting.lease.as_millis(),
-            match setting {
-                Setting { unread: true, .. } => "unread",
-                Setting { storm: true, .. } => "storm",
+            setup.workers,
+            setup.pool,
+            setup.messages,
+            setup.copies,
+            setup.over.as_millis(),
+            setup.clocks,
+            setup.lease.as_millis(),
+            match setup {
+                Setup {
+                    unclassified: true, ..
+                } => "unread",
+                Setup { storm: true, .. } => "storm",
                 _ => "busy",
             },
-            setting.send_limit,
-            setting.log_limit
+            setup.send_limit,
+            setup.log_limit
         )?;
         for step in &self.steps {
             match step.when {
@@ -125,11 +118,10 @@ impl fmt::Display for Schedule {
 }
 
 impl FromStr for Schedule {
-    /// The line that is no part of a schedule.
+    /// The invalid line.
     type Err = String;
 
-    /// Lines, or the same with `;` between them. Empty ones and those that begin with `#` say
-    /// nothing.
+    /// Parses lines separated by newlines or `;`. Ignores empty lines and `#` comments.
     fn from_str(text: &str) -> Result<Self, String> {
         let mut lines = text
             .split(['\n', ';'])
@@ -138,12 +130,12 @@ impl FromStr for Schedule {
         let first = lines.next().unwrap_or_default();
         let second = lines.next().unwrap_or_default();
         let (name, seed) = head(first).ok_or_else(|| first.to_owned())?;
-        let setting = setting(second).ok_or_else(|| second.to_owned())?;
+        let setup = parse_setup(second).ok_or_else(|| second.to_owned())?;
         let steps = lines.map(|line| step(line).ok_or_else(|| line.to_owned()));
         Ok(Self {
             name,
             seed,
-            setting,
+            setup,
             steps: steps.collect::<Result<_, _>>()?,
         })
     }
@@ -156,7 +148,7 @@ fn head(line: &str) -> Option<(String, u64)> {
     Some((name.to_owned(), seed.parse().ok()?))
 }
 
-fn setting(line: &str) -> Option<Setting> {
+fn parse_setup(line: &str) -> Option<Setup> {
     let words = words(line);
     let of = |name: &str| {
         words
@@ -164,7 +156,7 @@ fn setting(line: &str) -> Option<Setting> {
             .find(|pair| pair[0] == name)
             .map(|pair| pair[1])
     };
-    Some(Setting {
+    Some(Setup {
         workers: of("workers")?.parse().ok()?,
         pool: of("pool")?.parse().ok()?,
         messages: of("messages")?.parse().ok()?,
@@ -173,7 +165,7 @@ fn setting(line: &str) -> Option<Setting> {
         clocks: of("clocks")?.parse().ok()?,
         lease: read_time(of("lease")?)?,
         storm: of("provider")? != "busy",
-        unread: of("provider")? == "unread",
+        unclassified: of("provider")? == "unread",
         send_limit: of("send-limit").unwrap_or("none").parse().ok()?,
         log_limit: of("log-limit").unwrap_or("none").parse().ok()?,
     })
@@ -199,11 +191,14 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 #[test]
-fn every_schedule_reads_back_as_itself_and_comes_again_from_its_seed() {
+fn schedules_round_trip_as_text_and_are_reproducible_from_the_seed() {
     for kind in crate::draw::KINDS {
         for seed in 0..20 {
             let drawn = crate::draw::schedule(kind.name, seed);
-            let read: Schedule = drawn.to_string().parse().expect("it was printed");
+            let read: Schedule = drawn
+                .to_string()
+                .parse()
+                .expect("a printed schedule parses");
             assert_eq!(read, drawn);
             assert_eq!(crate::draw::schedule(kind.name, seed), drawn);
         }

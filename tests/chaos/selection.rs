@@ -1,36 +1,35 @@
-//! The short selection, which `scripts/chaos` runs when it is told nothing else: one round of each kind of
-//! fault, from a fixed seed.
-//! A round that restarts or cripples a server has it to itself.
+//! The short selection that `scripts/chaos` runs by default: one round of each kind of fault, from a fixed seed. A
+//! round that disrupts a server has exclusive use of it.
 
 use std::io::Write as _;
 
-use crate::bite::until_it_bites;
 use crate::draw;
 use crate::features::{Fault, Round};
+use crate::retry::until_fault_takes_effect;
 use crate::round;
 use crate::servers::SERVERS;
 
-/// On servers that others use at the same time.
-async fn beside_others(kind: &str, seed: u64, bite: &[&str]) {
+/// Runs on servers shared with other rounds.
+async fn shared(kind: &str, seed: u64, evidence: &[&str]) {
     let _shared = SERVERS.read().await;
-    play(kind, seed, bite).await;
+    run_rounds(kind, seed, evidence).await;
 }
 
-/// With the servers to itself.
-async fn alone(kind: &str, seed: u64, bite: &[&str]) {
-    let _alone = SERVERS.write().await;
-    play(kind, seed, bite).await;
+/// Runs with exclusive use of the servers.
+async fn alone(kind: &str, seed: u64, evidence: &[&str]) {
+    let _exclusive = SERVERS.write().await;
+    run_rounds(kind, seed, evidence).await;
 }
 
-/// A worker asked the database in vain. Which statement it was depends on the instant.
-const ASKED_IN_VAIN: &[&str] = &[
+/// A worker's database call failed. Which statement fails depends on timing.
+const DATABASE_ERRORS: &[&str] = &[
     "workers said: claim failed, retrying",
     "workers said: cannot claim due notifications",
     "workers said: cannot write outcomes yet",
 ];
 
-/// One round, or more where the fault reaches nobody: `bite` is what is counted when it does.
-async fn play(kind: &str, seed: u64, bite: &[&str]) {
+/// Runs rounds until the fault takes effect, as shown by one of the counts in `evidence`.
+async fn run_rounds(kind: &str, seed: u64, evidence: &[&str]) {
     let round = async |seed| {
         let schedule = draw::schedule(kind, seed);
         eprintln!("{schedule}");
@@ -38,54 +37,54 @@ async fn play(kind: &str, seed: u64, bite: &[&str]) {
         eprintln!("{tally}");
         tally
     };
-    until_it_bites(seed, bite, round, |seed| {
-        // Past the output that is captured: it is worth knowing of a test that passes, too.
+    until_fault_takes_effect(seed, evidence, round, |seed| {
+        // Bypasses output capture, so that the retry is visible even if the test passes.
         let _ = writeln!(
             std::io::stderr(),
-            "chaos: the fault of round {kind}, seed {seed}, reached nobody; drawn again"
+            "chaos: the fault of round {kind}, seed {seed}, had no effect; trying the next seed"
         );
     })
     .await;
 }
 
 macro_rules! rounds {
-    ($($name:ident: $how:ident($kind:literal, $seed:literal), $bite:expr;)*) => {$(
+    ($($name:ident: $how:ident($kind:literal, $seed:literal), $evidence:expr;)*) => {$(
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         async fn $name() {
-            $how($kind, $seed, $bite).await;
+            $how($kind, $seed, $evidence).await;
         }
     )*};
 }
 
 rounds! {
-    promises_hold_when_workers_are_killed_at_random:
-        beside_others("kill", 1), &["rows: amo parked"];
-    promises_hold_when_workers_are_killed_just_after_an_acceptance:
-        beside_others("kill-after-send", 1), &["rows: amo parked"];
-    promises_hold_when_workers_stand_still_past_their_leases:
-        beside_others("stop", 1), &["did: continue"];
-    promises_hold_in_a_rolling_restart_under_load:
-        beside_others("rolling", 1), &["did: restart"];
-    promises_hold_when_commits_are_unknown:
-        beside_others("unknown-commit", 1), &["cuts around a statement"];
-    promises_hold_when_the_database_lags_beyond_its_limit:
-        beside_others("lag", 1), ASKED_IN_VAIN;
-    living_workers_go_first_when_the_database_comes_back:
-        beside_others("outage", 1), ASKED_IN_VAIN;
-    promises_hold_when_the_database_is_read_only:
-        beside_others("read-only", 1), ASKED_IN_VAIN;
-    promises_hold_when_no_rule_fits_some_answers:
-        beside_others("no-rule", 1), &["workers said: no rule matches"];
-    promises_hold_when_the_provider_throttles_sends_and_lookups:
-        beside_others("limits", 1), &["rounds that reached both limits"];
-    promises_hold_in_a_storm_of_duplicates:
-        beside_others("storm", 1), &["did: replay"];
-    promises_hold_when_queues_are_deleted:
-        beside_others("queue-deleted", 1), &["workers said: the subscription ended; subscribing again"];
-    promises_hold_when_the_ledger_is_restored_under_its_workers:
-        beside_others("restore", 1), &["workers said: the ledger has a gap"];
-    promises_hold_when_the_ledger_is_restored_while_no_worker_runs:
-        beside_others("restore-alone", 1), &["workers said: the ledger has a gap"];
+    guarantees_hold_when_workers_are_killed_at_random:
+        shared("kill", 1), &["rows: amo parked"];
+    guarantees_hold_when_workers_are_killed_just_after_an_acceptance:
+        shared("kill-after-send", 1), &["rows: amo parked"];
+    guarantees_hold_when_workers_are_suspended_past_their_leases:
+        shared("stop", 1), &["did: continue"];
+    guarantees_hold_in_a_rolling_restart_under_load:
+        shared("rolling", 1), &["did: restart"];
+    guarantees_hold_when_commits_are_unknown:
+        shared("unknown-commit", 1), &["cuts around a statement"];
+    guarantees_hold_when_the_database_lags_beyond_its_limit:
+        shared("lag", 1), DATABASE_ERRORS;
+    live_workers_record_outcomes_first_after_a_database_outage:
+        shared("outage", 1), DATABASE_ERRORS;
+    guarantees_hold_when_the_database_is_read_only:
+        shared("read-only", 1), DATABASE_ERRORS;
+    guarantees_hold_with_unclassified_responses:
+        shared("no-rule", 1), &["workers said: no rule matches"];
+    guarantees_hold_when_the_provider_throttles_sends_and_lookups:
+        shared("limits", 1), &["rounds that reached both limits"];
+    guarantees_hold_in_a_storm_of_duplicates:
+        shared("storm", 1), &["did: replay"];
+    guarantees_hold_when_queues_are_deleted:
+        shared("queue-deleted", 1), &["workers said: the subscription ended; subscribing again"];
+    guarantees_hold_when_the_ledger_is_restored_under_its_workers:
+        shared("restore", 1), &["workers said: the ledger has a gap"];
+    guarantees_hold_when_the_ledger_is_restored_while_no_worker_runs:
+        shared("restore-alone", 1), &["workers said: the ledger has a gap"];
 }
 
 /// What the operators of most feature rounds do.
@@ -127,22 +126,22 @@ async fn evidence_and_limits_hold_when_workers_are_killed() {
 
 /// `scripts/chaos` runs these on servers of their own, beside the others.
 mod alone {
-    use super::{ASKED_IN_VAIN, alone};
+    use super::{DATABASE_ERRORS, alone};
 
     rounds! {
-        promises_hold_when_postgres_restarts:
-            alone("postgres-restart", 1), ASKED_IN_VAIN;
-        promises_hold_when_postgres_crashes:
-            alone("postgres-crash", 1), ASKED_IN_VAIN;
-        promises_hold_when_a_standby_that_lagged_is_promoted:
+        guarantees_hold_when_postgres_restarts:
+            alone("postgres-restart", 1), DATABASE_ERRORS;
+        guarantees_hold_when_postgres_crashes:
+            alone("postgres-crash", 1), DATABASE_ERRORS;
+        guarantees_hold_when_a_standby_that_lagged_is_promoted:
             alone("standby", 1), &["workers said: the ledger has a gap"];
-        promises_hold_when_rabbitmq_restarts:
+        guarantees_hold_when_rabbitmq_restarts:
             alone("rabbitmq-restart", 1), &["workers said: the subscription ended; subscribing again"];
-        promises_hold_when_the_broker_closes_connections:
+        guarantees_hold_when_the_broker_closes_connections:
             alone("connections-closed", 1), &["workers said: the subscription ended; subscribing again"];
-        promises_hold_when_the_broker_has_no_memory_left:
+        guarantees_hold_during_a_broker_memory_alarm:
             alone("memory-alarm", 1), &["did: rabbitmq alarm"];
-        promises_hold_when_the_broker_gives_up_deliveries:
+        guarantees_hold_when_the_broker_ack_timeout_fires:
             alone("ack-timeout", 1), &["workers said: delivery acknowledgement on channel"];
     }
 }

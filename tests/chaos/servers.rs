@@ -1,4 +1,4 @@
-//! Breaking Postgres and RabbitMQ, and mending them.
+//! Disrupts Postgres and RabbitMQ, and restores them.
 
 use std::process::{Command, Stdio};
 
@@ -6,29 +6,29 @@ use tokio::sync::RwLock;
 
 use crate::harness::World;
 
-/// Who breaks a server has it alone; who only uses it shares it.
+/// A round that disrupts a server takes the write lock; other rounds take the read lock.
 pub static SERVERS: RwLock<()> = RwLock::const_new(());
 
-/// The share of memory at which RabbitMQ blocks who publishes, unless told otherwise.
+/// RabbitMQ's default memory watermark, above which it blocks publishers.
 pub const WATERMARK: &str = "0.4";
-/// How long a delivery may stay unacked, unless told otherwise: half an hour, as RabbitMQ has it.
+/// RabbitMQ's default ack timeout: 30 minutes.
 const ACK_TIMEOUT: &str = "1800000";
-/// How often a channel of RabbitMQ looks at its deliveries, unless told otherwise.
+/// The default interval at which a RabbitMQ channel checks its deliveries.
 const CHANNEL_TICK: &str = "60000";
 
-/// The two servers. Mends both when it is dropped, so that a test that fails leaves them well.
+/// Restores both servers when dropped, so that a failing test leaves them healthy.
 pub struct Servers {
     pg_ctl: Vec<String>,
     pg_data: String,
     rabbitmqctl: Vec<String>,
     /// Postgres may be down.
     restarted: bool,
-    /// What to tell rabbitmqctl for the broker to be as it was. Each call starts a virtual machine.
+    /// The rabbitmqctl commands that restore the broker. Each call starts an Erlang VM.
     undo: Vec<Vec<String>>,
 }
 
 impl Servers {
-    /// Private ones, as `scripts/test` starts them: no others are broken.
+    /// The private servers that `scripts/test` starts. No others are ever disrupted.
     pub fn private() -> Self {
         let words = |name: &str| -> Vec<String> {
             let value = std::env::var(name).unwrap_or_else(|_| {
@@ -55,7 +55,7 @@ impl Servers {
         off_thread(move || succeed(&mut command)).await;
     }
 
-    /// Copies the server, as it is at this moment, into a standby that gets nothing more.
+    /// Copies the server into a standby that receives no further changes.
     pub async fn make_standby(&mut self) {
         let script = r#"
             rm -rf "$data.standby" &&
@@ -66,7 +66,7 @@ impl Servers {
         off_thread(move || succeed(&mut command)).await;
     }
 
-    /// The server is gone as by a power cut, and its standby is promoted in its place.
+    /// Crashes the primary and promotes its standby.
     pub async fn promote_standby(&mut self) {
         self.restarted = true;
         let script = r#"
@@ -81,14 +81,14 @@ impl Servers {
         off_thread(move || commands.iter_mut().for_each(succeed)).await;
     }
 
-    /// A script of Postgres's own user, who knows its folders as `bin` and `data`.
+    /// Runs a script as the Postgres user, with `$bin` and `$data` set.
     fn as_postgres(&self, script: &str) -> Command {
         let is_pg_ctl = |word: &String| word.ends_with("/pg_ctl");
-        let place = self.pg_ctl.iter().position(is_pg_ctl);
-        let place = place.expect("pg_ctl is named with its folder");
-        let bin = self.pg_ctl[place].trim_end_matches("/pg_ctl");
+        let index = self.pg_ctl.iter().position(is_pg_ctl);
+        let index = index.expect("pg_ctl is named with its folder");
+        let bin = self.pg_ctl[index].trim_end_matches("/pg_ctl");
         let script = format!("bin='{bin}' data='{}'; {script}", self.pg_data);
-        let mut words = self.pg_ctl[..place].to_vec();
+        let mut words = self.pg_ctl[..index].to_vec();
         words.extend(["sh".to_owned(), "-c".to_owned(), script]);
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).current_dir("/");
@@ -97,7 +97,7 @@ impl Servers {
 
     /// Stops the broker's application, and starts it.
     pub async fn restart_rabbitmq(&mut self) {
-        self.will_undo(&["start_app"]);
+        self.register_undo(&["start_app"]);
         self.rabbitmqctl(&["stop_app"]).await;
         self.rabbitmqctl(&["start_app"]).await;
     }
@@ -108,21 +108,21 @@ impl Servers {
             .await;
     }
 
-    /// Sets the share of memory at which the broker blocks who publishes.
+    /// Sets the memory watermark above which the broker blocks publishers.
     pub async fn watermark(&mut self, share: &str) {
-        self.will_undo(&["set_vm_memory_high_watermark", WATERMARK]);
+        self.register_undo(&["set_vm_memory_high_watermark", WATERMARK]);
         self.rabbitmqctl(&["set_vm_memory_high_watermark", share])
             .await;
     }
 
-    /// Sets when the broker gives up a delivery that is not acked, for channels from now on.
+    /// Sets the ack timeout for new channels.
     pub async fn ack_timeout(&mut self, milliseconds: u128) {
-        self.will_undo(&["eval", &ack_timeout(ACK_TIMEOUT, CHANNEL_TICK)]);
+        self.register_undo(&["eval", &ack_timeout(ACK_TIMEOUT, CHANNEL_TICK)]);
         self.rabbitmqctl(&["eval", &ack_timeout(&milliseconds.to_string(), "300")])
             .await;
     }
 
-    fn will_undo(&mut self, arguments: &[&str]) {
+    fn register_undo(&mut self, arguments: &[&str]) {
         let undo: Vec<String> = arguments.iter().map(|word| (*word).to_owned()).collect();
         if !self.undo.contains(&undo) {
             self.undo.push(undo);
@@ -134,12 +134,12 @@ impl Servers {
         off_thread(move || succeed(&mut command)).await;
     }
 
-    /// Makes a world's database refuse every write, or take them again.
+    /// Makes a world's database read-only, or writable again.
     pub async fn read_only(world: &World, read_only: bool) {
         let name = world.database.url.path().trim_start_matches('/').to_owned();
         let value = if read_only { "on" } else { "off" };
         let mut session = world.database.session().await;
-        // The database is read-only to this session too, if it was.
+        // This session may itself be read-only by default.
         let alter = format!(
             "begin read write;
              alter database {name} set default_transaction_read_only = {value};
@@ -160,15 +160,15 @@ impl Servers {
         }
     }
 
-    /// Puts everything back as it was.
-    pub async fn mend(&mut self) {
-        let mut commands = self.mending();
+    /// Undoes all changes.
+    pub async fn reset(&mut self) {
+        let mut commands = self.undo_commands();
         off_thread(move || commands.iter_mut().for_each(succeed)).await;
         self.restarted = false;
         self.undo.clear();
     }
 
-    fn mending(&self) -> Vec<Command> {
+    fn undo_commands(&self) -> Vec<Command> {
         let undo = self.undo.iter();
         undo.map(|words| self.ctl(&words.iter().map(String::as_str).collect::<Vec<_>>()))
             .collect()
@@ -181,7 +181,7 @@ impl Servers {
             .args(&self.pg_ctl[1..])
             .args(arguments)
             .args(["-w", "-t", "60", "-l", &log])
-            // The user of Postgres may not be allowed into ours.
+            // The Postgres user may not have access to our working directory.
             .current_dir("/");
         command
     }
@@ -198,9 +198,9 @@ impl Servers {
 
 impl Drop for Servers {
     fn drop(&mut self) {
-        let mut commands = self.mending();
+        let mut commands = self.undo_commands();
         if self.restarted {
-            // A server that stands already refuses to be started, which is as good.
+            // Starting a running server fails harmlessly.
             commands.push(self.pg_ctl(&["start"]));
         }
         for command in &mut commands {
@@ -209,7 +209,7 @@ impl Drop for Servers {
     }
 }
 
-/// What the node is told: the limit, and how often a channel looks.
+/// The Erlang expression that sets the ack timeout and its check interval.
 fn ack_timeout(limit: &str, tick: &str) -> String {
     format!(
         "application:set_env(rabbit, consumer_timeout, {limit}), \
@@ -217,7 +217,7 @@ fn ack_timeout(limit: &str, tick: &str) -> String {
     )
 }
 
-/// A server that a command starts keeps its output, so nothing may wait for its end.
+/// A started server inherits the command's output, so waiting for a pipe to close would hang.
 fn quiet(command: &mut Command) -> &mut Command {
     command
         .stdin(Stdio::null())

@@ -1,4 +1,4 @@
-//! What was done and what was seen, in numbers.
+//! Counts of injected faults and observed effects.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,10 +6,10 @@ use std::fmt;
 use crate::action::Action;
 use crate::harness::World;
 use crate::load::CHANNELS;
-use crate::witness::Seen;
+use crate::witness::Observations;
 
-/// What workers say when a fault has reached them.
-const SAYINGS: [&str; 14] = [
+/// Log messages which show that a fault reached a worker.
+const LOG_MESSAGES: [&str; 14] = [
     "the ledger has a gap",
     "waiting for the database",
     "waiting for the broker",
@@ -31,12 +31,11 @@ const SAYINGS: [&str; 14] = [
 pub struct Tally(BTreeMap<String, u64>);
 
 impl Tally {
-    /// Adds to a count.
-    pub fn count(&mut self, name: &str, more: u64) {
-        *self.0.entry(name.to_owned()).or_default() += more;
+    pub fn count(&mut self, name: &str, amount: u64) {
+        *self.0.entry(name.to_owned()).or_default() += amount;
     }
 
-    /// Counts an action by its words, without numbers, times and channels.
+    /// Counts an action by name, without numbers, times and channels.
     pub fn act(&mut self, action: &Action) {
         let words = action.to_string();
         let names = words.split(' ').filter(|word| {
@@ -46,8 +45,8 @@ impl Tally {
         self.count(&format!("did: {name}"), 1);
     }
 
-    /// Adds what the provider, the ledger and the witness know at the end of a round.
-    pub async fn observe(&mut self, world: &World, seen: &Seen) {
+    /// Adds the final counts of the provider, the ledger and the witness.
+    pub async fn observe(&mut self, world: &World, seen: &Observations) {
         let summary = world.sandbox.summary().await;
         for name in [
             "requests",
@@ -73,21 +72,22 @@ impl Tally {
             self.count(&format!("possible duplicates: {}", row.channel), again);
             self.count("attempts", u64::from(row.attempt.unsigned_abs()));
         }
-        for saying in SAYINGS {
-            self.count(&format!("workers said: {saying}"), world.said(saying));
+        for message in LOG_MESSAGES {
+            self.count(&format!("workers said: {message}"), world.said(message));
         }
         self.count("requests with a claim", seen.claimed);
         self.count("requests after their lease", seen.late.len() as u64);
-        self.count("requests while nobody could look", seen.unseen.len() as u64);
+        self.count(
+            "requests while the ledger was unreachable",
+            seen.unchecked.len() as u64,
+        );
         self.count("rounds", 1);
     }
 
-    /// A count.
     pub fn of(&self, name: &str) -> u64 {
         self.0.get(name).copied().unwrap_or_default()
     }
 
-    /// Adds another one.
     pub fn add(&mut self, other: &Self) {
         for (name, count) in &other.0 {
             self.count(name, *count);

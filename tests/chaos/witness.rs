@@ -1,5 +1,5 @@
-//! Stands between the workers and the sandbox, and asks the ledger at every request, in a session
-//! of its own, whether a committed claim is to be seen. Bytes and cuts pass as they are.
+//! A proxy in front of the sandbox. For each request it checks, in its own database session, that a committed claim is
+//! visible. Bytes and disconnects pass through unchanged.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -17,28 +17,27 @@ use uuid::Uuid;
 
 use crate::harness::World;
 
-/// Send keys of one notification that can come up.
+/// The maximum number of send keys per notification.
 const GENERATIONS: u32 = 6;
 
-/// Longer than a look at one row takes; a database that is away must not hold up a request.
-const LOOK_LIMIT: Duration = Duration::from_millis(500);
+/// Long enough to read one row. An unreachable database must not delay a request.
+const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What the ledger said at the requests.
+/// The ledger's state at the time of each request.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
-    /// Requests for which a claim within its lease was to be seen.
+pub struct Observations {
+    /// Requests with an unexpired claim.
     pub claimed: u64,
-    /// Requests of notifications of which the database could not say anything just then.
-    pub unseen: Vec<Uuid>,
+    /// Requests made while the database was unreachable.
+    pub unchecked: Vec<Uuid>,
     /// Requests for which there was no claim.
     pub without: Vec<String>,
-    /// Requests that came after their claim's end: the row was known, and had moved on.
+    /// Requests that arrived after their claim had ended.
     pub late: Vec<(Uuid, String)>,
 }
 
-/// The witness.
 pub struct Witness {
-    /// Where workers find the provider.
+    /// The provider address for workers.
     pub address: SocketAddr,
     shared: Arc<Shared>,
     _stop: DropGuard,
@@ -48,11 +47,11 @@ struct Shared {
     pool: PgPool,
     /// Notifications by send key.
     known: HashMap<Uuid, Uuid>,
-    seen: Mutex<Seen>,
+    seen: Mutex<Observations>,
 }
 
 impl Witness {
-    /// In front of a world's sandbox, for these notifications.
+    /// Starts a witness for these notifications.
     pub async fn before_sandbox(world: &World, load: &[(String, String)]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener
@@ -64,9 +63,9 @@ impl Witness {
         });
         let pool = PgPoolOptions::new()
             .max_connections(8)
-            .acquire_timeout(LOOK_LIMIT)
+            .acquire_timeout(QUERY_TIMEOUT)
             .connect_lazy(world.database.url.as_str())
-            .expect("the URL can be read");
+            .expect("the URL is valid");
         let shared = Arc::new(Shared {
             pool,
             known: keys.collect(),
@@ -86,12 +85,11 @@ impl Witness {
         }
     }
 
-    /// What it has seen so far.
-    pub fn seen(&self) -> Seen {
+    pub fn seen(&self) -> Observations {
         self.shared
             .seen
             .lock()
-            .expect("no holder of it panics")
+            .expect("the lock is not poisoned")
             .clone()
     }
 }
@@ -107,7 +105,7 @@ async fn relay(client: TcpStream, sandbox: SocketAddr, shared: Arc<Shared>) {
         let mut rest = Vec::new();
         while let Some(request) = next_request(&mut from_client, &mut rest).await {
             if request.starts_with(b"POST") {
-                shared.look(&request).await;
+                shared.check_claim(&request).await;
             }
             if to_server.write_all(&request).await.is_err() {
                 break;
@@ -120,7 +118,7 @@ async fn relay(client: TcpStream, sandbox: SocketAddr, shared: Arc<Shared>) {
     }
 }
 
-/// One whole request, as bytes; `rest` holds what was read beyond it.
+/// Reads one complete request; `rest` buffers any bytes beyond it.
 async fn next_request(from: &mut OwnedReadHalf, rest: &mut Vec<u8>) -> Option<Vec<u8>> {
     let mut buffer = [0; 16 * 1024];
     loop {
@@ -143,7 +141,7 @@ fn length_of_request(bytes: &[u8]) -> Option<usize> {
 }
 
 impl Shared {
-    async fn look(&self, request: &[u8]) {
+    async fn check_claim(&self, request: &[u8]) {
         let body = request.windows(4).position(|window| window == b"\r\n\r\n");
         let body = body.map_or(&[][..], |at| &request[at + 4..]);
         let body: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
@@ -153,23 +151,23 @@ impl Shared {
             .ok()
             .and_then(|key: Uuid| self.known.get(&key).copied());
         let Some(id) = id else {
-            let stranger = format!("no message was published for reference {reference}");
-            self.note(|seen| seen.without.push(stranger));
+            let description = format!("no message was published for reference {reference}");
+            self.record(|seen| seen.without.push(description));
             return;
         };
-        let row = tokio::time::timeout(LOOK_LIMIT, self.claim(id)).await;
-        self.note(|seen| match row {
+        let row = tokio::time::timeout(QUERY_TIMEOUT, self.claim(id)).await;
+        self.record(|seen| match row {
             Ok(Ok(Some((_, true, _)))) => seen.claimed += 1,
             Ok(Ok(Some((phase, false, attempt)))) => {
-                let told = format!("{id}: {phase}, attempt {attempt}, at a request");
-                seen.late.push((id, told));
+                let description = format!("{id}: {phase}, attempt {attempt}, at a request");
+                seen.late.push((id, description));
             }
             Ok(Ok(None)) => seen.without.push(format!("{id}: no row, at a request")),
-            Ok(Err(_)) | Err(_) => seen.unseen.push(id),
+            Ok(Err(_)) | Err(_) => seen.unchecked.push(id),
         });
     }
 
-    /// Phase, whether it is a claim within its lease, and attempt.
+    /// The phase, whether the row has an unexpired claim, and the attempt.
     async fn claim(&self, id: Uuid) -> sqlx::Result<Option<(String, bool, i32)>> {
         sqlx::query_as(
             "select phase::text, phase = 'sending' and coalesce(due_at, last_request_at) > now(), attempt
@@ -180,7 +178,7 @@ impl Shared {
         .await
     }
 
-    fn note(&self, note: impl FnOnce(&mut Seen)) {
-        note(&mut self.seen.lock().expect("no holder of it panics"));
+    fn record(&self, record: impl FnOnce(&mut Observations)) {
+        record(&mut self.seen.lock().expect("the lock is not poisoned"));
     }
 }

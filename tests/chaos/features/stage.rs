@@ -168,7 +168,7 @@ impl<'a> Stage<'a> {
         let clock = self.clock();
         let (mut last, mut idle_since, mut patience) = ((0, 0), clock.now(), Patience::new());
         while !patience.is_over() {
-            fleet.all_run();
+            fleet.assert_all_running();
             let pending = self.pending().await;
             if pending == (0, 0) {
                 return;

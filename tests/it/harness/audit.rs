@@ -1,4 +1,4 @@
-//! What has to hold after every test: the five assertions that people who run such systems gave.
+//! The five invariants that must hold after every test.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,25 +13,24 @@ use super::rows::Row;
 use super::wait::wait_until;
 use super::world::World;
 
-/// What an audit may allow. The default allows nothing.
+/// Exceptions to the invariants. The default has none.
 #[derive(Clone, Debug, Default)]
 pub struct Audit {
-    /// Keys of at-most-once notifications that a person had sent again.
+    /// Keys of at-most-once notifications that an operator resent.
     pub sent_again_by_a_person: BTreeSet<String>,
-    /// Further texts that may be in no log.
+    /// Additional strings that must not appear in any log.
     pub secrets: Vec<String>,
-    /// Physical sends that other providers than the world's own sandbox have counted, by send key.
+    /// Actual sends counted by providers other than the world's sandbox, by send key.
     pub sent_elsewhere: BTreeMap<String, u64>,
-    /// Requests by notification that came after their claim's end, from a process that stood still
-    /// between its last look at the clock and the first byte: nobody can prevent their effect.
+    /// Late requests per notification, from a process that was suspended between its lease check and the first byte. No
+    /// worker can prevent these.
     pub landed_late: BTreeMap<Uuid, u64>,
-    /// Statements about requests for which no committed claim was to be seen (a provider that
-    /// asked the ledger for each request notes them).
+    /// Descriptions of requests that had no committed claim, from a provider that checks the ledger on each request.
     pub requests_without_a_claim: Vec<String>,
 }
 
 impl Audit {
-    /// How often a notification was sent, without what nobody can prevent.
+    /// The number of sends, excluding the unpreventable ones.
     pub fn preventable(&self, id: Uuid, sent: u64) -> u64 {
         let late = self.landed_late.get(&id).copied().unwrap_or(0);
         sent.saturating_sub(late).max(sent.min(1))
@@ -39,26 +38,26 @@ impl Audit {
 }
 
 impl World {
-    /// Asserts what holds at rest, with workers stopped or idle.
+    /// Asserts the invariants. Workers must be stopped or idle.
     pub async fn audit(&self, config: &Config) {
         self.audit_with(config, &Audit::default()).await;
     }
 
-    /// As [`World::audit`], with what this test allows.
+    /// Like [`World::audit`], with exceptions.
     pub async fn audit_with(&self, config: &Config, audit: &Audit) {
-        self.sends_keep_the_policy(config, audit).await;
-        self.nothing_has_vanished().await;
+        self.assert_sends_follow_policy(config, audit).await;
+        self.assert_nothing_lost().await;
         assert!(
             audit.requests_without_a_claim.is_empty(),
             "requests without a committed claim: {:#?}",
             audit.requests_without_a_claim
         );
-        self.nothing_is_held().await;
-        self.logs_are_clean(&audit.secrets);
+        self.assert_nothing_held().await;
+        self.assert_logs_clean(&audit.secrets);
     }
 
-    /// 1: sends per notification, and the keys that they were made under.
-    async fn sends_keep_the_policy(&self, config: &Config, audit: &Audit) {
+    /// 1: the sends of each notification, and their send keys, comply with the policy.
+    async fn assert_sends_follow_policy(&self, config: &Config, audit: &Audit) {
         let mut counts = self.sandbox.counts().await;
         for (key, sent) in &audit.sent_elsewhere {
             *counts.entry(key.clone()).or_default() += sent;
@@ -80,40 +79,43 @@ impl World {
             self.check_certainty(policy, sent, &row).await;
         }
         counts.retain(|_, sent| *sent > 0);
-        let strangers: BTreeMap<String, u64> = counts;
+        let unknown_keys: BTreeMap<String, u64> = counts;
         assert!(
-            strangers.is_empty(),
-            "sent, and no row knows it: {strangers:?}"
+            unknown_keys.is_empty(),
+            "sent without a row in the ledger: {unknown_keys:?}"
         );
     }
 
     async fn check_certainty(&self, policy: Policy, sent: u64, row: &Row) {
         match row.phase {
-            Phase::Sent => assert!(sent >= 1, "recorded as sent, and never was: {row:?}"),
+            Phase::Sent => assert!(sent >= 1, "recorded as sent, but never sent: {row:?}"),
             Phase::Failed
             | Phase::Expired
             | Phase::Superseded
             | Phase::Suppressed
-            | Phase::Cancelled => assert_eq!(sent, 0, "certainly not sent, and it was: {row:?}"),
+            | Phase::Cancelled => {
+                assert_eq!(sent, 0, "recorded as certainly not sent, but sent: {row:?}")
+            }
             Phase::Parked | Phase::Unconfirmed => {}
             Phase::Queued | Phase::Sending => {
-                panic!("not at rest ({policy}): {row:?}")
+                panic!("still open ({policy}): {row:?}")
             }
         }
         let known = 1 + u64::from(row.possible_duplicates.unsigned_abs());
         assert!(sent <= known, "sent {sent} times, {known} known: {row:?}");
         if row.generation > 1 {
-            let told = self.history(&row.channel, &row.key).await;
+            let leaked = self.history(&row.channel, &row.key).await;
             assert!(
-                told.iter()
+                leaked
+                    .iter()
                     .any(|line| line.event == "decision" || line.event == "person"),
                 "a new send key without a recorded decision: {row:?}"
             );
         }
     }
 
-    /// 2: every published message is a row or in quarantine; what is stuck is on the list.
-    async fn nothing_has_vanished(&self) {
+    /// 2: every published message has a row or is quarantined, and every stuck row is listed.
+    async fn assert_nothing_lost(&self) {
         let rows: BTreeSet<(String, String)> = self
             .rows()
             .await
@@ -129,7 +131,7 @@ impl World {
         let published = self
             .published
             .lock()
-            .expect("no holder of it panics")
+            .expect("the lock is not poisoned")
             .clone();
         for message in published {
             let key = message.key();
@@ -137,7 +139,7 @@ impl World {
             let row = key.is_some_and(|key| rows.contains(&(message.channel.clone(), key)));
             assert!(
                 row || kept,
-                "published, and neither a row nor in quarantine: {} on {}",
+                "published, but neither in the ledger nor quarantined: {} on {}",
                 String::from_utf8_lossy(&message.body),
                 message.channel
             );
@@ -150,12 +152,12 @@ impl World {
         .await
         .expect("the ledger can be read");
         let ledger = nuncio::ledger::Ledger::open(&self.database.url.to_string().into(), 1, false)
-            .expect("the URL can be read");
+            .expect("the URL is valid");
         let listed = ledger.open_rows().await.expect("the ledger can be read");
         ledger.close().await;
         assert_eq!(
             past, listed.stale,
-            "rows past their lease and off the stuck list"
+            "rows with an expired lease are missing from the stuck list"
         );
         let lost: i64 = sqlx::query_scalar(
             "select count(*) from notification n where phase = 'sending' and due_at is null
@@ -164,18 +166,18 @@ impl World {
         .fetch_one(&self.database.pool)
         .await
         .expect("the ledger can be read");
-        assert_eq!(lost, 0, "claims that nobody would ever find");
+        assert_eq!(lost, 0, "claims that no resolver would find");
     }
 
-    /// 4: no message waits or is unacked, no transaction stands open.
-    async fn nothing_is_held(&self) {
+    /// 4: no message is ready or unacked, and no transaction is left open.
+    async fn assert_nothing_held(&self) {
         let mut read = false;
         for (queue, (ready, consumers)) in self.broker.queues().await {
-            assert_eq!(ready, 0, "messages wait in {queue}");
+            assert_eq!(ready, 0, "messages remain in {queue}");
             read |= consumers > 0;
         }
-        // A queue without a consumer has no unacked messages. The counts of one with are late by
-        // up to 5 s for a quorum queue, or 1 s where scripts/services started the broker.
+        // A queue without a consumer has no unacked messages. With a consumer, a quorum queue's counts lag by up to 5
+        // s, or 1 s if scripts/services started the broker.
         if read {
             wait_until("no message is unacked", async || {
                 let depths = self.broker.depths().await.unwrap_or_default();
@@ -192,13 +194,13 @@ impl World {
         )
         .fetch_one(&self.database.pool)
         .await
-        .expect("the database answers");
+        .expect("the query succeeds");
         assert_eq!(open, 0, "sessions idle in a transaction");
     }
 
-    /// 5: no panic, and nothing of what was published, in any log.
-    fn logs_are_clean(&self, more: &[String]) {
-        let published = self.published.lock().expect("no holder of it panics");
+    /// 5: no log contains a panic or published content.
+    fn assert_logs_clean(&self, more: &[String]) {
+        let published = self.published.lock().expect("the lock is not poisoned");
         let secrets: BTreeSet<String> = published
             .iter()
             .flat_map(super::publisher::Message::secrets)
@@ -206,8 +208,11 @@ impl World {
             .collect();
         for (program, log) in self.outputs.all() {
             assert!(!log.contains("panicked at"), "{program} panicked:\n{log}");
-            let told = secrets.iter().find(|secret| log.contains(secret.as_str()));
-            assert_eq!(told, None, "content or a recipient in the log of {program}");
+            let leaked = secrets.iter().find(|secret| log.contains(secret.as_str()));
+            assert_eq!(
+                leaked, None,
+                "content or a recipient in the log of {program}"
+            );
         }
     }
 }

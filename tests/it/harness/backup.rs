@@ -1,4 +1,4 @@
-//! Postgres's own programs for backups.
+//! Backups with `pg_dump` and `pg_restore`.
 
 use std::path::PathBuf;
 use std::process::Output;
@@ -8,7 +8,7 @@ use tokio::process::Command;
 use super::database::Database;
 use super::environment;
 
-/// A dump of a database, deleted at the end.
+/// A database dump, deleted when dropped.
 pub struct Backup {
     file: PathBuf,
 }
@@ -20,7 +20,7 @@ impl Drop for Backup {
 }
 
 impl Database {
-    /// `pg_dump`, while everybody goes on.
+    /// Runs `pg_dump` without stopping the workers.
     pub async fn dump(&self) -> Backup {
         let name = format!("{}.dump", environment::unique_name());
         let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
@@ -30,7 +30,7 @@ impl Database {
         Backup { file }
     }
 
-    /// `pg_restore`, in the place of what is there.
+    /// Replaces the database's contents with `pg_restore`.
     pub async fn restore(&self, backup: &Backup) {
         // nuncio creates these on first use, which may be after the dump. They would block `--clean`.
         let drop_guards = "select format('drop trigger %I on %s', tgname, tgrelid::regclass) from pg_trigger
@@ -43,7 +43,7 @@ impl Database {
         }
         drop(session);
         let clean = ["--clean", "--if-exists", "--exit-on-error"];
-        // Workers that write meanwhile can lock each other out with it. A person would repeat it, too.
+        // The restore can deadlock with running workers. An operator would retry it too.
         let mut output = self.restore_with(backup, &clean).await;
         for _ in 0..5 {
             if !String::from_utf8_lossy(&output.stderr).contains("deadlock detected") {
@@ -52,25 +52,25 @@ impl Database {
             output = self.restore_with(backup, &clean).await;
         }
         assert!(output.status.success(), "{output:?}");
-        // The test's own sessions remember types that are gone.
+        // The test's own sessions have cached types that no longer exist.
         let end = "select pg_terminate_backend(pid) from pg_stat_activity
             where datname = current_database() and application_name <> 'nuncio' and pid <> pg_backend_pid()";
         let ended = sqlx::query(end).execute(&mut self.session().await).await;
         ended.expect("sessions can be ended");
     }
 
-    /// `pg_restore` with these arguments, however it ends.
+    /// Runs `pg_restore` with these arguments, without checking its exit status.
     pub async fn restore_with(&self, backup: &Backup, arguments: &[&str]) -> Output {
         let mut restore = Command::new(program("pg_restore"));
         restore
             .args(arguments)
             .arg("--dbname")
             .arg(self.url.as_str());
-        ran(restore.arg(&backup.file)).await
+        capture_output(restore.arg(&backup.file)).await
     }
 }
 
-/// The one that belongs to the server, where `scripts/test` knows it.
+/// The path of a Postgres program: the server's own version, if `scripts/test` provides it.
 pub(super) fn program(name: &str) -> String {
     match std::env::var("NUNCIO_PG_BIN") {
         Ok(folder) => format!("{folder}/{name}"),
@@ -78,12 +78,12 @@ pub(super) fn program(name: &str) -> String {
     }
 }
 
-async fn ran(command: &mut Command) -> Output {
+async fn capture_output(command: &mut Command) -> Output {
     let output = command.kill_on_drop(true).output().await;
     output.unwrap_or_else(|error| panic!("{command:?} cannot be run: {error}"))
 }
 
 pub(super) async fn succeeded(command: &mut Command) {
-    let output = ran(command).await;
+    let output = capture_output(command).await;
     assert!(output.status.success(), "{output:?}");
 }

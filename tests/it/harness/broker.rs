@@ -1,4 +1,4 @@
-//! A part of the broker for one test: exchanges and queues of its own.
+//! One test's exchanges and queues on the shared broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Child, Stdio};
@@ -11,7 +11,7 @@ use tokio::sync::OnceCell;
 use url::Url;
 
 use super::config::Config;
-use super::wait::aside;
+use super::wait::block_on_thread;
 use super::{environment, janitor};
 
 /// Messages in a queue.
@@ -19,15 +19,15 @@ use super::{environment, janitor};
 pub struct Depth {
     /// Waiting for a consumer.
     pub ready: u64,
-    /// With a consumer that has not acked.
+    /// Delivered but not acked.
     pub unacked: u64,
 }
 
-/// Where one test's exchanges and queues are.
+/// One test's namespace on the broker.
 pub struct Broker {
     /// For programs; its path is the virtual host.
     pub url: Url,
-    /// In front of every exchange's and queue's name.
+    /// The prefix of every exchange and queue name.
     pub prefix: String,
     declared: Mutex<Declared>,
 }
@@ -40,11 +40,11 @@ struct Declared {
 }
 
 impl Broker {
-    /// Names of its own in the virtual host of this run.
+    /// Reserves a prefix in this run's virtual host.
     pub async fn create(name: &str) -> Self {
         let mut url = environment::url("NUNCIO_AMQP_URL");
         if let Some(ctl) = environment::rabbitmqctl() {
-            let vhost = vhost_of_this_run(&ctl, url.username()).await;
+            let vhost = shared_vhost(&ctl, url.username()).await;
             url.set_path(vhost);
         }
         Self {
@@ -61,15 +61,15 @@ impl Broker {
             .expect("the broker opens a channel")
     }
 
-    /// As [`Broker::channel`], of a broker that may be away.
+    /// Like [`Broker::channel`], for a broker that may be unreachable.
     pub async fn try_channel(&self) -> lapin::Result<(Connection, AmqpChannel)> {
         let connection = connect(&self.url).await?;
         let channel = connection.create_channel().await?;
         Ok((connection, channel))
     }
 
-    /// How many messages each of the test's queues has, dead-letter queues too. `None` where
-    /// rabbitmqctl is not to be had, which alone tells what is unacked.
+    /// The depth of each of the test's queues, including dead-letter queues. `None` without rabbitmqctl, the only
+    /// source of unacked counts.
     pub async fn depths(&self) -> Option<BTreeMap<String, Depth>> {
         let ctl = environment::rabbitmqctl()?;
         let list = [
@@ -92,12 +92,11 @@ impl Broker {
         Some(listed.lines().filter(ours).filter_map(depth).collect())
     }
 
-    /// The virtual host.
     pub fn vhost(&self) -> &str {
         self.url.path().trim_start_matches('/')
     }
 
-    /// Deletes a queue with all that is in it.
+    /// Deletes a queue and its messages.
     pub async fn delete_queue(&self, queue: &str) {
         let (connection, channel) = self.channel().await;
         channel
@@ -107,35 +106,37 @@ impl Broker {
         let _ = connection.close(200, "done".into()).await;
     }
 
-    /// What a queue says of itself: messages ready, and consumers.
+    /// A queue's number of ready messages and of consumers.
     pub async fn ready(&self, queue: &str) -> (u32, u32) {
         let (connection, channel) = self.channel().await;
-        let said = ask(&channel, queue).await.expect("the queue is there");
+        let counts = queue_counts(&channel, queue)
+            .await
+            .expect("the queue exists");
         let _ = connection.close(200, "done".into()).await;
-        said
+        counts
     }
 
-    /// The same of every queue that this test has declared, dead-letter queues too.
+    /// Like [`Broker::ready`], for each of the test's queues, including dead-letter queues.
     pub async fn queues(&self) -> BTreeMap<String, (u32, u32)> {
         let names = self.declared().queues.clone();
         let (connection, mut channel) = self.channel().await;
-        let mut said = BTreeMap::new();
+        let mut counts = BTreeMap::new();
         for name in names {
-            match ask(&channel, &name).await {
-                Ok(depth) => drop(said.insert(name, depth)),
-                // Declared in a configuration, and never by a program: the broker closes the channel.
+            match queue_counts(&channel, &name).await {
+                Ok(depth) => drop(counts.insert(name, depth)),
+                // The queue is configured but was never declared, so the broker closed the channel.
                 Err(_) => channel = connection.create_channel().await.expect("a new channel"),
             }
         }
         let _ = connection.close(200, "done".into()).await;
-        said
+        counts
     }
 
     fn declared(&self) -> MutexGuard<'_, Declared> {
-        self.declared.lock().expect("no holder of it panics")
+        self.declared.lock().expect("the lock is not poisoned")
     }
 
-    /// Remembers what a configuration declares, to be removed at the end.
+    /// Registers a configuration's exchanges and queues for cleanup.
     pub(super) fn declares(&self, config: &Config) {
         let mut declared = self.declared();
         declared.exchanges.insert(config.exchange());
@@ -155,7 +156,7 @@ impl Broker {
 impl Drop for Broker {
     fn drop(&mut self) {
         let declared = std::mem::take(&mut *self.declared());
-        if aside(declared.delete(self.url.clone())).is_none() {
+        if block_on_thread(declared.delete(self.url.clone())).is_none() {
             eprintln!("queues of {} may be left behind", self.prefix);
         }
     }
@@ -179,9 +180,9 @@ impl Declared {
     }
 }
 
-/// The virtual host that the tests of this process share: `rabbitmqctl` takes a second, so one for
-/// each test would cost more than the tests. It goes when this process has ended, however it ends.
-async fn vhost_of_this_run(ctl: &[String], user: &str) -> &'static str {
+/// The virtual host that all tests of this process share, because `rabbitmqctl` takes a second to create one. It is
+/// deleted when the process exits, even after a crash.
+async fn shared_vhost(ctl: &[String], user: &str) -> &'static str {
     static VHOST: OnceCell<(String, Child)> = OnceCell::const_new();
     let (vhost, _) = VHOST
         .get_or_init(|| async {
@@ -192,30 +193,30 @@ async fn vhost_of_this_run(ctl: &[String], user: &str) -> &'static str {
             run(ctl, &[&grant[..], &[".*"; 3]].concat()).await;
             let mut delete: Vec<&str> = ctl.iter().map(String::as_str).collect();
             delete.extend(["-q", "delete_vhost", &vhost]);
-            let janitor = janitor::at_the_end(&delete);
+            let janitor = janitor::run_on_exit(&delete);
             (vhost, janitor)
         })
         .await;
     vhost
 }
 
-/// With small frames: lapin fills two buffers for 32 of the largest frames, which takes a debug build 80 ms with
-/// the broker's 128 KiB.
+/// Uses small frames: lapin initialises two buffers of 32 maximum-size frames, which takes a debug build 80 ms at the
+/// broker's default of 128 KiB.
 async fn connect(url: &Url) -> lapin::Result<Connection> {
     let mut url = url.clone();
     url.query_pairs_mut().append_pair("frame_max", "8192");
     Connection::connect(url.as_str(), ConnectionProperties::default()).await
 }
 
-async fn ask(channel: &AmqpChannel, queue: &str) -> lapin::Result<(u32, u32)> {
+async fn queue_counts(channel: &AmqpChannel, queue: &str) -> lapin::Result<(u32, u32)> {
     let passive = QueueDeclareOptions {
         passive: true,
         ..QueueDeclareOptions::default()
     };
-    let said = channel
+    let counts = channel
         .queue_declare(queue.into(), passive, FieldTable::default())
         .await?;
-    Ok((said.message_count(), said.consumer_count()))
+    Ok((counts.message_count(), counts.consumer_count()))
 }
 
 async fn run(ctl: &[String], arguments: &[&str]) -> String {

@@ -1,4 +1,4 @@
-//! Postgres servers of a test's own, behind one address that follows the primary.
+//! Private Postgres servers for one test, behind one address that follows the primary.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt as _;
@@ -22,7 +22,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts an empty one.
+    /// Starts an empty primary.
     pub async fn primary() -> Self {
         let server = Self::reserve();
         server

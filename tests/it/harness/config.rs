@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use nuncio::domain::policy::Policy;
 use url::Url;
 
-/// What a channel's provider promises; the sandbox keeps it.
+/// The capabilities of a channel's provider, which the sandbox implements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Gives {
-    /// No dedupe, no look-up: the request carries no key.
+    /// No dedupe, no lookup: the request carries no key.
     Nothing,
-    /// The first answer again, under the same key.
+    /// Returns the first response again for a repeated key.
     Replay,
     /// A log that is searched by our reference.
     LookUp,
@@ -19,7 +19,7 @@ pub enum Gives {
     ReplayAndLookUp,
     /// A log that is searched by recipient and time.
     FuzzyLookUp,
-    /// An answer under the same key that means "already have it".
+    /// Reports a repeated key as a duplicate.
     Tombstone,
 }
 
@@ -30,15 +30,14 @@ pub struct Channel {
     pub name: String,
     /// `sms` or `email`.
     pub kind: &'static str,
-    /// What to do when nothing can be known.
+    /// What to do when doubt cannot be resolved.
     pub policy: Policy,
-    /// What the provider promises.
     pub gives: Gives,
     /// Total time of one request.
     pub request_timeout: String,
     /// How long a claim lasts. More than 5 s longer than `request_timeout`.
     pub lease: String,
-    /// Requests at once.
+    /// Maximum concurrent requests.
     pub concurrency: usize,
     /// Attempt cap.
     pub max_sends: u32,
@@ -48,39 +47,40 @@ pub struct Channel {
     pub settle: String,
     /// How long its log keeps a record.
     pub retention: String,
-    /// Where the provider is; the sandbox unless set.
+    /// The provider's address; the sandbox by default.
     pub provider: Option<SocketAddr>,
-    /// Further providers of the same kind, in order, by name and address.
+    /// Fallback providers of the same kind, in order, by name and address.
     pub then: Vec<(String, SocketAddr)>,
     /// `http`, or `https` where the provider's address speaks TLS.
     pub scheme: &'static str,
     /// `quorum` or `classic`.
     pub queue_type: &'static str,
-    /// More lines for `[channels.NAME]`.
+    /// Extra lines for `[channels.NAME]`.
     pub more: String,
-    /// More lines for `[providers.NAME]`.
+    /// Extra lines for `[providers.NAME]`.
     pub more_of_provider: String,
-    /// More lines for the first provider alone.
+    /// Extra lines for the first provider only.
     pub more_of_first_provider: String,
-    /// More lines for `[providers.NAME.lookup]`.
+    /// Extra lines for `[providers.NAME.lookup]`.
     pub more_of_lookup: String,
-    /// Whether the provider has a `listing` and error codes, which the released programs do not know.
+    /// Whether the provider has a `listing` and error codes, which earlier releases do not support.
     pub is_listed: bool,
     /// Records per page of the listing.
     pub page_size: u32,
-    /// More lines for `[providers.NAME.listing]`.
+    /// Extra lines for `[providers.NAME.listing]`.
     pub more_of_listing: String,
-    /// All lines of `[providers.NAME]`, for another kind than `http`. `{address}` is the provider's.
+    /// The whole of `[providers.NAME]`, for a kind other than `http`. `{address}` is replaced by the provider's
+    /// address.
     pub service: Option<String>,
-    /// More fields of the request's JSON, each with a comma before it.
+    /// Extra fields of the request's JSON, each preceded by a comma.
     pub fields: String,
     /// The part of the account to which its providers send, and whose log they read.
     pub stream: Option<&'static str>,
 }
 
 impl Channel {
-    /// An SMS channel with times that suit a test: the lease is long, since a test that wants it
-    /// past can let time pass (see [`super::World::let_pass`]).
+    /// An SMS channel with timeouts that suit tests. The lease is long, because a test can expire it with
+    /// [`super::World::let_pass`].
     pub fn new(name: &str, policy: Policy, gives: Gives) -> Self {
         Self {
             name: name.to_owned(),
@@ -118,7 +118,7 @@ impl Channel {
         self
     }
 
-    /// Requests at once.
+    /// Sets the maximum concurrent requests.
     pub fn concurrency(mut self, requests: usize) -> Self {
         self.concurrency = requests;
         self
@@ -130,26 +130,26 @@ impl Channel {
         self
     }
 
-    /// Reach the provider here: through a proxy, or another provider than the sandbox.
+    /// Sends to this address: a proxy, or a provider other than the sandbox.
     pub fn through(mut self, address: SocketAddr) -> Self {
         self.provider = Some(address);
         self
     }
 
-    /// One more provider, tried after those before it.
+    /// Appends a fallback provider.
     pub fn then(mut self, name: &str, address: SocketAddr) -> Self {
         self.then.push((name.to_owned(), address));
         self
     }
 
-    /// A line more for `[channels.NAME]`.
+    /// Adds a line to `[channels.NAME]`.
     pub fn line(mut self, line: &str) -> Self {
         self.more += line;
         self.more.push('\n');
         self
     }
 
-    /// A field more in the JSON of every request to the first provider.
+    /// Adds a field to the JSON of every request to the first provider.
     pub fn field(mut self, name: &str, template: &str) -> Self {
         self.fields += &format!(", {name} = \"{template}\"");
         self
@@ -175,24 +175,23 @@ impl Channel {
     }
 }
 
-/// A configuration file in the making.
+/// A builder for a configuration file.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Its channels.
     pub channels: Vec<Channel>,
     /// Connections to the database.
     pub pool: u32,
-    /// Pause between two passes of the resolver.
+    /// The interval between resolver passes.
     pub resolve_every: String,
-    /// How long a stop may take.
+    /// The shutdown grace period.
     pub grace: String,
-    /// Unacked messages under way to a consumer.
+    /// Maximum unacked messages per consumer.
     pub prefetch: u16,
-    /// More lines at the top of the file, and more sections at its end.
+    /// Extra lines at the top of the file.
     pub top: String,
-    /// See `top`.
+    /// Extra sections at the end of the file.
     pub end: String,
-    /// The whole file, instead of one with all this. The channels still say which queues it has.
+    /// Replaces the generated file. `channels` still determines which queues it has.
     pub whole: Option<String>,
     receipts: bool,
     database: Url,
@@ -220,7 +219,6 @@ impl Config {
         }
     }
 
-    /// One channel more.
     pub fn channel(mut self, channel: Channel) -> Self {
         self.channels.push(channel);
         self
@@ -232,7 +230,6 @@ impl Config {
         self
     }
 
-    /// How long a stop may take.
     pub fn grace(mut self, time: &str) -> Self {
         self.grace = time.into();
         self
@@ -244,24 +241,22 @@ impl Config {
         self
     }
 
-    /// Reach the database here.
+    /// Connects to the database through a proxy.
     pub fn database_through(mut self, proxy: SocketAddr) -> Self {
         redirect(&mut self.database, proxy);
         self
     }
 
-    /// Reach the broker here.
+    /// Connects to the broker through a proxy.
     pub fn broker_through(mut self, proxy: SocketAddr) -> Self {
         redirect(&mut self.broker, proxy);
         self
     }
 
-    /// The URL of the broker, to change what stands in it.
     pub fn broker_url(&mut self) -> &mut Url {
         &mut self.broker
     }
 
-    /// The URL of the database, to change what stands in it.
     pub fn database_url(&mut self) -> &mut Url {
         &mut self.database
     }
@@ -276,7 +271,6 @@ impl Config {
         format!("{}nuncio", self.prefix)
     }
 
-    /// The file.
     pub fn toml(&self) -> String {
         if let Some(whole) = &self.whole {
             return whole.clone();
@@ -375,7 +369,7 @@ impl Config {
             channel.max_sends,
             channel.more,
         )
-        .expect("a string takes everything");
+        .expect("writing to a String cannot fail");
     }
 }
 
@@ -383,7 +377,7 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
     let provider = format!("providers.{name}");
     if let Some(service) = &channel.service {
         let service = service.replace("{address}", &address.to_string());
-        writeln!(toml, "[{provider}]\n{service}").expect("a string takes everything");
+        writeln!(toml, "[{provider}]\n{service}").expect("writing to a String cannot fail");
         return;
     }
     let dedupe = match channel.gives {
@@ -432,7 +426,7 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
             .replace("@", &provider)
             .replace("ERROR_CODE\n", error_code),
     )
-    .expect("a string takes everything");
+    .expect("writing to a String cannot fail");
     let look_up = match channel.gives {
         Gives::LookUp | Gives::ReplayAndLookUp => BY_REFERENCE,
         Gives::FuzzyLookUp => BY_RECIPIENT,
@@ -449,7 +443,7 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
         channel.retention,
         channel.more_of_lookup
     )
-    .expect("a string takes everything");
+    .expect("writing to a String cannot fail");
 }
 
 fn redirect(url: &mut Url, to: SocketAddr) {

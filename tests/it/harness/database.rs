@@ -7,18 +7,18 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection, PgPool};
 use tokio::sync::OnceCell;
 use url::Url;
 
-use super::wait::{PATIENCE, aside, wait_until};
+use super::wait::{PATIENCE, block_on_thread, wait_until};
 use super::{backup, environment, janitor};
 
-/// Slots for a channel whose claims a test holds up by locking the table. What looks for due rows stands
-/// before the same lock, with up to 200 slots in hand.
+/// Enough concurrency for a channel whose claims a test blocks with a table lock. The poll for due rows blocks on the
+/// same lock while it holds up to 200 slots.
 pub const SLOTS_TO_SPARE: usize = 300;
 
 /// A database of its own, dropped at the end.
 pub struct Database {
     /// Its URL, for programs.
     pub url: Url,
-    /// Sessions of the test: the "third session" that sees only what is committed.
+    /// The test's own sessions, which see only committed data.
     pub pool: PgPool,
     name: String,
     server: Url,
@@ -28,7 +28,7 @@ impl Database {
     /// Creates it, with the schema that the product applies.
     pub async fn create(name: &str) -> Self {
         let server = environment::url("NUNCIO_DATABASE_URL");
-        let template = template_of_this_run(&server).await;
+        let template = shared_template(&server).await;
         let mut url = server.clone();
         url.set_path(name);
         on_server(
@@ -42,7 +42,7 @@ impl Database {
             .acquire_timeout(PATIENCE)
             .connect(url.as_str())
             .await
-            .expect("the database answers");
+            .expect("the query succeeds");
         let name = name.to_owned();
         Self {
             url,
@@ -52,14 +52,14 @@ impl Database {
         }
     }
 
-    /// A session beside the pool, to hold locks with.
+    /// A session outside the pool, for holding locks.
     pub async fn session(&self) -> PgConnection {
         PgConnection::connect(self.url.as_str())
             .await
-            .expect("the database answers")
+            .expect("the query succeeds")
     }
 
-    /// Waits until a session of a program waits for a row lock; says which.
+    /// Waits until a program's session is blocked on a row lock, and returns its pid.
     pub async fn waiter(&self, what: &str) -> i32 {
         wait_until(what, async || {
             sqlx::query_scalar(
@@ -68,37 +68,40 @@ impl Database {
             )
             .fetch_optional(&self.pool)
             .await
-            .expect("the database answers")
+            .expect("the query succeeds")
         })
         .await
     }
 
-    /// Waits until so many sessions of programs stand before a lock.
+    /// Waits until this many of the programs' sessions are blocked on a lock.
     pub async fn waiters(&self, sessions: i64) {
-        wait_until(&format!("{sessions} stand before a lock"), async || {
-            let waiting: i64 = sqlx::query_scalar(
-                "select count(*) from pg_stat_activity where datname = current_database()
+        wait_until(
+            &format!("{sessions} sessions are blocked on a lock"),
+            async || {
+                let waiting: i64 = sqlx::query_scalar(
+                    "select count(*) from pg_stat_activity where datname = current_database()
                  and application_name = 'nuncio' and wait_event_type = 'Lock'",
-            )
-            .fetch_one(&self.pool)
-            .await
-            .expect("the database answers");
-            (waiting == sessions).then_some(())
-        })
+                )
+                .fetch_one(&self.pool)
+                .await
+                .expect("the query succeeds");
+                (waiting == sessions).then_some(())
+            },
+        )
         .await;
     }
 
-    /// Keeps every outcome of what was claimed so far from being written, until the transaction ends.
+    /// Blocks the outcome writes of all existing claims until the transaction ends.
     pub async fn hold_outcomes(&self, session: &mut PgConnection) {
         let locks = "select from entry for update; select from claim_batch for update";
         let locked = sqlx::raw_sql(locks).execute(session).await;
         locked.expect("locked");
     }
 
-    /// Waits until at least so many claims of new notifications stand before a lock. What looks for due
-    /// rows and for those of dead workers stands before a locked table too, and does not count.
+    /// Waits until at least this many claims of new notifications are blocked on a lock. The polls for due rows and
+    /// expired leases block too, but are not counted.
     pub async fn claims_wait(&self, claims: i64) {
-        let what = format!("{claims} claims stand before a lock");
+        let what = format!("{claims} claims are blocked on a lock");
         wait_until(&what, async || {
             let waiting: i64 = sqlx::query_scalar(
                 "select count(*) from pg_stat_activity where datname = current_database()
@@ -107,14 +110,13 @@ impl Database {
             )
             .fetch_one(&self.pool)
             .await
-            .expect("the database answers");
+            .expect("the query succeeds");
             (waiting >= claims).then_some(())
         })
         .await;
     }
 
-    /// Ends every session of a program, and waits until they are gone: what they had not committed
-    /// will not be.
+    /// Terminates the programs' sessions and waits until they are gone, so that uncommitted work cannot commit later.
     pub async fn end_sessions_of_programs(&self) {
         wait_until("the programs' sessions end", async || {
             let left: i64 = sqlx::query_scalar(
@@ -123,7 +125,7 @@ impl Database {
             )
             .fetch_one(&self.pool)
             .await
-            .expect("the database answers");
+            .expect("the query succeeds");
             (left == 0).then_some(())
         })
         .await;
@@ -131,12 +133,12 @@ impl Database {
 }
 
 impl Database {
-    /// Prints the rows, for a test that fails.
+    /// Prints the rows after a test failure.
     pub(super) fn show(&self) {
         let url = self.url.clone();
-        let rows = aside(async move {
+        let rows = block_on_thread(async move {
             let mut session = PgConnection::connect(url.as_str()).await?;
-            super::rows::told(&mut session).await
+            super::rows::describe(&mut session).await
         });
         for row in rows.unwrap_or_default() {
             eprintln!("---- {row}");
@@ -148,16 +150,16 @@ impl Drop for Database {
     fn drop(&mut self) {
         let drop = format!("drop database if exists {} with (force)", self.name);
         let server = self.server.clone();
-        let dropped = aside(async move { on_server(&server, &drop).await });
+        let dropped = block_on_thread(async move { on_server(&server, &drop).await });
         if dropped.is_none() {
             eprintln!("database {} is left behind", self.name);
         }
     }
 }
 
-/// A database to which the product has applied its schema, and which nobody uses: to copy it takes Postgres a
-/// quarter of the processor time of all migrations. It goes when this process has ended, however it ends.
-async fn template_of_this_run(server: &Url) -> &'static str {
+/// A migrated template database: copying it takes a quarter of the CPU time of migrating. It is dropped when the
+/// process exits, even after a crash.
+async fn shared_template(server: &Url) -> &'static str {
     static TEMPLATE: OnceCell<(String, Child)> = OnceCell::const_new();
     let (template, _) = TEMPLATE
         .get_or_init(|| async {
@@ -167,11 +169,11 @@ async fn template_of_this_run(server: &Url) -> &'static str {
                 .expect("a database can be created");
             let drop = format!("drop database if exists {template} with (force)");
             let psql = backup::program("psql");
-            let janitor = janitor::at_the_end(&[&psql, "-Xq", server.as_str(), "-c", &drop]);
+            let janitor = janitor::run_on_exit(&[&psql, "-Xq", server.as_str(), "-c", &drop]);
             let mut url = server.clone();
             url.set_path(&template);
             let ledger = nuncio::ledger::Ledger::open(&url.to_string().into(), 1, false)
-                .expect("the URL can be read");
+                .expect("the URL is valid");
             ledger.migrate().await.expect("the schema can be applied");
             ledger.close().await;
             (template, janitor)

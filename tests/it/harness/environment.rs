@@ -1,4 +1,4 @@
-//! Where the services are.
+//! Service addresses from the environment.
 
 use url::Url;
 
@@ -7,17 +7,17 @@ pub fn url(name: &str) -> Url {
     let value = std::env::var(name).unwrap_or_else(|_| {
         panic!("{name} is not set: run scripts/test, which starts Postgres and RabbitMQ")
     });
-    Url::parse(&value).unwrap_or_else(|error| panic!("{name} is no URL: {error}"))
+    Url::parse(&value).unwrap_or_else(|error| panic!("{name} is not a URL: {error}"))
 }
 
-/// The words of NUNCIO_RABBITMQCTL, if it is set.
+/// NUNCIO_RABBITMQCTL split into arguments, if it is set.
 pub fn rabbitmqctl() -> Option<Vec<String>> {
     let words = std::env::var("NUNCIO_RABBITMQCTL").ok()?;
     let words: Vec<String> = words.split_whitespace().map(str::to_owned).collect();
     (!words.is_empty()).then_some(words)
 }
 
-/// A name that no other test of this machine has at this moment.
+/// A name that is unique among the tests running on this machine.
 pub fn unique_name() -> String {
     use std::sync::atomic::{AtomicU32, Ordering};
     static NEXT: AtomicU32 = AtomicU32::new(1);

@@ -1,23 +1,22 @@
-//! What a client of Postgres says: which statement each of its executions runs.
+//! Parses the client side of the Postgres protocol to find which statements are executed.
 
 use std::collections::HashMap;
 
 /// The start-up messages of a client have no type byte.
 const SSL_REQUEST: &[u8] = &80_877_103_u32.to_be_bytes();
 
-/// Reads along with one connection's client.
+/// The parser state of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Frontend {
     rest: Vec<u8>,
     started: bool,
-    /// Texts by the names under which they were prepared.
+    /// The SQL of prepared statements, by name.
     prepared: HashMap<Vec<u8>, String>,
 }
 
 impl Frontend {
-    /// The statements whose execution these bytes complete. A prepared statement is named by its
-    /// text, although only its name is said again.
-    pub(super) fn hear(&mut self, bytes: &[u8]) -> Vec<String> {
+    /// Returns the SQL of each execution that these bytes complete, including executions of prepared statements.
+    pub(super) fn feed(&mut self, bytes: &[u8]) -> Vec<String> {
         self.rest.extend_from_slice(bytes);
         let mut run = Vec::new();
         while let Some(message) = self.take_message() {
@@ -26,7 +25,7 @@ impl Frontend {
         run
     }
 
-    /// One whole message with its type byte; 0 for those that have none.
+    /// Takes one complete message with its type byte, which is 0 for untyped messages.
     fn take_message(&mut self) -> Option<Vec<u8>> {
         let kind = usize::from(self.started);
         let length = self.rest.get(kind..kind + 4)?;
@@ -59,9 +58,8 @@ impl Frontend {
     }
 }
 
-/// What a client may say, whole and in pieces.
 #[test]
-fn an_execution_is_known_by_the_text_that_was_prepared() {
+fn executions_resolve_to_their_prepared_sql_however_input_is_split() {
     let message = |kind: &[u8], body: &[u8]| {
         let length = u32::try_from(body.len() + 4).expect("short").to_be_bytes();
         [kind, &length[..], body].concat()
@@ -79,7 +77,7 @@ fn an_execution_is_known_by_the_text_that_was_prepared() {
         let mut frontend = Frontend::default();
         let run: Vec<String> = said
             .chunks(piece)
-            .flat_map(|bytes| frontend.hear(bytes))
+            .flat_map(|bytes| frontend.feed(bytes))
             .collect();
         assert_eq!(run, ["select 1", "commit"], "in pieces of {piece}");
     }

@@ -1,9 +1,8 @@
 //! A process group for workers.
 //!
-//! A test makes workers stand still. When the shell that started the tests goes away, the kernel sends
-//! SIGHUP and SIGCONT to a group in which somebody stands still and which nobody is left to look after: the
-//! worker would go on before its time, or end. In a group of their own, below this process, they are
-//! looked after until it ends.
+//! Tests suspend workers. When the shell that started the tests exits, the kernel sends SIGHUP and SIGCONT to any
+//! orphaned process group with a stopped member, which would resume or end the worker early. A separate group under
+//! this process is not orphaned until this process exits.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
@@ -12,13 +11,13 @@ use std::sync::OnceLock;
 /// The group of all workers of this process, for `Command::process_group`.
 pub(super) fn of_workers() -> i32 {
     static KEEPER: OnceLock<Child> = OnceLock::new();
-    let id = KEEPER.get_or_init(keeper).id();
-    i32::try_from(id).expect("a process has a small number")
+    let id = KEEPER.get_or_init(spawn_leader).id();
+    i32::try_from(id).expect("a pid fits in i32")
 }
 
-/// Leads the group, and ends it when its standard input ends, which this process holds open: no worker is
-/// left behind, however the tests were broken off.
-fn keeper() -> Child {
+/// Starts the group leader, which kills the group when its standard input closes. This process holds that pipe open, so
+/// no worker outlives the tests, however they end.
+fn spawn_leader() -> Child {
     Command::new("sh")
         .args(["-c", "trap '' HUP; cat >/dev/null; kill -KILL 0"])
         .process_group(0)
@@ -26,5 +25,5 @@ fn keeper() -> Child {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
-        .expect("there is a shell")
+        .expect("sh can be started")
 }

@@ -1,13 +1,12 @@
-//! Cleaning up after a process, however it ends.
+//! Cleanup that runs even if the test process crashes.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
-/// Runs a command when this process has ended: it waits for the end of its standard input, which this process
-/// holds open.
-pub(super) fn at_the_end(command: &[&str]) -> Child {
+/// Runs a command after this process exits, by waiting for a pipe that this process holds open to close.
+pub(super) fn run_on_exit(command: &[&str]) -> Child {
     Command::new("sh")
-        // Ctrl-C ends the tests, and not who cleans up after them.
+        // A separate process group, so that Ctrl-C does not kill the cleanup.
         .process_group(0)
         .args(["-c", "cat >/dev/null; exec \"$@\"", "sh"])
         .args(command)
@@ -15,5 +14,5 @@ pub(super) fn at_the_end(command: &[&str]) -> Child {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
-        .expect("there is a shell")
+        .expect("sh can be started")
 }

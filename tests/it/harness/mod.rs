@@ -1,5 +1,5 @@
-//! An isolated world for each test: a database, queues, a sandbox and a folder of its own, real
-//! processes in it, and questions about what became of it all.
+//! An isolated world for each test: its own database, queues, sandbox and directory, real processes, and queries for
+//! the results.
 //!
 //! ```ignore
 //! let world = World::new().await;
@@ -8,16 +8,15 @@
 //! world.publisher(&config).await.send("sms", "order-1").await;
 //! world.rest().await;                                 // nothing is queued or sending
 //! worker.stop().await;
-//! world.audit(&config).await;                         // what holds after every test
+//! world.audit(&config).await;                         // checks the invariants
 //! ```
 //!
-//! Nothing in here waits for a fixed time. [`wait_until`] waits for a condition, and names it when
-//! it does not come.
+//! Nothing here sleeps for a fixed time. [`wait_until`] polls a condition, and names it on timeout.
 
 #![allow(
     dead_code,
     unused_imports,
-    reason = "a part that no test of the day uses is still the harness's"
+    reason = "each test binary uses only part of the harness"
 )]
 
 mod audit;

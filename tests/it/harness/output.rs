@@ -1,4 +1,4 @@
-//! What programs print, kept in files, so that nothing has to read along.
+//! Captures program output in files, so that no task has to drain a pipe.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// How much of each program's log a failed test shows.
-const SHOWN: usize = 6_000;
+const LOG_TAIL_BYTES: usize = 6_000;
 
 /// The logs of a world's programs.
 #[derive(Debug)]
@@ -25,7 +25,6 @@ impl Outputs {
         }
     }
 
-    /// Where they are.
     pub(super) fn folder(&self) -> &Path {
         &self.folder
     }
@@ -38,24 +37,24 @@ impl Outputs {
         let entry = (format!("{program} ({number})"), path.clone());
         self.files
             .lock()
-            .expect("no holder of it panics")
+            .expect("the lock is not poisoned")
             .push(entry);
         (path, file.into())
     }
 
     /// Every log: the program's name, and what it printed.
     pub(super) fn all(&self) -> Vec<(String, String)> {
-        let files = self.files.lock().expect("no holder of it panics");
+        let files = self.files.lock().expect("the lock is not poisoned");
         files
             .iter()
             .map(|(program, path)| (program.clone(), read(path)))
             .collect()
     }
 
-    /// Prints the ends of all logs, for a test that fails.
+    /// Prints the tail of every log after a test failure.
     pub(super) fn show(&self) {
         for (program, text) in self.all() {
-            let mut start = text.len().saturating_sub(SHOWN);
+            let mut start = text.len().saturating_sub(LOG_TAIL_BYTES);
             while !text.is_char_boundary(start) {
                 start += 1;
             }

@@ -12,29 +12,29 @@ use super::config::Config;
 use super::wait::wait_until;
 use super::world::World;
 
-/// It has fewer sessions with the server than its clients have with it, so they share them.
+/// The pool is smaller than the number of clients, so they share server sessions.
 const SETTINGS: &str = "auth_type = any\npool_mode = transaction\ndefault_pool_size = 3\n";
 
-/// Ended when it is dropped.
+/// Killed when dropped.
 pub struct PgBouncer {
     _child: Child,
     address: SocketAddr,
 }
 
 impl PgBouncer {
-    /// Starts one, with more settings, and waits until it answers.
+    /// Starts PgBouncer with extra settings, and waits until it responds.
     pub async fn serve(world: &World, more: &str) -> Self {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/pgbouncer");
         let found = Command::new(script).stderr(Stdio::inherit()).output();
         let found = found.await.expect("the script can be run");
-        assert!(found.status.success(), "there is no PgBouncer");
+        assert!(found.status.success(), "PgBouncer is not installed");
         let program = String::from_utf8(found.stdout).expect("a path");
 
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-        let address = free.local_addr().expect("it has an address");
+        let address = free.local_addr().expect("the socket is bound");
         drop(free);
         let server = &world.database.url;
-        // It takes none that is empty.
+        // PgBouncer rejects an empty password.
         let password = server
             .password()
             .map(|password| format!("password={password}"));
@@ -49,7 +49,8 @@ impl PgBouncer {
             address.port(),
         );
         std::fs::write(&file, settings).expect("a file can be made in the test's folder");
-        std::fs::set_permissions(&file, Permissions::from_mode(0o644)).expect("it is ours");
+        std::fs::set_permissions(&file, Permissions::from_mode(0o644))
+            .expect("the permissions can be set");
 
         let mut command = Command::new(program.trim());
         if rustix::process::geteuid().is_root() {
@@ -64,13 +65,14 @@ impl PgBouncer {
             .stderr(log)
             .kill_on_drop(true)
             .spawn()
-            .expect("it can be started");
+            .expect("the program can be started");
         let this = Self {
             _child: child,
             address,
         };
         let mut url = server.clone();
-        url.set_port(Some(address.port())).expect("it has a host");
+        url.set_port(Some(address.port()))
+            .expect("the URL has a host");
         wait_until("PgBouncer answers", async || {
             let options = url.as_str().parse::<sqlx::postgres::PgConnectOptions>();
             let options = options.expect("a URL").extra_float_digits(None);
@@ -80,10 +82,10 @@ impl PgBouncer {
         this
     }
 
-    /// A configuration that leads here, and says so if `told`.
-    pub fn before(&self, config: &Config, told: bool) -> Config {
+    /// A configuration that connects through this PgBouncer, with `pgbouncer = true` if `declared`.
+    pub fn before(&self, config: &Config, declared: bool) -> Config {
         let mut config = config.clone().database_through(self.address);
-        if told {
+        if declared {
             let toml = config.toml();
             config.whole = Some(toml.replace("[database]", "[database]\npgbouncer = true"));
         }

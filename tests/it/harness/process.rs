@@ -13,12 +13,12 @@ use tokio::process::{Child, Command};
 use super::group;
 use super::http::{Answered, Http};
 use super::output::{self, Outputs};
-use super::wait::{PATIENCE, Patience, aside, wait_until};
+use super::wait::{PATIENCE, Patience, block_on_thread, wait_until};
 
-/// How long a worker whose test has failed may take to say what it has counted.
-const LAST_WORDS: Duration = Duration::from_secs(5);
+/// The timeout for scraping a worker's metrics after a test failure.
+const FINAL_SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How a program ended.
+/// A program's exit code and output.
 #[derive(Clone, Debug)]
 pub struct Ended {
     /// Exit code; `None` when a signal ended it.
@@ -37,7 +37,7 @@ pub struct Worker {
     address: Option<SocketAddr>,
 }
 
-/// What `/metrics` said.
+/// The parsed response of `/metrics`.
 #[derive(Clone, Debug)]
 pub struct Scraped(BTreeMap<String, f64>);
 
@@ -53,8 +53,8 @@ impl Scraped {
         self.0.keys().any(of_name)
     }
 
-    /// The sum over all label sets of a metric that contain `label` (such as `channel="sms"`);
-    /// an empty one is in all. A counter's name ends with `_total`.
+    /// The sum over all label sets of a metric that contain `label`, such as `channel="sms"`. An empty `label` matches
+    /// all. A counter's name ends with `_total`.
     pub fn sum(&self, name: &str, label: &str) -> f64 {
         let of_name = |line: &str| {
             line.strip_prefix(name)
@@ -73,7 +73,7 @@ impl Worker {
         Self::spawn_with(outputs, config, arguments, &[])
     }
 
-    /// In an environment with more in it.
+    /// Spawns with extra environment variables.
     pub(super) fn spawn_with(
         outputs: &Outputs,
         config: &Path,
@@ -88,7 +88,7 @@ impl Worker {
         )
     }
 
-    /// Another command than `run`, to be killed in the middle of it.
+    /// Spawns a command other than `run`, so that a test can kill it midway.
     pub(super) fn spawn_command(
         outputs: &Outputs,
         config: &Path,
@@ -99,11 +99,11 @@ impl Worker {
         Self::spawn_program(program, outputs, config, arguments, environment)
     }
 
-    /// `nuncio run`, by a program that starts another one in its own place, such as `env` or `nohup`.
-    pub(super) fn spawn_by(starter: &[&str], outputs: &Outputs, config: &Path) -> Self {
-        let mut program = Command::new(starter[0]);
+    /// Spawns `nuncio run` through a launcher that execs it, such as `env` or `nohup`.
+    pub(super) fn spawn_by(launcher: &[&str], outputs: &Outputs, config: &Path) -> Self {
+        let mut program = Command::new(launcher[0]);
         program
-            .args(&starter[1..])
+            .args(&launcher[1..])
             .arg(env!("CARGO_BIN_EXE_nuncio"));
         Self::spawn_program(program, outputs, config, &["run"], &[])
     }
@@ -136,9 +136,8 @@ impl Worker {
         }
     }
 
-    /// Its process id.
     pub fn id(&self) -> u32 {
-        self.child.id().expect("the process has not ended")
+        self.child.id().expect("the process is running")
     }
 
     /// What it has printed so far.
@@ -148,11 +147,11 @@ impl Worker {
 
     /// Waits until its log has a line with this text.
     pub async fn says(&mut self, text: &str) -> String {
-        wait_until(&format!("nuncio says {text:?}"), async || {
+        wait_until(&format!("nuncio logs {text:?}"), async || {
             let log = self.log();
             let line = log.lines().find(|line| line.contains(text));
             if line.is_none() {
-                self.must_run();
+                self.assert_running();
             }
             line.map(str::to_owned)
         })
@@ -169,24 +168,24 @@ impl Worker {
         *self.address.insert(address)
     }
 
-    /// Waits until `/readyz` says that it is.
+    /// Waits until `/readyz` reports ready.
     pub async fn ready(&mut self) {
         let url = format!("http://{}/readyz", self.address().await);
         wait_until("nuncio is ready", async || {
-            self.must_run();
+            self.assert_running();
             let answer = self.http.try_ask(Method::GET, &url, String::new()).await;
             answer.filter(|answer| answer.status == 200).map(|_| ())
         })
         .await;
     }
 
-    /// `/readyz` as it is now.
+    /// The current response of `/readyz`.
     pub async fn readiness(&mut self) -> Answered {
         let address = self.address().await;
         self.http.get(&format!("http://{address}/readyz")).await
     }
 
-    /// `/metrics` as it is now.
+    /// Scrapes `/metrics`.
     pub async fn metrics(&mut self) -> Scraped {
         let address = self.address().await;
         let text = self
@@ -201,38 +200,34 @@ impl Worker {
         Scraped(text.lines().filter_map(sample).collect())
     }
 
-    /// The most memory that it has had resident until now, in KiB.
+    /// The peak resident set size, in KiB.
     pub fn peak_kib(&self) -> u64 {
-        let id = self.child.id().expect("the process has not ended");
+        let id = self.child.id().expect("the process is running");
         let status = std::fs::read_to_string(format!("/proc/{id}/status"))
-            .expect("Linux tells about a process");
+            .expect("/proc has the process's status");
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
         let kib = peak.and_then(|peak| peak.trim().trim_end_matches(" kB").parse().ok());
-        kib.expect("its peak of memory is among that")
+        kib.expect("the status includes peak memory")
     }
 
     /// SIGKILL, and waits until it is gone.
     pub async fn kill(&mut self) {
-        self.child
-            .kill()
-            .await
-            .expect("the process is ours to kill");
+        self.child.kill().await.expect("the process can be killed");
     }
 
-    /// SIGTERM, without waiting for what it does. A process that has only just been started knows
-    /// nothing of signals, so this waits until it listens.
+    /// Sends SIGTERM once the process has installed its handler. Does not wait for the exit.
     pub fn terminate(&self) {
         self.terminate_by(Signal::TERM);
     }
 
-    /// As [`Worker::terminate`], by another signal.
+    /// Like [`Worker::terminate`], with another signal.
     pub fn terminate_by(&self, signal: Signal) {
-        soon("it listens for the signal", || self.listens(signal));
+        poll_until("the process handles the signal", || self.handles(signal));
         self.signal(signal);
     }
 
-    /// Whether a signal is among those that it catches, or it has ended.
-    fn listens(&self, signal: Signal) -> bool {
+    /// Whether the process has a handler for the signal, or has exited.
+    fn handles(&self, signal: Signal) -> bool {
         let Some(id) = self.child.id() else {
             return true;
         };
@@ -243,19 +238,18 @@ impl Worker {
         has_ended || caught.is_some_and(|mask| mask >> (signal.as_raw() - 1) & 1 == 1)
     }
 
-    /// SIGSTOP: it stands still until [`Worker::go_on`]. A signal takes its time to reach every
-    /// thread, so this waits until each has stopped.
+    /// Suspends the process with SIGSTOP until [`Worker::go_on`], and waits until every thread has stopped.
     pub fn stand_still(&self) {
         self.signal(Signal::STOP);
-        soon("it stands still", || self.stands_still());
+        poll_until("the process is suspended", || self.is_suspended());
     }
 
-    fn stands_still(&self) -> bool {
-        let id = self.child.id().expect("the process has not ended");
-        let threads = std::fs::read_dir(format!("/proc/{id}/task")).expect("Linux tells");
+    fn is_suspended(&self) -> bool {
+        let id = self.child.id().expect("the process is running");
+        let threads = std::fs::read_dir(format!("/proc/{id}/task")).expect("/proc is readable");
         threads.flatten().all(|thread| {
             let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
-            // The state comes after the name, which stands in parentheses.
+            // The state follows the parenthesised name.
             stat.rsplit(')')
                 .next()
                 .is_some_and(|rest| rest.trim_start().starts_with('T'))
@@ -267,32 +261,36 @@ impl Worker {
         self.signal(Signal::CONT);
     }
 
-    /// How it has ended, if it has: a running one says `None`.
+    /// The exit, or `None` if the process is still running.
     pub fn has_ended(&mut self) -> Option<Ended> {
-        let status = self.child.try_wait().expect("a child can be asked")?;
+        let status = self
+            .child
+            .try_wait()
+            .expect("the child's status can be read")?;
         Some(ended(status, Vec::new(), self.log()))
     }
 
-    /// Memory that it has in use, in bytes.
+    /// The resident set size, in bytes.
     pub fn resident(&self) -> u64 {
-        let id = self.child.id().expect("the process has not ended");
-        let status = std::fs::read_to_string(format!("/proc/{id}/status")).expect("it is there");
+        let id = self.child.id().expect("the process is running");
+        let status =
+            std::fs::read_to_string(format!("/proc/{id}/status")).expect("/proc is readable");
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
         kib.expect("a process has its memory in its status") * 1024
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM and waits for the exit.
     pub async fn stop(mut self) -> Ended {
         self.terminate();
         self.ended().await
     }
 
-    /// Waits for the end.
+    /// Waits for the exit.
     pub async fn ended(&mut self) -> Ended {
         let status = tokio::time::timeout(PATIENCE, self.child.wait())
             .await
-            .unwrap_or_else(|_| panic!("nuncio did not end"));
+            .unwrap_or_else(|_| panic!("nuncio did not exit"));
         ended(
             status.expect("a child can be waited for"),
             Vec::new(),
@@ -300,24 +298,27 @@ impl Worker {
         )
     }
 
-    /// Any signal, whatever becomes of it.
+    /// Sends a signal without waiting for its effect.
     pub fn signal(&self, signal: Signal) {
-        let id = self.child.id().expect("the process has not ended");
+        let id = self.child.id().expect("the process is running");
         let id = i32::try_from(id).ok().and_then(Pid::from_raw);
-        kill_process(id.expect("a process has a number above 0"), signal)
-            .expect("the process is ours to signal");
+        kill_process(id.expect("a pid is positive"), signal).expect("the process can be signalled");
     }
 
-    /// Fails the test when it has ended by itself.
-    fn must_run(&mut self) {
-        if let Some(status) = self.child.try_wait().expect("a child can be asked") {
-            panic!("nuncio has ended ({status}):\n{}", self.log());
+    /// Fails the test if the process has exited.
+    fn assert_running(&mut self) {
+        if let Some(status) = self
+            .child
+            .try_wait()
+            .expect("the child's status can be read")
+        {
+            panic!("nuncio has exited ({status}):\n{}", self.log());
         }
     }
 }
 
 impl Drop for Worker {
-    /// Prints what it has counted, for a test that fails.
+    /// Prints the metrics after a test failure.
     fn drop(&mut self) {
         if !std::thread::panicking() {
             return;
@@ -325,35 +326,37 @@ impl Drop for Worker {
         let Some(address) = address_in(&self.log()) else {
             return;
         };
-        let metrics = aside(async move {
-            let client = reqwest::Client::builder().timeout(LAST_WORDS).build()?;
+        let metrics = block_on_thread(async move {
+            let client = reqwest::Client::builder()
+                .timeout(FINAL_SCRAPE_TIMEOUT)
+                .build()?;
             let url = format!("http://{address}/metrics");
             client.get(url).send().await?.text().await
         });
         let counted = |line: &&str| !line.starts_with('#') && !line.ends_with(" 0");
-        eprintln!("---- {} counted:", self.log.display());
+        eprintln!("---- {} metrics:", self.log.display());
         for line in metrics.unwrap_or_default().lines().filter(counted) {
             eprintln!("{line}");
         }
     }
 }
 
-/// Where a program listens that has said so in its log.
+/// The listen address in a program's log.
 fn address_in(log: &str) -> Option<SocketAddr> {
     let (_, rest) = log.split_once("started address=")?;
     rest.split_whitespace().next()?.parse().ok()
 }
 
-/// Waits for what the kernel does in a moment, and does not announce.
-fn soon(what: &str, holds: impl Fn() -> bool) {
+/// Polls for a brief kernel state change that has no notification.
+fn poll_until(what: &str, holds: impl Fn() -> bool) {
     let mut patience = Patience::new();
     while !holds() {
-        assert!(!patience.is_over(), "{what}: not in {PATIENCE:?}");
+        assert!(!patience.is_over(), "{what}: timed out after {PATIENCE:?}");
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
-/// Runs a program of this package to its end.
+/// Runs one of this package's programs to completion.
 pub(super) async fn run(
     outputs: &Outputs,
     program: &str,
@@ -364,7 +367,7 @@ pub(super) async fn run(
         "nuncio" => env!("CARGO_BIN_EXE_nuncio"),
         "reconcile" => env!("CARGO_BIN_EXE_reconcile"),
         "prune" => env!("CARGO_BIN_EXE_prune"),
-        other => panic!("there is no program {other}"),
+        other => panic!("unknown program {other}"),
     };
     let (log, stderr) = outputs.file(program);
     let running = Command::new(path)
@@ -379,7 +382,7 @@ pub(super) async fn run(
         .wait_with_output();
     let done = tokio::time::timeout(PATIENCE, running)
         .await
-        .unwrap_or_else(|_| panic!("{program} {arguments:?} did not end"))
+        .unwrap_or_else(|_| panic!("{program} {arguments:?} did not exit"))
         .expect("a child can be waited for");
     ended(done.status, done.stdout, output::read(&log))
 }

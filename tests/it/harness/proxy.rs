@@ -1,5 +1,4 @@
-//! A TCP proxy between a program and a server, for Postgres, RabbitMQ and HTTP alike: it passes,
-//! holds, slows down and cuts what goes through, when told to.
+//! A TCP proxy for Postgres, RabbitMQ or HTTP that forwards, holds, delays or cuts traffic on demand.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,52 +15,52 @@ use url::Url;
 use super::frontend::Frontend;
 use super::wait::wait_until;
 
-/// What happens to bytes on their way.
+/// How traffic is forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flow {
-    /// They pass.
+    /// Forward immediately.
     Pass,
-    /// They stay in the proxy, in both directions, until they may pass or the connection is cut.
+    /// Hold both directions until the flow changes or the connection is cut.
     Hold,
-    /// What the client says passes; the server's answers stay.
+    /// Forward the client's bytes and hold the server's.
     HoldAnswers,
-    /// They pass late, by this much, in both directions.
+    /// Delay both directions.
     Delay(Duration),
-    /// New connections are closed at once; those that stand are as with [`Flow::Pass`].
+    /// Close new connections immediately; existing ones behave as with [`Flow::Pass`].
     Refuse,
 }
 
 #[derive(Clone, Debug)]
-struct Orders {
+struct Controls {
     flow: Flow,
     /// Connections made under a lower number than this are closed.
     cuts: u64,
-    /// What to do with the first connection whose client says a text.
-    trap: Option<(Arc<[u8]>, Then)>,
-    /// Answers held by a trap that was sprung before this number may pass.
+    /// What to do with the first connection whose client sends this text.
+    trap: Option<(Arc<[u8]>, TrapAction)>,
+    /// Responses held by a trap that fired before this number are released.
     let_go: u64,
-    /// What to do with the answer to the first client that runs a statement with this text; `None`: the
-    /// server never hears it, and the connection is cut.
-    statement: Option<(Option<Then>, Arc<str>)>,
-    /// Clients speak the protocol of Postgres.
+    /// What to do with the response to the next statement that contains this text. `None` cuts the connection before
+    /// the server receives the statement.
+    statement: Option<(Option<TrapAction>, Arc<str>)>,
+    /// Whether clients use the Postgres protocol.
     postgres: bool,
 }
 
 /// Where a connection to Postgres is cut around a statement. To the client both look the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
-    /// The server never hears it.
+    /// The server never receives the statement.
     Before,
-    /// The server has carried it out, and the answer is lost.
+    /// The server executes the statement, and the response is lost.
     After,
 }
 
-/// What happens to the server's answer to a text.
+/// What a trap does with the server's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Then {
-    /// It is lost, and the connection closed.
+enum TrapAction {
+    /// Drop it and close the connection.
     Cut,
-    /// It stays in the proxy until [`Proxy::let_go`].
+    /// Hold it until [`Proxy::let_go`].
     Hold,
 }
 
@@ -69,7 +68,7 @@ enum Then {
 pub struct Proxy {
     /// Where to connect to.
     pub address: SocketAddr,
-    orders: watch::Sender<Orders>,
+    controls: watch::Sender<Controls>,
     shared: Arc<Shared>,
     _stop: DropGuard,
 }
@@ -77,7 +76,7 @@ pub struct Proxy {
 #[derive(Default)]
 struct Shared {
     connections: AtomicU64,
-    /// Answers that a trap caught.
+    /// The number of responses that traps have caught.
     caught: AtomicU64,
     from_clients: AtomicU64,
 }
@@ -94,8 +93,7 @@ impl Proxy {
         Self::listen(server, false).await
     }
 
-    /// In front of the Postgres that a URL names, whose statements it then knows; see
-    /// [`Proxy::cut_around`].
+    /// Proxies the Postgres at `url` and parses its statements; see [`Proxy::cut_around`].
     pub async fn before_postgres(url: &Url) -> Self {
         let found = url.socket_addrs(|| Some(5432));
         Self::listen(found.expect("the host has an address")[0], true).await
@@ -106,7 +104,7 @@ impl Proxy {
         let address = listener
             .local_addr()
             .expect("a bound socket has an address");
-        let (orders, watched) = watch::channel(Orders {
+        let (controls, watched) = watch::channel(Controls {
             flow: Flow::Pass,
             cuts: 0,
             trap: None,
@@ -116,12 +114,12 @@ impl Proxy {
         });
         let stop = CancellationToken::new();
         let shared = Arc::new(Shared::default());
-        let accepting = accept(listener, server, orders.clone(), watched, shared.clone());
+        let accepting = accept(listener, server, controls.clone(), watched, shared.clone());
         let stopped = stop.clone();
         tokio::spawn(async move { stopped.run_until_cancelled(accepting).await });
         Self {
             address,
-            orders,
+            controls,
             shared,
             _stop: stop.drop_guard(),
         }
@@ -138,57 +136,57 @@ impl Proxy {
         Self::before(found[0]).await
     }
 
-    /// From now on.
+    /// Changes how traffic is forwarded.
     pub fn flow(&self, flow: Flow) {
-        self.orders.send_modify(|orders| orders.flow = flow);
+        self.controls.send_modify(|controls| controls.flow = flow);
     }
 
-    /// Closes every connection that stands, with what is held in it.
+    /// Closes every open connection, discarding held bytes.
     pub fn cut(&self) {
-        self.orders.send_modify(|orders| orders.cuts += 1);
+        self.controls.send_modify(|controls| controls.cuts += 1);
     }
 
-    /// Sets a trap: the first connection on which a client says `text` is closed as soon as the
-    /// server has answered that, and the answer is lost. See [`Proxy::has_caught`].
+    /// Sets a trap: the first connection whose client sends `text` is closed when the server responds, and the response
+    /// is lost. See [`Proxy::has_caught`].
     pub fn cut_after(&self, text: &str) {
-        self.trap(text, Then::Cut);
+        self.trap(text, TrapAction::Cut);
     }
 
-    /// Sets a trap: the server's answer to the first client that says `text` stays in the proxy,
-    /// until [`Proxy::let_go`]. Other connections go on.
+    /// Sets a trap: the response to the first client that sends `text` is held until [`Proxy::let_go`]. Other
+    /// connections are unaffected.
     pub fn hold_after(&self, text: &str) {
-        self.trap(text, Then::Hold);
+        self.trap(text, TrapAction::Hold);
     }
 
-    /// Lets go what a trap holds.
+    /// Releases held responses.
     pub fn let_go(&self) {
-        self.orders.send_modify(|orders| orders.let_go += 1);
+        self.controls.send_modify(|controls| controls.let_go += 1);
     }
 
-    /// Waits until a trap has caught an answer: the server has done what it was told.
+    /// Waits until a trap has caught a response, which means that the server has executed the request.
     pub async fn has_caught(&self) {
-        wait_until("the trap in the proxy catches an answer", async || {
+        wait_until("the trap in the proxy catches a response", async || {
             (self.shared.caught.load(Ordering::Acquire) > 0).then_some(())
         })
         .await;
     }
 
-    /// Sets a trap: the connection on which a client next runs a statement that contains `text`, by
-    /// whatever name it was prepared, is cut.
+    /// Sets a trap: cuts the next connection that executes a statement containing `text`, even if it was prepared
+    /// earlier.
     pub fn cut_around(&self, cut: Cut, text: &str) {
         let then = match cut {
             Cut::Before => None,
-            Cut::After => Some(Then::Cut),
+            Cut::After => Some(TrapAction::Cut),
         };
-        self.orders
-            .send_modify(|orders| orders.statement = Some((then, text.into())));
+        self.controls
+            .send_modify(|controls| controls.statement = Some((then, text.into())));
     }
 
-    /// Sets a trap: the server's answer to the next statement that contains `text` stays in the proxy, until
-    /// [`Proxy::let_go`].
+    /// Sets a trap: the response to the next statement containing `text` is held until [`Proxy::let_go`].
     pub fn hold_after_statement(&self, text: &str) {
-        self.orders
-            .send_modify(|orders| orders.statement = Some((Some(Then::Hold), text.into())));
+        self.controls.send_modify(|controls| {
+            controls.statement = Some((Some(TrapAction::Hold), text.into()))
+        });
     }
 
     /// How often a trap has caught something.
@@ -196,10 +194,10 @@ impl Proxy {
         self.shared.caught.load(Ordering::Acquire)
     }
 
-    fn trap(&self, text: &str, then: Then) {
+    fn trap(&self, text: &str, then: TrapAction) {
         let text: Arc<[u8]> = text.as_bytes().into();
-        self.orders
-            .send_modify(|orders| orders.trap = Some((text, then)));
+        self.controls
+            .send_modify(|controls| controls.trap = Some((text, then)));
     }
 
     /// Connections made so far.
@@ -207,7 +205,7 @@ impl Proxy {
         self.shared.connections.load(Ordering::Acquire)
     }
 
-    /// Bytes that clients have said so far, held ones too.
+    /// Bytes received from clients so far, including held bytes.
     pub fn heard(&self) -> u64 {
         self.shared.from_clients.load(Ordering::Acquire)
     }
@@ -216,8 +214,8 @@ impl Proxy {
 async fn accept(
     listener: TcpListener,
     server: SocketAddr,
-    orders: watch::Sender<Orders>,
-    watched: watch::Receiver<Orders>,
+    controls: watch::Sender<Controls>,
+    watched: watch::Receiver<Controls>,
     shared: Arc<Shared>,
 ) {
     while let Ok((client, _)) = listener.accept().await {
@@ -232,7 +230,7 @@ async fn accept(
         tokio::spawn(connection(
             client,
             server,
-            orders.clone(),
+            controls.clone(),
             watched.clone(),
             shared.clone(),
         ));
@@ -243,41 +241,41 @@ async fn accept(
 async fn connection(
     client: TcpStream,
     server: TcpStream,
-    orders: watch::Sender<Orders>,
-    mut watched: watch::Receiver<Orders>,
+    controls: watch::Sender<Controls>,
+    mut watched: watch::Receiver<Controls>,
     shared: Arc<Shared>,
 ) {
     let born = watched.borrow().cuts;
-    let met = watch::channel(None).0;
+    let triggered = watch::channel(None).0;
     let ((from_client, to_client), (from_server, to_server)) =
         (client.into_split(), server.into_split());
     let up = Pump {
         direction: Direction::ToServer,
         watched: watched.clone(),
-        orders: orders.clone(),
-        met: met.clone(),
+        controls: controls.clone(),
+        triggered: triggered.clone(),
         shared: shared.clone(),
     };
     let down = Pump {
         direction: Direction::ToClient,
         watched: watched.clone(),
-        orders,
-        met,
+        controls,
+        triggered,
         shared,
     };
     tokio::select! {
         () = up.run(from_client, to_server) => {}
         () = down.run(from_server, to_client) => {}
-        _ = watched.wait_for(|orders| orders.cuts > born) => {}
+        _ = watched.wait_for(|controls| controls.cuts > born) => {}
     }
 }
 
 struct Pump {
     direction: Direction,
-    watched: watch::Receiver<Orders>,
-    orders: watch::Sender<Orders>,
-    /// This connection's client has said a trap's text.
-    met: watch::Sender<Option<Then>>,
+    watched: watch::Receiver<Controls>,
+    controls: watch::Sender<Controls>,
+    /// Set when this connection's client has triggered a trap.
+    triggered: watch::Sender<Option<TrapAction>>,
     shared: Arc<Shared>,
 }
 
@@ -292,8 +290,8 @@ impl Pump {
                 self.shared
                     .from_clients
                     .fetch_add(read as u64, Ordering::AcqRel);
-                self.look_for_the_text(&mut tail, bytes);
-                if self.runs_the_statement(&mut frontend, bytes) {
+                self.match_text_trap(&mut tail, bytes);
+                if self.match_statement_trap(&mut frontend, bytes) {
                     self.shared.caught.fetch_add(1, Ordering::AcqRel);
                     return;
                 }
@@ -310,8 +308,8 @@ impl Pump {
     async fn may_pass(&mut self) -> bool {
         let to_server = self.direction == Direction::ToServer;
         let held = |flow| flow == Flow::Hold || (flow == Flow::HoldAnswers && !to_server);
-        let orders = self.watched.wait_for(|orders| !held(orders.flow)).await;
-        let delay = match orders.map(|orders| orders.flow) {
+        let controls = self.watched.wait_for(|controls| !held(controls.flow)).await;
+        let delay = match controls.map(|controls| controls.flow) {
             Ok(Flow::Delay(delay)) => delay,
             Ok(_) => Duration::ZERO,
             Err(_) => return false,
@@ -320,54 +318,54 @@ impl Pump {
         true
     }
 
-    /// What a trap that this connection's client has sprung does with the answer.
+    /// Applies a triggered trap to the response.
     async fn passes_the_trap(&mut self) -> bool {
-        let Some(then) = self.met.send_replace(None) else {
+        let Some(then) = self.triggered.send_replace(None) else {
             return true;
         };
         let before = self.watched.borrow().let_go;
         self.shared.caught.fetch_add(1, Ordering::AcqRel);
         let mut watched = self.watched.clone();
-        then == Then::Hold
+        then == TrapAction::Hold
             && watched
-                .wait_for(|orders| orders.let_go > before)
+                .wait_for(|controls| controls.let_go > before)
                 .await
                 .is_ok()
     }
 
-    /// Whether to cut here and now, since the client runs the statement that is waited for. What happens
-    /// after it is left to the other direction.
-    fn runs_the_statement(&self, frontend: &mut Frontend, bytes: &[u8]) -> bool {
+    /// Whether to cut now, before the trapped statement reaches the server. The other direction handles traps that
+    /// apply after it.
+    fn match_statement_trap(&self, frontend: &mut Frontend, bytes: &[u8]) -> bool {
         if !self.watched.borrow().postgres {
             return false;
         }
-        let run = frontend.hear(bytes);
+        let run = frontend.feed(bytes);
         let mut sprung = None;
-        self.orders.send_if_modified(|orders| {
+        self.controls.send_if_modified(|controls| {
             let has_it = |statement: &String| {
-                let wanted = orders.statement.as_ref();
+                let wanted = controls.statement.as_ref();
                 wanted.is_some_and(|(_, text)| statement.contains(&**text))
             };
             if run.iter().any(has_it) {
-                sprung = orders.statement.take().map(|(then, _)| then);
+                sprung = controls.statement.take().map(|(then, _)| then);
             }
             sprung.is_some()
         });
         if let Some(Some(then)) = sprung {
-            self.met.send_replace(Some(then));
+            self.triggered.send_replace(Some(then));
         }
         sprung == Some(None)
     }
 
-    /// Springs a trap whose text the client has just said; its end may have come in an earlier read.
-    fn look_for_the_text(&self, tail: &mut Vec<u8>, bytes: &[u8]) {
+    /// Triggers a trap if the client has just sent its text, which may span two reads.
+    fn match_text_trap(&self, tail: &mut Vec<u8>, bytes: &[u8]) {
         let Some((text, then)) = self.watched.borrow().trap.clone() else {
             return;
         };
         tail.extend_from_slice(bytes);
         if tail.windows(text.len()).any(|window| *window == *text) {
-            self.orders.send_modify(|orders| orders.trap = None);
-            self.met.send_replace(Some(then));
+            self.controls.send_modify(|controls| controls.trap = None);
+            self.triggered.send_replace(Some(then));
         }
         let keep = tail.len().min(text.len() - 1);
         tail.drain(..tail.len() - keep);

@@ -19,14 +19,14 @@ pub(super) struct Message {
 }
 
 impl Message {
-    /// The key that it names, where it can be read that easily.
+    /// The message's key, if it is a plain JSON field.
     pub(super) fn key(&self) -> Option<String> {
         let body: Value = serde_json::from_slice(&self.body).ok()?;
         let key = body["key"].as_str().map(str::to_owned);
         key.or_else(|| self.message_id.clone())
     }
 
-    /// What may appear in no log: recipient and text.
+    /// The recipient and text, which must not appear in any log.
     pub(super) fn secrets(&self) -> Vec<String> {
         let Ok(body) = serde_json::from_slice::<Value>(&self.body) else {
             return Vec::new();
@@ -82,7 +82,7 @@ impl Publisher {
         self.json(channel, &body(channel, key)).await;
     }
 
-    /// Publishes many, each as [`Publisher::send`] does, without waiting for one before the next.
+    /// Like [`Publisher::send`], for many messages concurrently.
     pub async fn send_all(&self, messages: impl IntoIterator<Item = (String, String)>) {
         let sends = messages
             .into_iter()
@@ -109,7 +109,7 @@ impl Publisher {
         };
         self.published
             .lock()
-            .expect("no holder of it panics")
+            .expect("the lock is not poisoned")
             .push(message);
     }
 }

@@ -1,4 +1,4 @@
-//! What the ledger says, read in a session of the test's own.
+//! Reads the ledger in the test's own sessions.
 
 use chrono::{DateTime, Utc};
 use nuncio::domain::phase::Phase;
@@ -100,8 +100,8 @@ pub(super) async fn quarantine(pool: &PgPool) -> Vec<Quarantined> {
         .expect("the ledger can be read")
 }
 
-/// The first rows and their history, and what is quarantined, without content, for a person.
-pub(super) async fn told(session: &mut PgConnection) -> Result<Vec<String>, sqlx::Error> {
+/// The first rows, their history and the quarantine, without content, for failure output.
+pub(super) async fn describe(session: &mut PgConnection) -> Result<Vec<String>, sqlx::Error> {
     sqlx::query_scalar(
         "select format('%s %s: %s, attempt %s, sends %s, due %s, doubt %s since %s, %s',
                 n.channel, n.key, n.phase, n.attempt, n.sends, n.due_at, n.doubt_cause,

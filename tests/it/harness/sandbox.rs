@@ -18,7 +18,7 @@ use super::wait::PATIENCE;
 /// What arrived for one reference.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Arrived {
-    /// What was waited for came.
+    /// Whether the awaited count was reached.
     pub reached: bool,
     /// Physical sends.
     pub accepted: u64,
@@ -50,14 +50,14 @@ impl Sandbox {
         }
     }
 
-    /// Replaces the plan of faults; scripts begin anew.
+    /// Replaces the fault plan and restarts its scripts.
     pub async fn plan(&self, plan: FaultPlan) {
         let plan = serde_json::to_string(&plan).expect("a plan has a JSON form");
         let answer = self.http.ask(Method::PUT, &self.at("faults"), plan).await;
         assert_eq!(answer.status, 200, "{}", answer.text);
     }
 
-    /// Replaces the plan by scripts: faults for a reference, a recipient or `*`, one a request.
+    /// Replaces the plan with scripts: one fault per request, for a reference, a recipient or `*`.
     pub async fn script<N: ToString>(&self, scripts: impl IntoIterator<Item = (N, Vec<Fault>)>) {
         let script: BTreeMap<String, Vec<Fault>> = scripts
             .into_iter()
@@ -70,17 +70,17 @@ impl Sandbox {
         .await;
     }
 
-    /// Waits until a message has been physically sent so often.
+    /// Waits until a message has actually been sent this many times.
     pub async fn sent(&self, reference: Uuid, times: u64) -> Arrived {
         self.wait_for(reference, times, "&accepted=true").await
     }
 
-    /// Waits until so many requests for a message have arrived.
+    /// Waits until this many requests for a message have arrived.
     pub async fn asked(&self, reference: Uuid, times: u64) -> Arrived {
         self.wait_for(reference, times, "").await
     }
 
-    /// Waits until so many requests for a message are no longer open.
+    /// Waits until this many requests for a message have completed.
     pub async fn answered(&self, reference: Uuid, times: u64) -> Arrived {
         self.wait_for(reference, times, "&answered=true").await
     }
@@ -94,7 +94,7 @@ impl Sandbox {
             .await;
         assert!(
             arrived.reached,
-            "the sandbox waited in vain for {reference}, {times} times {what}: {arrived:?}"
+            "the sandbox timed out waiting for {reference}, {times} times {what}: {arrived:?}"
         );
         arrived
     }
@@ -104,7 +104,7 @@ impl Sandbox {
         self.arrived(&reference.to_string()).await
     }
 
-    /// The JSON bodies of all requests for a message until now, in order. The sandbox has to keep them.
+    /// The JSON bodies of all requests for a message so far, in order. The sandbox must be set to keep bodies.
     pub async fn bodies(&self, reference: Uuid) -> Vec<Value> {
         let arrived = self.arrived(&format!("{reference}&bodies=true")).await;
         let body = |request: &Value| {
@@ -163,7 +163,7 @@ impl Sandbox {
         assert_eq!(response.status, 200, "{}", response.text);
     }
 
-    /// Lets go whatever hangs.
+    /// Releases all hanging requests.
     pub async fn release(&self) {
         self.http
             .ask(Method::POST, &self.at("release"), String::new())

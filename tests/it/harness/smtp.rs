@@ -78,12 +78,12 @@ impl SmtpRelay {
 
     /// The current totals.
     pub fn counts(&self) -> RelayCounts {
-        *self.state.counts.lock().expect("no holder panics")
+        *self.state.counts.lock().expect("the lock is not poisoned")
     }
 }
 
 async fn session(mut stream: TcpStream, state: Arc<State>) -> io::Result<()> {
-    let counts = || state.counts.lock().expect("no holder panics");
+    let counts = || state.counts.lock().expect("the lock is not poisoned");
     stream.set_nodelay(true)?;
     let Ok(slot) = state.slots.try_acquire() else {
         counts().refused += 1;

@@ -1,4 +1,4 @@
-//! TLS in front of a server that speaks none, with certificates of an authority that only the test knows.
+//! TLS termination for a plaintext server, with a private certificate authority.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -12,17 +12,17 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-/// An authority, and its certificate.
+/// A certificate authority.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pub pem: String,
 }
 
-/// Whom a server lets in.
+/// Which clients a server accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clients {
     All,
-    /// Who has a certificate of the same authority.
+    /// Clients with a certificate from the same authority.
     Certified,
 }
 
@@ -36,7 +36,7 @@ impl Authority {
         Self { issuer, pem }
     }
 
-    /// A certificate for this machine, until the first day of a year, and its key, in one text.
+    /// A PEM certificate and key for this machine, valid until 1 January of the year `until`.
     pub fn certificate(&self, until: i32) -> String {
         let key = KeyPair::generate().expect("a key");
         let mut its = CertificateParams::new(["127.0.0.1".to_owned()]).expect("an address");
@@ -46,7 +46,7 @@ impl Authority {
         certificate.pem() + &key.serialize_pem()
     }
 
-    /// Of a server on this machine.
+    /// An acceptor for a server on this machine.
     pub fn server(&self, until: i32, clients: Clients) -> TlsAcceptor {
         let pem = self.certificate(until);
         let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).expect("a key");
@@ -67,23 +67,25 @@ impl Authority {
         };
         let config = config
             .with_single_cert(vec![certificate], key)
-            .expect("the key is the certificate's");
+            .expect("the key matches the certificate");
         Arc::new(config).into()
     }
 }
 
-/// Speaks TLS before a server, with the certificate that it has at the moment.
+/// Terminates TLS in front of a server, using the current acceptor for each connection.
 pub async fn before(server: SocketAddr, now: Arc<Mutex<TlsAcceptor>>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
-            let acceptor = now.lock().expect("no holder of it panics").clone();
+            let acceptor = now.lock().expect("the lock is not poisoned").clone();
             tokio::spawn(async move {
                 let Ok(mut client) = acceptor.accept(client).await else {
                     return;
                 };
-                let mut server = TcpStream::connect(server).await.expect("it is there");
+                let mut server = TcpStream::connect(server)
+                    .await
+                    .expect("the server accepts connections");
                 let _ = copy_bidirectional(&mut client, &mut server).await;
             });
         }

@@ -1,17 +1,16 @@
-//! Waiting for what a test is about, instead of for a while.
+//! Polling for conditions instead of sleeping.
 
 use std::time::{Duration, Instant};
 
-/// How long a condition may take to hold. Far longer than anything here takes on a busy machine:
-/// only a test that fails waits this long.
+/// The timeout for a condition. It is far longer than anything takes on a busy machine, so only a failing test reaches
+/// it.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// How often it is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The most that counts between two looks, some of which start a program. When the machine stands still,
-/// so does what is waited for.
-const LONGEST_LOOK: Duration = Duration::from_secs(5);
+/// The most time that one poll can deduct from the timeout. If the machine is suspended, so is whatever the test is
+/// waiting for.
+const MAX_POLL_TIME: Duration = Duration::from_secs(5);
 
 /// What is left of [`PATIENCE`].
 pub struct Patience {
@@ -20,7 +19,6 @@ pub struct Patience {
 }
 
 impl Patience {
-    /// All of it.
     pub fn new() -> Self {
         Self {
             left: PATIENCE,
@@ -28,7 +26,7 @@ impl Patience {
         }
     }
 
-    /// Takes off what has gone by since the last look, and says whether that was the end of it.
+    /// Deducts the time since the last call, and returns whether the timeout has expired.
     pub fn is_over(&mut self) -> bool {
         self.spend(self.looked.elapsed());
         self.looked = Instant::now();
@@ -36,29 +34,28 @@ impl Patience {
     }
 
     fn spend(&mut self, time: Duration) {
-        self.left = self.left.saturating_sub(time.min(LONGEST_LOOK));
+        self.left = self.left.saturating_sub(time.min(MAX_POLL_TIME));
     }
 }
 
-/// Waits until `look` finds what it looks for. `what` names it for the message of a test that
-/// waited in vain.
-pub async fn wait_until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
+/// Polls until `poll` returns a value. `what` describes the condition in the timeout message.
+pub async fn wait_until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
     let mut patience = Patience::new();
     loop {
-        if let Some(found) = look().await {
+        if let Some(found) = poll().await {
             return found;
         }
         assert!(
             !patience.is_over(),
-            "waited {} s in vain: {what}",
+            "timed out after {} s waiting until: {what}",
             PATIENCE.as_secs()
         );
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Runs something to its end from where nothing can be awaited: a `drop`. `None` when it failed.
-pub(super) fn aside<T: Send + 'static, E>(
+/// Runs a future to completion from synchronous code such as `drop`. `None` if it failed.
+pub(super) fn block_on_thread<T: Send + 'static, E>(
     work: impl Future<Output = Result<T, E>> + Send + 'static,
 ) -> Option<T> {
     std::thread::spawn(move || {
@@ -73,7 +70,7 @@ pub(super) fn aside<T: Send + 'static, E>(
 }
 
 #[test]
-fn a_machine_that_stood_still_for_minutes_does_not_use_up_the_patience() {
+fn a_suspended_machine_does_not_use_up_the_timeout() {
     let mut patience = Patience::new();
     patience.spend(10 * PATIENCE);
     assert!(!patience.is_over());

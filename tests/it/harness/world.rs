@@ -1,4 +1,4 @@
-//! All that one test has to itself.
+//! The isolated environment of one test.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -21,14 +21,12 @@ use super::rows::{self, Line, Quarantined, Row};
 use super::sandbox::Sandbox;
 use super::wait::wait_until;
 
-/// A database, a part of the broker, a sandbox and a folder. Everything is removed at the end,
-/// and a failed test shows what its programs printed.
+/// A database, a broker namespace, a sandbox and a directory. All are removed on drop, and a failed test prints its
+/// programs' logs.
 pub struct World {
     /// The ledger's database.
     pub database: Database,
-    /// The part of the broker.
     pub broker: Broker,
-    /// The provider.
     pub sandbox: Sandbox,
     pub(super) outputs: Outputs,
     pub(super) published: Published,
@@ -37,12 +35,12 @@ pub struct World {
 }
 
 impl World {
-    /// A world with a sandbox that does everything right.
+    /// A world whose sandbox injects no faults.
     pub async fn new() -> Self {
         Self::with_sandbox(Settings::default()).await
     }
 
-    /// A world with a sandbox of a certain kind.
+    /// A world with custom sandbox settings.
     pub async fn with_sandbox(settings: Settings) -> Self {
         let name = environment::unique_name();
         let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(&name);
@@ -68,7 +66,7 @@ impl World {
         Config::new(&self.database.url, &self.broker, self.sandbox.address)
     }
 
-    /// Writes a configuration file, and says where.
+    /// Writes a configuration file and returns its path.
     pub fn file(&self, config: &Config) -> PathBuf {
         self.broker.declares(config);
         let number = self.configs.fetch_add(1, Ordering::Relaxed);
@@ -94,7 +92,7 @@ impl World {
         Worker::spawn(&self.outputs, &self.file(config), arguments)
     }
 
-    /// As [`World::spawn`], in an environment with more in it.
+    /// Like [`World::spawn`], with extra environment variables.
     pub fn spawn_with(
         &self,
         config: &Config,
@@ -104,10 +102,9 @@ impl World {
         Worker::spawn_with(&self.outputs, &self.file(config), arguments, environment)
     }
 
-    /// Starts `nuncio run` by a program that starts another one in its own place, and waits until it is
-    /// ready.
-    pub async fn start_by(&self, starter: &[&str], config: &Config) -> Worker {
-        let mut worker = Worker::spawn_by(starter, &self.outputs, &self.file(config));
+    /// Starts `nuncio run` through a launcher that execs it, and waits until it is ready.
+    pub async fn start_by(&self, launcher: &[&str], config: &Config) -> Worker {
+        let mut worker = Worker::spawn_by(launcher, &self.outputs, &self.file(config));
         worker.ready().await;
         worker
     }
@@ -133,19 +130,19 @@ impl World {
         all.iter().map(|(_, log)| log.len() as u64).sum()
     }
 
-    /// Runs `reconcile` to its end.
+    /// Runs `reconcile` to completion.
     pub async fn reconcile(&self, config: &Config, arguments: &[&str]) -> Ended {
         self.job("reconcile", config, arguments).await
     }
 
-    /// Runs `prune` to its end.
+    /// Runs `prune` to completion.
     pub async fn prune(&self, config: &Config, arguments: &[&str]) -> Ended {
         self.job("prune", config, arguments).await
     }
 
     async fn job(&self, program: &str, config: &Config, arguments: &[&str]) -> Ended {
         let file = self.file(config);
-        let file = file.to_str().expect("the path is text");
+        let file = file.to_str().expect("the path is UTF-8");
         process::run(
             &self.outputs,
             program,
@@ -155,12 +152,12 @@ impl World {
         .await
     }
 
-    /// Runs a `nuncio` command to its end.
+    /// Runs a `nuncio` command to completion.
     pub async fn nuncio(&self, config: &Config, arguments: &[&str]) -> Ended {
         self.nuncio_with(config, arguments, &[]).await
     }
 
-    /// As above, in an environment with more in it.
+    /// Like [`World::nuncio`], with extra environment variables.
     pub async fn nuncio_with(
         &self,
         config: &Config,
@@ -168,7 +165,7 @@ impl World {
         environment: &[(&str, String)],
     ) -> Ended {
         let file = self.file(config);
-        let file = file.to_str().expect("the path is text");
+        let file = file.to_str().expect("the path is UTF-8");
         process::run(
             &self.outputs,
             "nuncio",
@@ -178,7 +175,7 @@ impl World {
         .await
     }
 
-    /// Begins a `nuncio` command, which a test can then kill in the middle of it.
+    /// Spawns a `nuncio` command, which a test can kill midway.
     pub fn begin(&self, config: &Config, arguments: &[&str]) -> Worker {
         Worker::spawn_command(&self.outputs, &self.file(config), arguments, &[])
     }
@@ -201,14 +198,14 @@ impl World {
         Publisher::new(confirmed, connection, self.published.clone())
     }
 
-    /// Remembers a message that a test has published by itself, so that an audit looks for it.
+    /// Registers a message that a test published directly, so that the audit checks it.
     pub fn was_published(&self, channel: &str, body: &[u8]) {
         let message = super::publisher::Message {
             channel: channel.to_owned(),
             body: body.to_vec(),
             message_id: None,
         };
-        let mut published = self.published.lock().expect("no holder of it panics");
+        let mut published = self.published.lock().expect("the lock is not poisoned");
         published.push(message);
     }
 
@@ -222,7 +219,7 @@ impl World {
         rows::all(&self.database.pool).await
     }
 
-    /// A row that must be there.
+    /// A row that must exist.
     pub async fn row(&self, channel: &str, key: &str) -> Row {
         self.find(channel, key)
             .await
@@ -234,16 +231,16 @@ impl World {
         rows::one(&self.database.pool, channel, key).await
     }
 
-    /// Waits until a row is as `look` wants it.
+    /// Waits until a row satisfies `condition`.
     pub async fn row_when(
         &self,
         what: &str,
         channel: &str,
         key: &str,
-        look: impl Fn(&Row) -> bool,
+        condition: impl Fn(&Row) -> bool,
     ) -> Row {
         wait_until(&format!("{key} on {channel}: {what}"), async || {
-            self.find(channel, key).await.filter(&look)
+            self.find(channel, key).await.filter(&condition)
         })
         .await
     }
@@ -263,10 +260,10 @@ impl World {
         rows::snapshot(&self.database.pool).await
     }
 
-    /// Waits until this many rows are there and none is queued or sending.
+    /// Waits until this many rows exist and none is queued or sending.
     pub async fn rest(&self, rows: usize) -> Vec<Row> {
         use nuncio::domain::phase::Phase;
-        wait_until(&format!("{rows} rows rest"), async || {
+        wait_until(&format!("{rows} rows are final or parked"), async || {
             let found = self.rows().await;
             let open = |row: &Row| matches!(row.phase, Phase::Queued | Phase::Sending);
             (found.len() == rows && !found.iter().any(open)).then_some(found)
@@ -274,9 +271,8 @@ impl World {
         .await
     }
 
-    /// Lets time pass for every row in `sending`: each of its moments moves that much further into
-    /// the past. To the ledger, whose clock alone decides, this is the same as waiting. Only while
-    /// no worker that lives holds a claim: its own clock cannot be moved.
+    /// Simulates elapsed time by moving the timestamps of every `sending` row into the past. Use it only while no live
+    /// worker holds a claim, because a worker's own clock cannot be moved.
     pub async fn let_pass(&self, time: Duration) {
         sqlx::query(
             "update entry e set

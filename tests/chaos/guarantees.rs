@@ -1,0 +1,113 @@
+//! The guarantees of each channel, which depend on its policy and its provider's capabilities.
+
+use nuncio::domain::gap::FENCE;
+use nuncio::domain::identity::send_key;
+use nuncio::domain::phase::Phase;
+
+use crate::action::Action;
+use crate::harness::{Audit, Config, Row, World};
+use crate::load::{CHANNELS, Message};
+use crate::schedule::Schedule;
+
+/// The limit for a debug-build worker with 64 concurrent requests and a few hundred rows.
+const MAX_MEMORY: u64 = 150 * 1024 * 1024;
+/// The limit for all logs of a round. It allows a line per message and fault, but not a logging loop.
+const MAX_LOG_BYTES: u64 = 5 * 1024 * 1024;
+
+/// Asserts the guarantees for every message, once all rows are final or parked.
+pub async fn assert_hold(
+    world: &World,
+    config: &Config,
+    schedule: &Schedule,
+    load: &[Message],
+    audit: &Audit,
+) {
+    let no_worker_lost =
+        !schedule.does(|action| matches!(action, Action::Kill(_) | Action::Stop(_)));
+    let no_write_lost = !schedule.does(Action::loses_writes);
+    let exact = no_worker_lost && no_write_lost && !schedule.setup.storm;
+    let rows = world.rows().await;
+    assert_eq!(rows.len(), load.len(), "as many rows as notifications");
+    assert!(
+        world.quarantine().await.is_empty(),
+        "no message is quarantined"
+    );
+    let counts = world.sandbox.counts().await;
+    let mut excused = 0;
+    for row in &rows {
+        let sent: u64 = (1..=row.generation.unsigned_abs())
+            .filter_map(|generation| {
+                let key = send_key(&row.channel, &row.key, generation);
+                counts.get(&key.to_string())
+            })
+            .sum();
+        let preventable = audit.preventable(row.id, sent);
+        excused += sent - preventable;
+        let sent = preventable;
+        let in_gap = !no_write_lost && row.attempt >= FENCE;
+        let violation = violated_guarantee(row, sent, schedule.setup.unclassified, in_gap);
+        let wrong = exact && (sent != 1 || row.phase != Phase::Sent);
+        let violation =
+            violation.or(wrong.then_some("exactly once, when only Postgres or RabbitMQ failed"));
+        if let Some(guarantee) = violation {
+            let history = world.history(&row.channel, &row.key).await;
+            panic!("{guarantee}, and sent {sent} times: {row:#?}\n{history:#?}");
+        }
+    }
+    // The race window is microseconds wide. A worker that skipped its lease check would hit it often.
+    assert!(
+        excused <= 1,
+        "{excused} sends by requests after their lease"
+    );
+    for channel in CHANNELS {
+        // A poll may land while a worker resubscribes to an idle queue. These retries finish long before a lost
+        // consumer would reconnect.
+        let mut polls = 10;
+        while world.broker.ready(&config.queue(channel)).await.1 == 0 {
+            polls -= 1;
+            assert!(polls > 0, "{channel} has a consumer at the end");
+        }
+    }
+}
+
+fn violated_guarantee(
+    row: &Row,
+    sent: u64,
+    has_unclassified: bool,
+    in_gap: bool,
+) -> Option<&'static str> {
+    let is_sent = row.phase == Phase::Sent;
+    // After an unclassified response, nothing is resent without evidence.
+    let unclassified = row.doubt_cause.as_deref() == Some("unintelligible");
+    match &*row.channel {
+        // At-most-once without evidence: sent, or parked for an operator.
+        "amo" if sent > 1 => Some("at most once"),
+        "amo" if !is_sent && row.phase != Phase::Parked => Some("sent or parked"),
+        "alo" if row.phase == Phase::Parked && unclassified => None,
+        "alo" if sent == 0 => Some("at least once"),
+        "alo" if !is_sent => Some("sent"),
+        // It may have been sent in the gap under any send key, so an empty log does not prove that it was not.
+        "amo-full" if in_gap && sent == 0 && row.phase == Phase::Parked => None,
+        // Otherwise doubt always ends by evidence.
+        "amo-full" | "alo-log" if sent != 1 => Some("exactly once, given provider evidence"),
+        "amo-full" | "alo-log" if !is_sent => Some("sent"),
+        // For the same reason at-least-once resends it, under a new key.
+        "alo-log" if in_gap && row.generation == 2 => None,
+        // Reusing the key of a request with an unclassified response would only repeat that response.
+        _ if row.generation != 1 && !has_unclassified => Some("one send key"),
+        _ => None,
+    }
+}
+
+/// Checks the largest worker's memory and the total log size.
+pub fn assert_bounded_resources(world: &World, largest: u64) {
+    assert!(
+        largest < MAX_MEMORY,
+        "a worker has {largest} bytes in memory"
+    );
+    let logged = world.logged();
+    assert!(
+        logged < MAX_LOG_BYTES,
+        "the programs have logged {logged} bytes"
+    );
+}
