@@ -5,7 +5,7 @@ WORKDIR /nuncio
 # For jemalloc.
 RUN apt-get update && apt-get install -y --no-install-recommends make && rm -rf /var/lib/apt/lists/*
 
-# The dependencies, compiled with empty sources: a layer that only Cargo.toml and Cargo.lock change.
+# Build the dependencies with empty sources, so that this layer depends only on Cargo.toml and Cargo.lock.
 COPY Cargo.toml Cargo.lock ./
 RUN mkdir -p src jobs/bin benches \
     && touch src/lib.rs \
@@ -14,10 +14,10 @@ RUN mkdir -p src jobs/bin benches \
     done \
     && cargo build --profile dist --features jemalloc --locked --bins
 
-# For `--version`, since git's files are not here.
+# For `--version`, because the build context has no .git.
 ARG COMMIT
 ENV NUNCIO_COMMIT=$COMMIT
-# COPY keeps the files' own times, which may be older than the empty sources' build.
+# COPY preserves modification times, which may predate the dependency build.
 COPY . .
 RUN find src jobs -name '*.rs' -exec touch {} + \
     && cargo build --profile dist --features jemalloc --locked --bins
@@ -30,7 +30,7 @@ COPY --from=build \
     /nuncio/target/dist/prune \
     /usr/local/bin/
 COPY LICENSE /usr/share/doc/nuncio/
-# For every command, also those that people run in a container beside the worker.
+# Applies to every command, including those that an operator runs with `exec`.
 ENV NUNCIO_CONFIG=/etc/nuncio/nuncio.toml
 EXPOSE 8080
 ENTRYPOINT ["nuncio"]

@@ -1,17 +1,17 @@
-//! What compiling needs beside the sources, wherever it happens: in a checkout or in `cargo install`.
+//! Build configuration, for both a checkout and `cargo install`.
 
 use std::path::Path;
 use std::process::Command;
 
 fn main() {
     check_queries();
-    name_version();
+    set_version();
     #[cfg(feature = "jemalloc")]
     configure_allocator();
 }
 
-/// Queries are checked against `.sqlx`, and not against the database of a `DATABASE_URL` that the shell
-/// happens to have. `scripts/sqlx-prepare` names one to be asked.
+/// Checks queries against `.sqlx`, ignoring any `DATABASE_URL` in the shell, unless `scripts/sqlx-prepare` provides a
+/// database.
 fn check_queries() {
     println!("cargo::rerun-if-env-changed=NUNCIO_QUERIES_DATABASE_URL");
     match std::env::var("NUNCIO_QUERIES_DATABASE_URL") {
@@ -23,9 +23,8 @@ fn check_queries() {
     }
 }
 
-/// `--version` names the commit: what `NUNCIO_COMMIT` says, for who builds from files alone; else what
-/// `cargo package` noted; else what git knows.
-fn name_version() {
+/// The commit for `--version` comes from `NUNCIO_COMMIT`, else from `cargo package`'s metadata, else from git.
+fn set_version() {
     println!("cargo::rerun-if-env-changed=NUNCIO_COMMIT");
     let given = std::env::var("NUNCIO_COMMIT").ok();
     let commit = given
@@ -45,12 +44,12 @@ fn packaged_commit() -> Option<String> {
     Some(format!("{}{changed}", hash.get(..10)?))
 }
 
-/// Not for debug builds of a developer, which every commit would start anew. Cargo marks the files that it checked out
-/// itself, for `cargo install --git`: those stay as they are.
+/// Skipped for a developer's debug builds, which every commit would invalidate. Checkouts made by `cargo install --git`
+/// carry cargo's marker file and never change.
 fn checked_out_commit() -> Option<String> {
     let is_debug = std::env::var("PROFILE").is_ok_and(|profile| profile == "debug");
     let changes = !Path::new(".cargo-ok").exists();
-    // A folder above may be a repository of something else.
+    // A parent directory may be an unrelated repository.
     if is_debug && changes || !Path::new(".git").exists() {
         return None;
     }
@@ -77,7 +76,7 @@ fn git(arguments: &[&str]) -> Option<String> {
 fn configure_allocator() {
     const SETTINGS: &str = "src/allocator.c";
     println!("cargo::rerun-if-changed={SETTINGS}");
-    // As an object and not as a library: a linker leaves out members of a library that nobody asks for.
+    // Link an object rather than a library, because the linker drops unreferenced library members.
     for object in cc::Build::new().file(SETTINGS).compile_intermediates() {
         println!("cargo::rustc-link-arg={}", object.display());
     }

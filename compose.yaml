@@ -5,7 +5,7 @@
 #   docker compose exec worker nuncio explain --channel sms-otp login/7
 #
 # The sandbox stands in for the provider, so nothing is sent to anyone.
-# scripts/services uses postgres and rabbitmq alone, where no packages can be installed.
+# scripts/services uses only postgres and rabbitmq, on machines where it cannot install packages.
 
 x-nuncio: &nuncio
   image: nuncio # the sandbox builds it for all
@@ -20,16 +20,16 @@ x-nuncio: &nuncio
 services:
   postgres:
     image: postgres:15
-    # fsync and synchronous_commit stay on: the ledger is what makes "once" true.
+    # fsync and synchronous_commit stay on: the delivery guarantees depend on a durable ledger.
     command: ["postgres", "-c", "max_connections=200", "-c", "shared_buffers=256MB"]
     environment:
       POSTGRES_DB: nuncio
-      # Reachable from this machine and the containers beside it only. Use a password elsewhere.
+      # Reachable only from this machine and the other containers. Use a password anywhere else.
       POSTGRES_HOST_AUTH_METHOD: trust
     ports: ["127.0.0.1::5432"] # any free port; `docker compose port postgres 5432` names it
     volumes: ["postgres:/var/lib/postgresql/data"]
     healthcheck:
-      # Over TCP: while the image prepares the database, it answers on the socket already.
+      # Over TCP, because the Unix socket already responds while the image is initialising the database.
       test: ["CMD", "pg_isready", "-h", "127.0.0.1", "-U", "postgres", "-d", "nuncio"]
       interval: 2s
       timeout: 5s
@@ -37,11 +37,11 @@ services:
 
   rabbitmq:
     image: rabbitmq:3.13
-    hostname: rabbitmq # part of the node's name, under which it finds its data again
+    hostname: rabbitmq # part of the node name, which locates its data after a restart
     ports: ["127.0.0.1::5672"]
     volumes: ["rabbitmq:/var/lib/rabbitmq"]
     healthcheck:
-      # The broker opens its port when it is ready. Its own command for this takes a sixth of a processor all the time.
+      # The broker opens its port when it is ready. RabbitMQ's own health check would constantly use a sixth of a core.
       test: ["CMD", "bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/5672"]
       interval: 2s
       timeout: 5s
@@ -58,7 +58,7 @@ services:
   worker:
     <<: *nuncio
     ports: ["127.0.0.1:8080:8080"] # /livez, /readyz, /metrics
-    # Longer than the worker's own grace time, so that what is in flight is settled.
+    # Longer than the worker's shutdown_grace, so that requests in flight are settled.
     stop_grace_period: 1m
     depends_on: &ready
       postgres: { condition: service_healthy }

@@ -42,9 +42,9 @@ use std::process::ExitCode;
 
 use clap::Parser as _;
 
-use args::{Args, Part};
+use args::{Args, Role};
 
-/// As nuncio's own, so that the others are not slower for want of it.
+/// The same allocator as nuncio, for a fair comparison.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -60,15 +60,15 @@ fn main() -> ExitCode {
 }
 
 fn run(args: Args) -> anyhow::Result<()> {
-    // A second call finds the provider installed, which is what it wants.
+    // Fails harmlessly if the crypto provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    // As nuncio's own: one thread a core.
+    // One thread per core, like nuncio.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
     match args.part {
-        Some(Part::Floor(line)) => runtime.block_on(floor::run(line)),
-        Some(Part::Naive(line)) => runtime.block_on(naive::run(line)),
+        Some(Role::Floor(args)) => runtime.block_on(floor::run(args)),
+        Some(Role::Naive(args)) => runtime.block_on(naive::run(args)),
         None if args.workloads.is_selected() => runtime.block_on(workloads::run(&args)),
         None => runtime.block_on(bench::run(&args)),
     }

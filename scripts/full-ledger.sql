@@ -19,14 +19,14 @@ create temp table later as
     from pg_index where indrelid in ('entry'::regclass, 'acceptance'::regclass) and not indisprimary;
 select without from later order by refers desc \gexec
 
--- What differs between rows. i is the order of arrival.
+-- The values that vary between rows. i is the order of arrival.
 create unlogged table made as
 select i, i / 100 as batch, of.kind, of.channel, of.key, of.person, h.hash,
     -- As domain::identity::notification_id.
     encode(set_byte(set_byte(substr(h.hash, 1, 14), 6, get_byte(h.hash, 6) & 15 | 128), 8, get_byte(h.hash, 8) & 63 | 128)
         || '\x0001', 'hex')::uuid as id,
     case of.kind
-        -- Within a quarter of an hour, as campaigns come.
+        -- Within 15 minutes, like a campaign.
         when 'later' then now() - interval '2 days' + interval '1 ms' * (i - :settled)
         when 'doubt' then now() - interval '4 hours' * (i % 50000) / 50000
         else now() - interval '1 minute' - interval '30 days' * (:settled - i) / :settled end as at
@@ -36,7 +36,7 @@ cross join lateral (select
         when i % 200 <> 7 then 'accepted' else 'other' end as kind,
     case when i % 10 < 3 then 'sms-otp' else 'sms' end as channel,
     's-' || i as key,
-    -- Everybody gets some ten.
+    -- About ten messages per recipient.
     hashint8(i)::bigint & 1048575 as person offset 0) of
 cross join lateral (select sha256(int8send(octet_length(of.channel)) || convert_to(of.channel, 'UTF8')
     || int8send(octet_length(of.key)) || convert_to(of.key, 'UTF8')) as hash offset 0) h;
@@ -62,7 +62,7 @@ select id, channel, key, '+4477' || lpad(person::text, 8, '0'),
     case when kind = 'other' then at + interval '1 minute' end,
     case when phase = 'parked' then at + interval '5 minutes' end,
     case when phase = 'failed' then 'invalid recipient' end,
-    -- Half of the receipts: the others only say that it was accepted.
+    -- Half of the receipts; the others only confirm acceptance.
     case when kind = 'accepted' then case when i % 100000 = 5 then 'complained' when i % 300 = 1 then 'bounced'
         when i % 2 = 0 then 'delivered' end end::delivery,
     case when kind = 'accepted' and (i % 100000 = 5 or i % 300 = 1 or i % 2 = 0) then at + interval '20 seconds' end

@@ -20,32 +20,32 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) rounds: u64,
 
-    /// Requests under way at once.
+    /// Maximum requests in flight.
     #[arg(long, default_value_t = 512)]
     pub(crate) in_flight: usize,
 
-    /// How long each run of the second part, at 200 messages/s, lasts. 0s leaves that part out.
+    /// Duration of each latency run, at 200 messages/s. 0s skips these runs.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = humantime::parse_duration)]
     pub(crate) delay_for: Duration,
 
-    /// Leaves out the run with 512 in flight, whose peak memory is measured.
+    /// Skips the run that measures peak memory with 512 requests in flight.
     #[arg(long)]
     pub(crate) no_memory: bool,
 
-    /// Measures nuncio once more with all that a channel can have: a rate, `ordering = "latest"` over
-    /// 10,000 streams, and a suppression list of 100,000.
+    /// Also measures nuncio with a rate limit, `ordering = "latest"` over 10,000 streams, and a suppression list of
+    /// 100,000.
     #[arg(long)]
     pub(crate) with_everything: bool,
 
-    /// Measures nuncio once more with events for the application: one for each message.
+    /// Also measures nuncio with one application event per message.
     #[arg(long)]
     pub(crate) with_events: bool,
 
-    /// Measures nuncio's delay once more, while another channel of the same process has 4,096 requests of 2 s under way.
+    /// Also measures nuncio's delay while another channel of the same process has 4,096 requests of 2 s in flight.
     #[arg(long)]
     pub(crate) with_neighbour: bool,
 
-    /// Leaves out the naive way.
+    /// Skips the naive worker.
     #[arg(long)]
     pub(crate) no_naive: bool,
 
@@ -57,7 +57,7 @@ pub(crate) struct Args {
     #[arg(long)]
     pub(crate) json: bool,
 
-    /// What cargo passes to every benchmark.
+    /// Passed by `cargo bench`.
     #[arg(long, hide = true)]
     bench: bool,
 
@@ -65,23 +65,23 @@ pub(crate) struct Args {
     pub(crate) workloads: WorkloadArgs,
 
     #[command(subcommand)]
-    pub(crate) part: Option<Part>,
+    pub(crate) part: Option<Role>,
 }
 
-/// What this program becomes when it starts itself again.
+/// The roles in which this program runs itself as a child process.
 #[derive(Subcommand, Debug)]
-pub(crate) enum Part {
+pub(crate) enum Role {
     /// The floor.
     #[command(hide = true)]
-    Floor(Line),
-    /// The naive way.
+    Floor(WorkerArgs),
+    /// The naive worker.
     #[command(hide = true)]
-    Naive(Line),
+    Naive(WorkerArgs),
 }
 
-/// From where to where. The URLs come by the environment, where other users do not see them.
+/// A worker's queue and provider. URLs are passed in the environment, which other users cannot read.
 #[derive(clap::Args, Debug, Clone)]
-pub(crate) struct Line {
+pub(crate) struct WorkerArgs {
     #[arg(long, env = "BENCH_AMQP_URL")]
     pub(crate) amqp: String,
     #[arg(long, env = "BENCH_DATABASE_URL")]

@@ -1,4 +1,4 @@
-//! The whole run: both parts, in shuffled rounds, and the report.
+//! Runs the throughput and latency measurements in shuffled rounds, and prints the report.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,19 +11,19 @@ use crate::broker::Producer;
 use crate::database::Database;
 use crate::machine::Machine;
 use crate::process::listening_on;
-use crate::report::{Line, Memory, Report};
+use crate::report::{Memory, Report, WorkerRuns};
 use crate::stub::Stub;
-use crate::worker::{Site, Worker};
+use crate::worker::{Endpoints, Worker};
 use crate::{delay, nuncio_process, speed};
 
-/// In flight in the run that measures memory.
-const MANY: usize = 512;
+/// Requests in flight during the memory run.
+const MEMORY_RUN_IN_FLIGHT: usize = 512;
 
-/// How long each answer takes in that run, so that so many really are in flight.
-const SLOW: Duration = Duration::from_millis(200);
+/// Provider latency during the memory run, long enough to keep that many requests in flight.
+const MEMORY_RUN_LATENCY: Duration = Duration::from_millis(200);
 
-/// How long each answer to the slow neighbour takes.
-const NEIGHBOURS: Duration = Duration::from_secs(2);
+/// Provider latency for the slow neighbouring channel.
+const NEIGHBOUR_LATENCY: Duration = Duration::from_secs(2);
 
 /// What every run needs.
 pub(crate) struct Bench {
@@ -39,7 +39,7 @@ pub(crate) struct Bench {
 
 pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     let bench = Bench::open(args).await?;
-    let machine = Machine::look(bench.database.version().await?);
+    let machine = Machine::detect(bench.database.version().await?);
     let mut workers = vec![Worker::floor()?, Worker::nuncio()];
     if !args.no_naive {
         workers.push(Worker::naive()?);
@@ -54,12 +54,12 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
         workers.push(Worker::with_events());
     }
     let slow = match args.with_neighbour {
-        true => Some(Stub::start(NEIGHBOURS).await?),
+        true => Some(Stub::start(NEIGHBOUR_LATENCY).await?),
         false => None,
     };
     workers.extend(slow.iter().map(|slow| Worker::with_neighbour(slow.url())));
     workers.extend(args.against.iter().map(|program| Worker::other(program)));
-    let mut lines: Vec<Line> = workers.into_iter().map(Line::new).collect();
+    let mut lines: Vec<WorkerRuns> = workers.into_iter().map(WorkerRuns::new).collect();
 
     let stub = Stub::start(Duration::ZERO).await?;
     for round in 1..=args.rounds {
@@ -107,12 +107,19 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     report.print(args.json)
 }
 
-/// nuncio's memory with 512 in flight, proved by its speed against the provider's slowness.
+/// Measures nuncio's memory with 512 requests in flight, a number confirmed by throughput times latency.
 async fn many_in_flight(bench: &Bench) -> anyhow::Result<Memory> {
-    let stub = Stub::start(SLOW).await?;
-    let seen = speed::measure(bench, &Worker::nuncio(), &stub, MANY, 15_000).await?;
+    let stub = Stub::start(MEMORY_RUN_LATENCY).await?;
+    let seen = speed::measure(
+        bench,
+        &Worker::nuncio(),
+        &stub,
+        MEMORY_RUN_IN_FLIGHT,
+        15_000,
+    )
+    .await?;
     let memory = Memory {
-        mean_in_flight: seen.rate * SLOW.as_secs_f64(),
+        mean_in_flight: seen.rate * MEMORY_RUN_LATENCY.as_secs_f64(),
         peak_mb: seen.memory,
     };
     eprintln!(
@@ -132,9 +139,9 @@ impl Bench {
         let amqp = variable("NUNCIO_AMQP_URL")?;
         let database = Database::new(variable("NUNCIO_DATABASE_URL")?)?;
         let folder = Folder::new()?;
-        // The names of the queue are all that counts here.
-        let nobody = "http://127.0.0.1:1/send";
-        let file = nuncio_process::write(&folder.0, nobody, args.in_flight, false, "")?;
+        // Only the queue names matter here.
+        let unused_url = "http://127.0.0.1:1/send";
+        let file = nuncio_process::write(&folder.0, unused_url, args.in_flight, false, "")?;
         let config = nuncio_process::read(&file, &amqp, &database.url)?;
         let port = amqp.parse::<Url>()?.port().unwrap_or(5672);
         Ok(Self {
@@ -148,8 +155,7 @@ impl Bench {
         })
     }
 
-    /// An empty queue, an empty database, a provider that has seen nothing, and the worker's
-    /// configuration.
+    /// Resets the queue, database and provider, and writes the worker's configuration.
     pub(crate) async fn prepare(
         &self,
         worker: &Worker,
@@ -159,7 +165,7 @@ impl Bench {
         self.producer.empty_queue().await?;
         self.database.renew().await?;
         if worker.everything {
-            self.database.suppress_strangers().await?;
+            self.database.fill_suppression_list().await?;
         }
         stub.reset().await?;
         let (folder, everything) = (&self.folder.0, worker.everything);
@@ -172,8 +178,13 @@ impl Bench {
         )
     }
 
-    pub(crate) fn site<'a>(&'a self, stub: &Stub, config: &'a Path, in_flight: usize) -> Site<'a> {
-        Site {
+    pub(crate) fn endpoints<'a>(
+        &'a self,
+        stub: &Stub,
+        config: &'a Path,
+        in_flight: usize,
+    ) -> Endpoints<'a> {
+        Endpoints {
             amqp: &self.amqp,
             database: &self.database.url,
             provider: stub.url(),
@@ -182,7 +193,7 @@ impl Bench {
         }
     }
 
-    /// Leaves nothing behind.
+    /// Deletes the queues and the database.
     pub(crate) async fn close(&self) -> anyhow::Result<()> {
         self.producer.delete_all().await?;
         self.database.drop().await?;
@@ -196,7 +207,7 @@ pub(crate) fn shuffled(count: usize) -> Vec<usize> {
     order
 }
 
-/// A folder that goes away again.
+/// A temporary directory.
 pub(crate) struct Folder(pub(crate) PathBuf);
 
 impl Folder {

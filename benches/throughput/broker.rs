@@ -16,7 +16,7 @@ use nuncio::config::Config;
 
 use crate::message::{CHANNEL, NEIGHBOUR, body};
 
-/// Prefix of everything that the benchmark makes in the broker.
+/// The prefix of every exchange and queue of the benchmark.
 pub(crate) const EXCHANGE: &str = "nuncio_bench";
 
 /// The queue that every worker reads.
@@ -118,7 +118,7 @@ impl Producer {
         confirmed(outstanding.drain(..)).await
     }
 
-    /// Publishes one message; the confirm is the caller's to await.
+    /// Publishes one message; the caller awaits the confirm.
     pub(crate) async fn publish(
         &self,
         channel: &str,
@@ -180,7 +180,6 @@ impl Producer {
         Ok(())
     }
 
-    /// Leaves nothing behind.
     pub(crate) async fn delete_all(&self) -> lapin::Result<()> {
         self.delete_queue().await?;
         for exchange in ["", ".dead", ".events"].map(|end| format!("{EXCHANGE}{end}")) {
@@ -192,7 +191,7 @@ impl Producer {
     }
 }
 
-/// Waits until the broker has taken every one of them.
+/// Waits until the broker has confirmed every message.
 pub(crate) async fn confirmed(
     outstanding: impl IntoIterator<Item = PublisherConfirm>,
 ) -> anyhow::Result<()> {

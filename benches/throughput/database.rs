@@ -1,4 +1,4 @@
-//! A database of the benchmark's own, new for every run.
+//! The benchmark's database, recreated for every run.
 
 use anyhow::Context as _;
 use nuncio::ledger::Ledger;
@@ -37,8 +37,8 @@ impl Database {
         Ok(admin.close().await?)
     }
 
-    /// Puts 100,000 people on the suppression list of a new ledger, none of whom is written to.
-    pub(crate) async fn suppress_strangers(&self) -> anyhow::Result<()> {
+    /// Adds 100,000 addresses, none of them a recipient, to a new ledger's suppression list.
+    pub(crate) async fn fill_suppression_list(&self) -> anyhow::Result<()> {
         let ledger = Ledger::open(&self.url.clone().into(), 1, false)?;
         ledger.migrate().await?;
         ledger.close().await;
@@ -82,9 +82,8 @@ impl Database {
     }
 }
 
-/// Whether a worker's ledger has nothing more to write about what has arrived. Cheap, since it is asked
-/// while the clock runs.
-pub(crate) async fn is_at_rest(connection: &mut PgConnection, kind: Kind) -> sqlx::Result<bool> {
+/// Whether the worker has recorded every outcome. This must be cheap, because it is polled during the measurement.
+pub(crate) async fn is_drained(connection: &mut PgConnection, kind: Kind) -> sqlx::Result<bool> {
     let open = match kind {
         Kind::Floor => return Ok(true),
         Kind::Naive => "select exists (select from naive where state <> 'sent')",
@@ -94,7 +93,7 @@ pub(crate) async fn is_at_rest(connection: &mut PgConnection, kind: Kind) -> sql
     Ok(!open)
 }
 
-/// How many messages are sent, by a worker's ledger.
+/// The number of messages that a worker's ledger records as sent.
 pub(crate) async fn sent(connection: &mut PgConnection, kind: Kind) -> sqlx::Result<Option<i64>> {
     let sent = match kind {
         Kind::Floor => return Ok(None),

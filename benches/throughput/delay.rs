@@ -1,5 +1,4 @@
-//! The second part: 200 messages a second, and how long each takes from the producer to the
-//! provider.
+//! Latency from producer to provider, at 200 messages per second.
 
 use std::time::Duration;
 
@@ -14,16 +13,16 @@ use crate::message::{CHANNEL, NEIGHBOUR, body};
 use crate::stub::Stub;
 use crate::worker::Worker;
 
-/// Messages a second.
+/// Messages per second.
 pub(crate) const RATE: u32 = 200;
 
-/// Sent first and not counted: connections and prepared statements are there after them.
+/// Uncounted messages that warm up connections and prepared statements.
 const WARM_UP: u64 = 200;
 
-/// Messages a second of the slow channel: 4,096 requests of 2 s.
+/// Messages per second on the slow channel: 4,096 concurrent requests of 2 s.
 const SLOW_RATE: u64 = 2048;
 
-/// Times from publishing to arrival, in ms. The provider's histogram is exact to 6 %.
+/// Times from publishing to arrival, in ms. The provider's histogram is accurate to 6 %.
 #[derive(Clone, Copy)]
 pub(crate) struct Delay {
     pub(crate) p50: f64,
@@ -38,17 +37,17 @@ pub(crate) async fn measure(
 ) -> anyhow::Result<Delay> {
     let in_flight = bench.in_flight;
     let config = bench.prepare(worker, stub, in_flight).await?;
-    let mut child = worker.start(&bench.site(stub, &config, in_flight))?;
+    let mut child = worker.start(&bench.endpoints(stub, &config, in_flight))?;
     if let Some(address) = worker.http {
         while TcpStream::connect(address).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
     if worker.neighbour.is_some() {
-        // It declares the queue when it starts.
+        // The worker declares the queue at startup.
         pace(bench, worker, 0..1).await?;
         stub.reached(1).await?;
-        // More than it needs, since it begins while they are published.
+        // Includes a margin, because the worker starts consuming while these are published.
         let seconds = lasting.as_secs() * 3 / 2 + 5;
         bench.producer.fill(NEIGHBOUR, seconds * SLOW_RATE).await?;
         stub.reset().await?;
@@ -60,7 +59,7 @@ pub(crate) async fn measure(
     pace(bench, worker, WARM_UP + 1..WARM_UP + 1 + messages).await?;
     stub.reached(messages).await?;
     let delays = stub.totals().await?.publish_to_arrival;
-    let delays = delays.context("the provider saw no times of publishing")?;
+    let delays = delays.context("the provider received no publish timestamps")?;
     child.kill().await?;
     Ok(Delay {
         p50: delays.p50_us / 1000.0,
@@ -68,7 +67,7 @@ pub(crate) async fn measure(
     })
 }
 
-/// Publishes or posts evenly, and does not hurry after a stall.
+/// Publishes or posts at a steady rate, without catching up after a stall.
 async fn pace(bench: &Bench, worker: &Worker, numbers: std::ops::Range<u64>) -> anyhow::Result<()> {
     let mut beat = interval(Duration::from_secs(1) / RATE);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);

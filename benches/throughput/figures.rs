@@ -1,4 +1,4 @@
-//! Medians, and how far the runs lie apart.
+//! Median and range of repeated runs.
 
 use serde::Serialize;
 
@@ -11,7 +11,7 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    /// `None` of nothing, and of runs in which the figure was not to be had.
+    /// `None` if there are no runs, or the figure was unavailable.
     pub(crate) fn of(runs: impl IntoIterator<Item = Option<f64>>) -> Option<Self> {
         let mut runs: Vec<f64> = runs.into_iter().collect::<Option<_>>()?;
         runs.sort_by(f64::total_cmp);

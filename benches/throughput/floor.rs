@@ -1,4 +1,4 @@
-//! The floor: consume, POST, ack, through the same HTTP client as nuncio. No ledger, so no promise.
+//! The floor: consume, POST and ack with nuncio's HTTP client. It has no ledger, and so no guarantees.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,22 +13,22 @@ use nuncio::provider::client::Client;
 use tokio::sync::mpsc;
 use url::Url;
 
-use crate::args::Line;
+use crate::args::WorkerArgs;
 use crate::broker;
 use crate::message::Message;
 
-/// Deliveries under way; the same as nuncio's default.
+/// The same as nuncio's default.
 pub(crate) const PREFETCH: u16 = 1000;
 
 /// As in nuncio's configuration for the benchmark.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) async fn run(line: Line) -> anyhow::Result<()> {
-    let (channel, mut deliveries) = broker::consume(&line.amqp, &line.queue, PREFETCH).await?;
-    let provider = Provider::new(&line.provider)?;
-    let (work, jobs) = async_channel::bounded::<Delivery>(line.in_flight);
+pub(crate) async fn run(args: WorkerArgs) -> anyhow::Result<()> {
+    let (channel, mut deliveries) = broker::consume(&args.amqp, &args.queue, PREFETCH).await?;
+    let provider = Provider::new(&args.provider)?;
+    let (work, jobs) = async_channel::bounded::<Delivery>(args.in_flight);
     let (done, finished) = mpsc::unbounded_channel();
-    for _ in 0..line.in_flight {
+    for _ in 0..args.in_flight {
         let (jobs, done, provider) = (jobs.clone(), done.clone(), provider.clone());
         tokio::spawn(async move {
             while let Ok(delivery) = jobs.recv().await {
@@ -46,7 +46,7 @@ pub(crate) async fn run(line: Line) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Where messages go, and nuncio's client, so that what is compared is what happens around a request.
+/// Uses nuncio's HTTP client, so that only the work around a request is compared.
 #[derive(Clone)]
 pub(crate) struct Provider {
     client: Client,
@@ -61,7 +61,7 @@ impl Provider {
         })
     }
 
-    /// Sends one message; the provider's id for it.
+    /// Sends one message and returns the provider's id.
     pub(crate) async fn send(&self, body: &[u8]) -> anyhow::Result<String> {
         #[derive(serde::Deserialize)]
         struct Accepted {
@@ -69,16 +69,15 @@ impl Provider {
         }
         let message: Message<'_> = serde_json::from_slice(body)?;
         let request = Request::post(self.url.clone(), "application/json", message.request()?);
-        let answer = self.client.exchange(request, REQUEST_TIMEOUT).await?;
-        anyhow::ensure!((200..300).contains(&answer.status), "{}", answer.status);
+        let response = self.client.exchange(request, REQUEST_TIMEOUT).await?;
+        anyhow::ensure!((200..300).contains(&response.status), "{}", response.status);
         let accepted: Accepted =
-            serde_json::from_slice(&answer.body).context("the provider's answer")?;
+            serde_json::from_slice(&response.body).context("the provider's response")?;
         Ok(accepted.id)
     }
 }
 
-/// Acks everything below the oldest unfinished delivery, with one frame for all that has finished
-/// since the last.
+/// Acks everything below the oldest unfinished delivery, with one frame per batch.
 async fn ack(channel: Channel, mut finished: mpsc::UnboundedReceiver<u64>) -> lapin::Result<()> {
     let (mut acked, mut ahead, mut some) = (0, BTreeSet::new(), Vec::new());
     while finished.recv_many(&mut some, 1000).await > 0 {

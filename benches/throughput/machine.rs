@@ -1,4 +1,4 @@
-//! On what it was measured: figures without it say nothing.
+//! The hardware and server versions that the figures were measured on.
 
 use std::process::Command;
 use std::{fmt, fs};
@@ -13,12 +13,12 @@ pub(crate) struct Machine {
     pub(crate) system: String,
     pub(crate) postgres: String,
     pub(crate) rabbitmq: String,
-    /// Load of the last minute when the benchmark began; of other programs, then.
+    /// The one-minute load average before the benchmark started.
     pub(crate) load_before: Option<f64>,
 }
 
 impl Machine {
-    pub(crate) fn look(postgres: String) -> Self {
+    pub(crate) fn detect(postgres: String) -> Self {
         let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
         let field = |file: &str, name: &str| {
             read(file)
@@ -61,7 +61,7 @@ impl fmt::Display for Machine {
     }
 }
 
-/// What scripts/services names says it; over AMQP alone the version is not to be had.
+/// Uses the rabbitmqctl that scripts/services provides.
 fn rabbitmq() -> Option<String> {
     let program = std::env::var_os("NUNCIO_RABBITMQCTL")?;
     let said = Command::new(program).arg("version").output().ok()?;

@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 /// The channel's name, which is also the routing key.
 pub(crate) const CHANNEL: &str = "bench";
 
-/// The channel beside it.
+/// The slow neighbouring channel.
 pub(crate) const NEIGHBOUR: &str = "neighbour";
 
-/// Size of a message, in bytes: a text of three SMS parts and what goes with it.
+/// Message size in bytes: a three-segment SMS and its envelope.
 const SIZE: usize = 500;
 
-/// With so many, no two messages of one stream are under way at the same time.
+/// Enough streams that no two messages of one stream are in flight at once.
 const STREAMS: u64 = 10_000;
 
-/// The message of a channel with a number, as a producer would publish it, with or without a place in a stream.
+/// The message with this number, optionally with a stream and sequence number.
 pub(crate) fn body(channel: &str, number: u64, in_streams: bool) -> Vec<u8> {
     let stream = match in_streams {
         true => format!(
@@ -49,14 +49,14 @@ pub(crate) fn recipient(number: u64) -> String {
     format!("+15551{:06}", number % 1_000_000)
 }
 
-/// Microseconds since 1970.
+/// Microseconds since the Unix epoch.
 pub(crate) fn now_us() -> u128 {
     SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
         .map_or(0, |since| since.as_micros())
 }
 
-/// What the floor and the naive way read of a message.
+/// The message fields that the floor and the naive worker read.
 #[derive(Deserialize)]
 pub(crate) struct Message<'a> {
     pub(crate) key: &'a str,

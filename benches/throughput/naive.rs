@@ -1,5 +1,4 @@
-//! The naive way, as most would write it first: a task a message, a row before and an update after
-//! the request, each a statement of its own through a pool, then an ack.
+//! The naive worker: one task per message, with an insert before the request, an update after it, and then an ack.
 
 use futures_util::StreamExt;
 use lapin::message::Delivery;
@@ -7,7 +6,7 @@ use lapin::options::BasicAckOptions;
 use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;
 
-use crate::args::Line;
+use crate::args::WorkerArgs;
 use crate::broker;
 use crate::floor::{PREFETCH, Provider};
 use crate::message::{CHANNEL, Message};
@@ -28,22 +27,22 @@ pub(crate) const TABLE: &str = "
     );
     create index if not exists naive_open on naive (updated_at) where state = 'sending'";
 
-pub(crate) async fn run(line: Line) -> anyhow::Result<()> {
+pub(crate) async fn run(args: WorkerArgs) -> anyhow::Result<()> {
     let pool = PgPoolOptions::new()
         .max_connections(POOL)
-        .connect(&line.database)
+        .connect(&args.database)
         .await?;
     sqlx::raw_sql(TABLE).execute(&pool).await?;
-    let provider = Provider::new(&line.provider)?;
-    let (_channel, mut deliveries) = broker::consume(&line.amqp, &line.queue, PREFETCH).await?;
-    // Requests under way are bounded as in the others, or their connections would be a handicap.
-    let slots = std::sync::Arc::new(tokio::sync::Semaphore::new(line.in_flight));
+    let provider = Provider::new(&args.provider)?;
+    let (_channel, mut deliveries) = broker::consume(&args.amqp, &args.queue, PREFETCH).await?;
+    // Limit requests in flight like the other workers, or the extra connections would be a handicap.
+    let slots = std::sync::Arc::new(tokio::sync::Semaphore::new(args.in_flight));
     while let Some(delivery) = deliveries.next().await {
         let delivery = delivery?;
         let slot = slots.clone().acquire_owned().await?;
         let (pool, provider) = (pool.clone(), provider.clone());
         tokio::spawn(async move {
-            if let Err(error) = one(&pool, &provider, &delivery).await {
+            if let Err(error) = process(&pool, &provider, &delivery).await {
                 eprintln!("naive: {error:#}");
             }
             drop(slot);
@@ -52,7 +51,7 @@ pub(crate) async fn run(line: Line) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn one(pool: &PgPool, provider: &Provider, delivery: &Delivery) -> anyhow::Result<()> {
+async fn process(pool: &PgPool, provider: &Provider, delivery: &Delivery) -> anyhow::Result<()> {
     let message: Message<'_> = serde_json::from_slice(&delivery.data)?;
     let inserted = sqlx::query(
         "insert into naive (channel, key, content, state) values ($1, $2, $3::jsonb, 'sending')

@@ -9,7 +9,7 @@ use nuncio::config::{self, Config};
 use crate::broker::{EXCHANGE, queue};
 use crate::message::CHANNEL;
 
-/// Writes the file. Everything that is not said has its default.
+/// Writes the configuration file, leaving other settings at their defaults.
 pub(crate) fn write(
     folder: &Path,
     provider: &str,
@@ -17,7 +17,7 @@ pub(crate) fn write(
     everything: bool,
     sections: &str,
 ) -> anyhow::Result<PathBuf> {
-    // A rate that is never reached costs what any costs.
+    // A rate limit that is never reached still has its full overhead.
     let (ordering, rate) = match everything {
         true => ("ordering = \"latest\"", "rate = \"1000000/s\""),
         false => ("", ""),
@@ -97,7 +97,7 @@ means = "accepted"
     )
 }
 
-/// Reads it as nuncio does.
+/// Loads the configuration as nuncio does.
 pub(crate) fn read(file: &Path, amqp: &str, database: &str) -> anyhow::Result<Arc<Config>> {
     let variable = |name: &str| match name {
         "BENCH_AMQP_URL" => Some(amqp.to_owned()),

@@ -1,5 +1,4 @@
-//! What a process has used, from /proc. Nothing is known on a system without it, nor of a server
-//! on another machine.
+//! Process resource usage from /proc. It is unavailable on other systems and for remote servers.
 
 use std::collections::HashMap;
 use std::fs;
@@ -9,7 +8,7 @@ use std::time::Duration;
 /// Linux counts a process's time in hundredths of a second, on every architecture.
 const TICK: Duration = Duration::from_millis(10);
 
-/// Processor time of each of these processes with all its children, also those that have ended.
+/// The CPU time of each process, including its running and exited children.
 pub(crate) fn cpu_times(pids: &[Option<u32>]) -> Vec<Option<Duration>> {
     let table = table();
     pids.iter()
@@ -48,7 +47,7 @@ fn ticks(table: &HashMap<u32, Entry>, pid: u32) -> Option<u64> {
     Some(own + theirs.sum::<u64>())
 }
 
-/// The most memory that a process ever had in use, in MB.
+/// A process's peak resident memory, in MB.
 pub(crate) fn peak_memory(pid: u32) -> Option<f64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find(|line| line.starts_with("VmHWM:"))?;

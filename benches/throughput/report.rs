@@ -8,23 +8,23 @@ use crate::machine::Machine;
 use crate::speed::Speed;
 use crate::worker::{Kind, Worker};
 
-/// Everything that was seen.
+/// All measurements.
 pub(crate) struct Report {
     pub(crate) machine: Machine,
     pub(crate) messages: u64,
     pub(crate) in_flight: usize,
-    pub(crate) lines: Vec<Line>,
+    pub(crate) lines: Vec<WorkerRuns>,
     pub(crate) memory: Option<Memory>,
 }
 
-/// A worker and its runs, one a round.
-pub(crate) struct Line {
+/// A worker and its runs, one per round.
+pub(crate) struct WorkerRuns {
     pub(crate) worker: Worker,
     pub(crate) speeds: Vec<Speed>,
     pub(crate) delays: Vec<Delay>,
 }
 
-/// The run with many in flight.
+/// The result of the memory run.
 pub(crate) struct Memory {
     pub(crate) mean_in_flight: f64,
     pub(crate) peak_mb: Option<f64>,
@@ -42,7 +42,7 @@ struct Row {
     p99_ms: Option<Spread>,
 }
 
-impl Line {
+impl WorkerRuns {
     pub(crate) fn new(worker: Worker) -> Self {
         Self {
             worker,
@@ -51,8 +51,7 @@ impl Line {
         }
     }
 
-    /// Speed against another worker's, round by round, so that what slows a whole round down
-    /// slows both.
+    /// Throughput relative to another worker, compared per round so that noise affects both equally.
     fn against(&self, other: Option<&Self>) -> Option<Spread> {
         let pairs = self.speeds.iter().zip(&other?.speeds);
         Spread::of(pairs.map(|(own, other)| Some(own.rate / other.rate)))
@@ -74,7 +73,7 @@ impl Report {
     fn rows(&self) -> Vec<Row> {
         let find = |kind| self.lines.iter().find(|line| line.worker.kind == kind);
         let (floor, naive) = (find(Kind::Floor), find(Kind::Naive));
-        let row = |line: &Line| {
+        let row = |line: &WorkerRuns| {
             let speeds = || line.speeds.iter();
             let delays = || line.delays.iter();
             Row {
@@ -102,14 +101,14 @@ impl Report {
         text += "| worker | messages/s | of the floor | × naive | CPU µs per message: worker / Postgres / RabbitMQ / provider | memory, MB |\n|---|---|---|---|---|---|\n";
         let rows = self.rows();
         for row in rows.iter().filter(|row| row.rate.is_some()) {
-            let cpu = row.cpu_us.map(|part| middle(part, 0)).join(" / ");
+            let cpu = row.cpu_us.map(|part| format_median(part, 0)).join(" / ");
             text += &format!(
                 "| {} | {} | {} | {} | {cpu} | {} |\n",
                 row.name,
-                wide(row.rate, 0),
-                wide(row.of_the_floor, 2),
-                wide(row.of_naive, 1),
-                middle(row.memory_mb, 1),
+                format_spread(row.rate, 0),
+                format_spread(row.of_the_floor, 2),
+                format_spread(row.of_naive, 1),
+                format_median(row.memory_mb, 1),
             );
         }
         if rows.iter().any(|row| row.p50_ms.is_some()) {
@@ -117,7 +116,7 @@ impl Report {
                 "\n| at {RATE} messages/s, from publishing to the provider | p50, ms | p99, ms |\n|---|---|---|\n"
             );
             for row in &rows {
-                let (p50, p99) = (wide(row.p50_ms, 2), wide(row.p99_ms, 2));
+                let (p50, p99) = (format_spread(row.p50_ms, 2), format_spread(row.p99_ms, 2));
                 text += &format!("| {} | {p50} | {p99} |\n", row.name);
             }
         }
@@ -172,11 +171,11 @@ fn unknown() -> String {
     "–".to_owned()
 }
 
-fn middle(spread: Option<Spread>, digits: usize) -> String {
+fn format_median(spread: Option<Spread>, digits: usize) -> String {
     spread.map_or_else(unknown, |spread| format!("{:.digits$}", spread.median))
 }
 
-fn wide(spread: Option<Spread>, digits: usize) -> String {
+fn format_spread(spread: Option<Spread>, digits: usize) -> String {
     spread.map_or_else(unknown, |Spread { median, min, max }| {
         format!("{median:.digits$} ({min:.digits$}, {max:.digits$})")
     })

@@ -1,4 +1,4 @@
-//! The first part: a full queue, and how fast a worker empties it.
+//! Throughput: how fast a worker drains a full queue.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use crate::process::{cpu_times, peak_memory};
 use crate::stub::Stub;
 use crate::worker::Worker;
 
-/// The clock starts when one in so many messages has arrived: connections are made by then.
+/// Timing starts when this fraction (1/N) of the messages has arrived, by which time connections are open.
 const WARM_UP: u64 = 20;
 
-/// What one run showed.
+/// The result of one run.
 pub(crate) struct Speed {
-    /// Messages a second.
+    /// Messages per second.
     pub(crate) rate: f64,
-    /// Processor time a message, in µs: worker, Postgres, RabbitMQ, provider.
+    /// CPU time per message, in µs: worker, Postgres, RabbitMQ, provider.
     pub(crate) cpu_us: [Option<f64>; 4],
     /// The worker's peak, in MB.
     pub(crate) memory: Option<f64>,
@@ -36,15 +36,15 @@ pub(crate) async fn measure(
 ) -> anyhow::Result<Speed> {
     let config = bench.prepare(worker, stub, in_flight).await?;
     bench.producer.fill(CHANNEL, messages).await?;
-    let mut child = worker.start(&bench.site(stub, &config, in_flight))?;
-    let pid = child.id().context("the worker ended at once")?;
+    let mut child = worker.start(&bench.endpoints(stub, &config, in_flight))?;
+    let pid = child.id().context("the worker exited immediately")?;
     let pids = [Some(pid), bench.postgres, bench.rabbitmq, stub.pid()];
     let warm = messages / WARM_UP;
     let (first, began) = stub.reached(warm).await?;
     let before = cpu_times(&pids);
     let mut ledger = bench.database.connect().await?;
     stub.reached(messages).await?;
-    while !database::is_at_rest(&mut ledger, worker.kind).await? {
+    while !database::is_drained(&mut ledger, worker.kind).await? {
         anyhow::ensure!(
             began.elapsed() < Duration::from_secs(300),
             "not all settled"

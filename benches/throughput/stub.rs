@@ -9,15 +9,15 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{Instant, sleep};
 
-/// How often the provider is asked what it has: seldom enough to cost nothing.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// Long enough that polling the provider costs nothing measurable.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A run that makes no progress for this long has failed.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Stub {
     child: Child,
-    // Held, so that the stub can write to it.
+    // Kept open so that the stub's writes do not fail.
     _output: BufReader<ChildStdout>,
     address: String,
     client: reqwest::Client,
@@ -88,7 +88,7 @@ impl Stub {
         Ok(serde_json::from_slice(&body)?)
     }
 
-    /// Waits until it has sent this many; how many it has then, and when that was.
+    /// Waits until at least `wanted` messages are sent. Returns the count and the time.
     pub(crate) async fn reached(&self, wanted: u64) -> anyhow::Result<(u64, Instant)> {
         let (mut best, mut progress) = (0, Instant::now());
         loop {
@@ -100,10 +100,10 @@ impl Stub {
                 (best, progress) = (sent, Instant::now());
             }
             anyhow::ensure!(
-                progress.elapsed() < PATIENCE,
+                progress.elapsed() < STALL_TIMEOUT,
                 "stuck: {sent} of {wanted} messages arrived at the provider"
             );
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -18,14 +18,14 @@ pub(crate) enum Kind {
     Nuncio,
 }
 
-/// One of those that are compared.
+/// A worker under comparison.
 #[derive(Clone, Debug)]
 pub(crate) struct Worker {
     pub(crate) name: String,
     pub(crate) kind: Kind,
-    /// With a rate, an order and a suppression list.
+    /// Whether it has a rate limit, ordering and a suppression list.
     pub(crate) everything: bool,
-    /// Where its messages are posted. The others have them from the queue.
+    /// Its HTTP intake address, if it does not consume from the queue.
     pub(crate) http: Option<SocketAddr>,
     /// Whether it publishes events.
     events: bool,
@@ -91,12 +91,12 @@ impl Worker {
         }
     }
 
-    /// Whether its speed is measured, too. Then its queue is filled before it starts, as a request cannot be.
+    /// Whether its throughput is measured. That needs a prefilled queue, which HTTP intake does not have.
     pub(crate) fn has_speed(&self) -> bool {
         self.http.is_none() && self.neighbour.is_none()
     }
 
-    /// More sections of its configuration.
+    /// Extra configuration sections.
     pub(crate) fn sections(&self) -> String {
         if let Some(provider) = &self.neighbour {
             return nuncio_process::channel(NEIGHBOUR, provider, 4096, "", "");
@@ -131,23 +131,23 @@ impl Worker {
         }
     }
 
-    /// Starts it. It ends when the handle is dropped.
-    pub(crate) fn start(&self, site: &Site<'_>) -> anyhow::Result<Child> {
+    /// Starts the worker, which is killed when the handle is dropped.
+    pub(crate) fn start(&self, endpoints: &Endpoints<'_>) -> anyhow::Result<Child> {
         let mut command = Command::new(&self.program);
         match self.kind {
             Kind::Floor | Kind::Naive => {
                 command
                     .arg(&self.name)
-                    .args(["--queue", QUEUE, "--provider", &site.provider])
-                    .args(["--in-flight", &site.in_flight.to_string()]);
+                    .args(["--queue", QUEUE, "--provider", &endpoints.provider])
+                    .args(["--in-flight", &endpoints.in_flight.to_string()]);
             }
             Kind::Nuncio => {
-                command.arg("run").arg("--config").arg(site.config);
+                command.arg("run").arg("--config").arg(endpoints.config);
             }
         }
         let child = command
-            .env("BENCH_AMQP_URL", site.amqp)
-            .env("BENCH_DATABASE_URL", site.database)
+            .env("BENCH_AMQP_URL", endpoints.amqp)
+            .env("BENCH_DATABASE_URL", endpoints.database)
             .env("RUST_LOG", "warn")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -162,8 +162,8 @@ pub(crate) fn free_address() -> std::io::Result<SocketAddr> {
     TcpListener::bind("127.0.0.1:0")?.local_addr()
 }
 
-/// From where to where a worker carries messages.
-pub(crate) struct Site<'a> {
+/// The endpoints and settings that a worker runs with.
+pub(crate) struct Endpoints<'a> {
     pub(crate) amqp: &'a str,
     pub(crate) database: &'a str,
     pub(crate) provider: String,

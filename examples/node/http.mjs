@@ -1,4 +1,4 @@
-// Posts a notification over HTTP, and ends when nuncio has it.
+// Posts a notification over HTTP, and exits once nuncio has stored it.
 
 const order = process.argv[2]
 const notification = {
@@ -10,7 +10,7 @@ const notification = {
 for (let attempt = 1; ; attempt += 1) {
   let wait = 1
   try {
-    const answer = await fetch(`${process.env.NUNCIO_URL}/v1/notifications`, {
+    const response = await fetch(`${process.env.NUNCIO_URL}/v1/notifications`, {
       method: 'POST',
       headers: {
         'Content-Type': 'application/json',
@@ -20,21 +20,21 @@ for (let attempt = 1; ; attempt += 1) {
       body: JSON.stringify(notification),
       signal: AbortSignal.timeout(15_000),
     })
-    const told = await answer.json()
-    if (answer.ok) {
-      console.log(`${told.key} is ${told.phase}, duplicate: ${told.duplicate}`)
+    const result = await response.json()
+    if (response.ok) {
+      console.log(`${result.key} is ${result.phase}, duplicate: ${result.duplicate}`)
       break
     }
-    if (![409, 429, 502, 503, 504].includes(answer.status)) {
-      console.error('refused:', told)
+    if (![409, 429, 502, 503, 504].includes(response.status)) {
+      console.error('refused:', result)
       process.exitCode = 1
       break
     }
-    wait = Number(answer.headers.get('Retry-After') ?? 1)
+    wait = Number(response.headers.get('Retry-After') ?? 1)
   } catch (error) {
-    // It may have arrived. The key makes it safe to post it again.
+    // The request may have arrived. The key makes a retry safe.
     if (attempt === 5) throw error
-    console.error('again, after', error.message)
+    console.error('retrying after', error.message)
   }
   if (attempt === 5) throw new Error('not posted')
   await new Promise((done) => { setTimeout(done, wait * 1000) })

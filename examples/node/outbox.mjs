@@ -1,4 +1,4 @@
-// Ships an order and tells the customer, in one transaction: both happen, or neither.
+// Ships an order and notifies the customer, in one transaction: both happen, or neither.
 
 import pg from 'pg'
 
@@ -21,6 +21,6 @@ try {
   await client.query('commit')
   console.log(`order ${order} is shipped`)
 } finally {
-  // A transaction that was not committed is rolled back with its connection.
+  // Closing the connection rolls back an uncommitted transaction.
   await client.end()
 }

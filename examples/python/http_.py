@@ -1,4 +1,4 @@
-"""Posts a notification over HTTP, and returns when nuncio has it."""
+"""Posts a notification over HTTP, and returns once nuncio has stored it."""
 
 import json
 import os
@@ -26,17 +26,17 @@ request = Request(
 for attempt in range(5):
     wait = 1
     try:
-        with urlopen(request, timeout=15) as answer:
-            taken = json.load(answer)
-        print(f"{taken['key']} is {taken['phase']}, duplicate: {taken['duplicate']}")
+        with urlopen(request, timeout=15) as response:
+            result = json.load(response)
+        print(f"{result['key']} is {result['phase']}, duplicate: {result['duplicate']}")
         break
     except HTTPError as error:
         if error.code not in (409, 429, 502, 503, 504):
             sys.exit(f"refused: {error.read().decode()}")
         wait = int(error.headers.get("Retry-After", 1))
     except (URLError, TimeoutError) as error:
-        # It may have arrived. The key makes it safe to post it again.
-        print(f"again, after {error!r}", file=sys.stderr)
+        # The request may have arrived. The key makes a retry safe.
+        print(f"retrying after {error!r}", file=sys.stderr)
     time.sleep(wait)
 else:
     sys.exit("not posted")

@@ -1,4 +1,4 @@
-"""Ships an order and tells the customer, in one transaction: both happen, or neither."""
+"""Ships an order and notifies the customer, in one transaction: both happen, or neither."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Publishes a notification to RabbitMQ, and returns when the queue has it."""
+"""Publishes a notification to RabbitMQ, and returns once the broker has confirmed it."""
 
 import json
 import os
@@ -13,7 +13,7 @@ notification = {
     "key": f"order/{order}/shipped",
     "to": "+442079460018",
     "text": f"Your order {order} is on its way.",
-    # By this nuncio knows how old it is when it comes out of the queue.
+    # Tells nuncio the message's age, however long it waits in the queue.
     "occurred_at": datetime.now(timezone.utc).isoformat(),
 }
 
@@ -21,7 +21,7 @@ notification = {
 def publish():
     with pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"])) as connection:
         channel = connection.channel()
-        # Without this, nobody says whether the broker has the message.
+        # Without confirms, the broker does not report whether it has the message.
         channel.confirm_delivery()
         channel.basic_publish(
             exchange=os.environ.get("NUNCIO_EXCHANGE", "nuncio"),
@@ -31,7 +31,7 @@ def publish():
                 content_type="application/json",
                 delivery_mode=pika.DeliveryMode.Persistent,
             ),
-            # Without this, the broker also confirms what has reached no queue.
+            # Without this, the broker also confirms unroutable messages.
             mandatory=True,
         )
 
@@ -42,9 +42,9 @@ for attempt in range(5):
         print(f"published {notification['key']}")
         break
     except UnroutableError:
-        sys.exit("no queue takes it: has nuncio been started with a channel `sms`?")
+        sys.exit("unroutable: has nuncio been started with a channel `sms`?")
     except (AMQPError, NackError) as error:
-        # It may be there all the same. Under the same key a second one does no harm.
-        print(f"again, after {error!r}", file=sys.stderr)
+        # The message may have arrived anyway. The key makes a retry safe.
+        print(f"retrying after {error!r}", file=sys.stderr)
 else:
     sys.exit("not published")

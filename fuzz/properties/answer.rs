@@ -22,11 +22,11 @@ const KEY: &str = "order/42";
 const TEXT: &str = "Your code is 1234";
 
 /// The maximum length of an id, and of a text: "HTTP", a status, 300 characters and a reason.
-const LONGEST_ID: usize = 200;
-const LONGEST_TEXT: usize = 400;
+const MAX_ID_LENGTH: usize = 200;
+const MAX_TEXT_LENGTH: usize = 400;
 
 /// The maximum `Retry-After`: one year.
-const LONGEST_WAIT: Duration = Duration::from_secs(366 * 86_400);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(366 * 86_400);
 
 /// Panics if a property is violated. Returns the input's classification as a send response and as a lookup response.
 pub fn hold(input: &[u8]) -> [&'static str; 2] {
@@ -37,7 +37,11 @@ pub fn hold(input: &[u8]) -> [&'static str; 2] {
 fn request(channel: &Channel, answer: &Response) -> &'static str {
     let adapter = &channel.providers[0].adapter;
     let outcome = adapter.outcome(answer);
-    assert_eq!(outcome, adapter.outcome(answer), "one answer, two outcomes");
+    assert_eq!(
+        outcome,
+        adapter.outcome(answer),
+        "classification is not deterministic"
+    );
     let kind = match &outcome {
         Outcome::Accepted { already: false, .. } => "accepted",
         Outcome::Accepted { already: true, .. } => "already",
@@ -53,24 +57,26 @@ fn request(channel: &Channel, answer: &Response) -> &'static str {
 fn look_up(channel: &Channel, answer: &Response) -> &'static str {
     let adapter = &channel.providers[0].adapter;
     let notification = notification(channel);
-    let question = question(channel, &notification);
+    let query = lookup_query(channel, &notification);
     let look = || {
-        let search = adapter.look_up(&question, std::slice::from_ref(answer));
-        search.into_result().expect("one answer is enough")
+        let search = adapter.look_up(&query, std::slice::from_ref(answer));
+        search
+            .into_result()
+            .expect("one response completes the search")
     };
     let found = look();
-    assert_eq!(found, look(), "one log, two readings");
-    log::says_so(&channel.name, &question, answer, &found);
+    assert_eq!(found, look(), "the lookup result is not deterministic");
+    log::assert_supported(&channel.name, &query, answer, &found);
     match found {
         LookupResult::Found(ids) => {
-            assert!(ids.is_sorted_by(|a, b| a < b), "an id twice: {ids:?}");
+            assert!(ids.is_sorted_by(|a, b| a < b), "duplicate id: {ids:?}");
             ids.iter().for_each(|id| id_is_clean(id));
             "log: found"
         }
         LookupResult::Absent => "log: absent",
         LookupResult::Failed { retry_after, text } => {
             text_is_clean(&text, recipient(channel));
-            assert!(retry_after.is_none_or(|wait| wait <= LONGEST_WAIT));
+            assert!(retry_after.is_none_or(|wait| wait <= MAX_RETRY_AFTER));
             "log: failed"
         }
     }
@@ -102,7 +108,7 @@ pub(super) fn notification(channel: &Channel) -> Notification {
 }
 
 /// A lookup with a ten-second range.
-pub(super) fn question<'q>(
+pub(super) fn lookup_query<'q>(
     channel: &'q Channel,
     notification: &'q Notification,
 ) -> LookupQuery<'q> {
@@ -159,12 +165,12 @@ fn has_proof(channel: &Channel, answer: &Response, outcome: &Outcome) {
     } else {
         proof.accepted
     };
-    assert!(proved, "{outcome:?} out of {proof:?}: {answer:?}");
+    assert!(proved, "{outcome:?} despite {proof:?}: {answer:?}");
 }
 
 fn outcome_is_clean(channel: &Channel, outcome: Outcome) {
     let to = recipient(channel);
-    let said = |text: &str| {
+    let assert_clean = |text: &str| {
         text_is_clean(text, to);
         assert!(!text.contains(TEXT), "the content is in {text:?}");
     };
@@ -174,29 +180,29 @@ fn outcome_is_clean(channel: &Channel, outcome: Outcome) {
                 id_is_clean(&id);
             }
         }
-        Outcome::Refused { text, .. } => said(&text),
+        Outcome::Refused { text, .. } => assert_clean(&text),
         Outcome::NotSent {
             text, retry_after, ..
         } => {
-            said(&text);
-            assert!(retry_after.is_none_or(|wait| wait <= LONGEST_WAIT));
+            assert_clean(&text);
+            assert!(retry_after.is_none_or(|wait| wait <= MAX_RETRY_AFTER));
         }
         Outcome::Unknown {
             text, check_after, ..
         } => {
-            said(&text);
-            assert!(check_after.is_none_or(|wait| wait <= LONGEST_WAIT));
+            assert_clean(&text);
+            assert!(check_after.is_none_or(|wait| wait <= MAX_RETRY_AFTER));
         }
     }
 }
 
 fn id_is_clean(id: &str) {
-    assert!(!id.trim().is_empty(), "an id without a character");
-    text::is_clean(id, LONGEST_ID);
+    assert!(!id.trim().is_empty(), "blank id");
+    text::is_clean(id, MAX_ID_LENGTH);
 }
 
-fn text_is_clean(said: &str, to: &str) {
-    text::is_clean(said, LONGEST_TEXT);
+fn text_is_clean(text: &str, to: &str) {
+    text::is_clean(text, MAX_TEXT_LENGTH);
     let digits = to.trim_start_matches('+');
-    assert!(!said.contains(digits), "the recipient is in {said:?}");
+    assert!(!text.contains(digits), "the recipient is in {text:?}");
 }

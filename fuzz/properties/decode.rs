@@ -36,25 +36,25 @@ pub fn hold(input: &[u8]) -> &'static str {
     let read = decode(channel, body, &envelope);
     assert!(
         read == decode(channel, body, &envelope),
-        "the same bytes were read in two ways"
+        "decoding is not deterministic"
     );
     match read {
         Ok(notification) => {
             assert!(body.len() <= MAX_BODY_BYTES);
-            is_in_order(channel, &notification);
-            reads_back(channel, &notification);
-            renders_the_same(channel, &notification);
+            assert_valid(channel, &notification);
+            assert_round_trips(channel, &notification);
+            assert_stable_request(channel, &notification);
             "read"
         }
         Err(rejection) => {
-            says_nothing(channel, &rejection);
+            assert_no_content(channel, &rejection);
             rejection.reason
         }
     }
 }
 
 /// The invariants that the ledger's constraints and all later stages rely on.
-fn is_in_order(channel: &Channel, read: &Notification) {
+fn assert_valid(channel: &Channel, read: &Notification) {
     assert_eq!(read.channel, channel.name);
     assert_eq!(read.id, notification_id(&channel.name, &read.key));
     assert!(
@@ -117,7 +117,7 @@ fn is_in_order(channel: &Channel, read: &Notification) {
 }
 
 /// A notification round-trips through JSON.
-fn reads_back(channel: &Channel, read: &Notification) {
+fn assert_round_trips(channel: &Channel, read: &Notification) {
     let c = &read.content;
     let mut written = json!({
         "version": 1, "key": read.key, "channel": read.channel, "to": read.to,
@@ -133,13 +133,13 @@ fn reads_back(channel: &Channel, read: &Notification) {
         let again = decode(channel, written.as_bytes(), &Envelope::default());
         assert!(
             again.as_ref() == Ok(read),
-            "written and read again, it differs: {again:?}"
+            "the round trip differs: {again:?}"
         );
     }
 }
 
 /// A redelivery, a retry and a replay render the bytes of the first request.
-fn renders_the_same(channel: &Channel, read: &Notification) {
+fn assert_stable_request(channel: &Channel, read: &Notification) {
     let render = || {
         let message = Message::new(channel, read, 1);
         let request = channel.providers[0].adapter.request(&message);
@@ -149,12 +149,12 @@ fn renders_the_same(channel: &Channel, read: &Notification) {
 }
 
 /// Every rejection uses one of these fixed sentences, so it cannot contain content.
-fn says_nothing(channel: &Channel, rejection: &Rejection) {
+fn assert_no_content(channel: &Channel, rejection: &Rejection) {
     text::is_clean(&rejection.detail, 200);
     // The name alone may be a word of the sentence, such as "email".
     let named = format!("than {},", channel.name);
-    let mut said = numbers_out(&rejection.detail).replace(&named, "than CHANNEL,");
-    if let Some(told) = about_a_field(&rejection.detail) {
+    let mut said = mask_digits(&rejection.detail).replace(&named, "than CHANNEL,");
+    if let Some(told) = mask_field_name(&rejection.detail) {
         assert_eq!(rejection.reason, "wrong_shape");
         said = told;
     }
@@ -167,12 +167,12 @@ fn says_nothing(channel: &Channel, rejection: &Rejection) {
     });
     assert!(
         about_somebody.is_some() || SENTENCES.contains(&(rejection.reason, &*said)),
-        "a sentence that may hold content: {rejection:?}"
+        "a rejection that may contain content: {rejection:?}"
     );
 }
 
 /// The rest of a message about a named field, if the name is an identifier.
-fn about_a_field(detail: &str) -> Option<String> {
+fn mask_field_name(detail: &str) -> Option<String> {
     let is_a_name = |name: &str| {
         let digits = name.bytes().filter(u8::is_ascii_digit).count();
         digits < 10
@@ -190,7 +190,7 @@ fn about_a_field(detail: &str) -> Option<String> {
 }
 
 /// Replaces each run of digits (sizes, positions, versions) with `#`.
-fn numbers_out(text: &str) -> String {
+fn mask_digits(text: &str) -> String {
     let mut out = String::new();
     for c in text.chars() {
         if !c.is_ascii_digit() {

@@ -6,9 +6,9 @@ use nuncio::provider::{LookupQuery, Response};
 use serde_json::Value;
 
 /// "Found" needs a matching record. "Absent" needs a valid response without one.
-pub(super) fn says_so(
+pub(super) fn assert_supported(
     channel: &str,
-    question: &LookupQuery<'_>,
+    query: &LookupQuery<'_>,
     answer: &Response,
     found: &LookupResult,
 ) {
@@ -21,15 +21,15 @@ pub(super) fn says_so(
     );
     let json: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     match channel {
-        "sms-json" => by_reference(question, &json["records"], found),
-        "sms-parts" => by_recipient(question, &json["items"], found),
+        "sms-json" => by_reference(query, &json["records"], found),
+        "sms-parts" => by_recipient(query, &json["items"], found),
         _ => panic!("{channel} has no log, and it says {found:?}"),
     }
 }
 
 /// Records with other references mean that there may be another page, so they rule out "absent".
-fn by_reference(question: &LookupQuery<'_>, list: &Value, found: &LookupResult) {
-    let key = question.message.send_key.to_string();
+fn by_reference(query: &LookupQuery<'_>, list: &Value, found: &LookupResult) {
+    let key = query.message.send_key.to_string();
     let ours = |record: &Value| {
         let reference = record["reference"].as_str().unwrap_or_default();
         reference.trim().eq_ignore_ascii_case(&key)
@@ -43,7 +43,7 @@ fn by_reference(question: &LookupQuery<'_>, list: &Value, found: &LookupResult) 
     }
 }
 
-fn by_recipient(question: &LookupQuery<'_>, list: &Value, found: &LookupResult) {
+fn by_recipient(query: &LookupQuery<'_>, list: &Value, found: &LookupResult) {
     let digits = |text: &str| {
         text.chars()
             .filter(char::is_ascii_digit)
@@ -55,13 +55,13 @@ fn by_recipient(question: &LookupQuery<'_>, list: &Value, found: &LookupResult) 
         text.unwrap_or_else(|| value.to_string())
     };
     let fits = |record: &Value| {
-        digits(&text(record, "to")) == digits(question.message.to)
+        digits(&text(record, "to")) == digits(query.message.to)
             && record["direction"] == "outbound"
-            && Some(&*text(record, "body")) == question.message.content.text.as_deref()
+            && Some(&*text(record, "body")) == query.message.content.text.as_deref()
     };
     let in_time = |record: &Value| {
         let at = record["date"].as_str().and_then(|at| at.parse().ok());
-        at.is_some_and(|at: DateTime<Utc>| (question.from..=question.until).contains(&at))
+        at.is_some_and(|at: DateTime<Utc>| (query.from..=query.until).contains(&at))
     };
     match found {
         LookupResult::Found(_) => {

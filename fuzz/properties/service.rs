@@ -12,7 +12,7 @@ use nuncio::domain::outcome::{LookupResult, Outcome};
 use nuncio::provider::listing::PageQuery;
 use nuncio::provider::{LookupQuery, Response, WebhookAction, WebhookError, WebhookRequest};
 
-use super::answer::{notification, question, read};
+use super::answer::{lookup_query, notification, read};
 use super::text;
 
 /// The accounts from docs/reference/providers.md, each on a channel named after its service.
@@ -55,7 +55,7 @@ static SERVICES: LazyLock<Vec<Arc<Channel>>> = LazyLock::new(|| {
 });
 
 /// Basic authentication as "nuncio:secret", for services that do not sign webhooks.
-const SHOWN: &[u8] = b"Basic bnVuY2lvOnNlY3JldA==";
+const BASIC_AUTH: &[u8] = b"Basic bnVuY2lvOnNlY3JldA==";
 
 /// Panics if a property is violated. Returns the input's classification as a send response, a lookup response, a
 /// page of a listing and a webhook.
@@ -81,7 +81,11 @@ pub fn hold(input: &[u8]) -> [&'static str; 4] {
 fn request(channel: &Channel, answer: &Response) -> &'static str {
     let adapter = &channel.providers[0].adapter;
     let outcome = adapter.outcome(answer);
-    assert_eq!(outcome, adapter.outcome(answer), "one answer, two outcomes");
+    assert_eq!(
+        outcome,
+        adapter.outcome(answer),
+        "classification is not deterministic"
+    );
     match outcome {
         Outcome::Accepted {
             already: false,
@@ -103,7 +107,7 @@ fn request(channel: &Channel, answer: &Response) -> &'static str {
         }
         Outcome::Accepted { already: true, .. } => {
             let dedupes = adapter.capability().dedupe.window().is_some();
-            assert!(dedupes, "{} has no memory of keys", channel.name);
+            assert!(dedupes, "{} does not deduplicate", channel.name);
             "already"
         }
         Outcome::Refused { text, .. } => said("refused", &text),
@@ -115,8 +119,8 @@ fn request(channel: &Channel, answer: &Response) -> &'static str {
 fn log(channel: &Channel, answer: &Response) -> &'static str {
     let adapter = &channel.providers[0].adapter;
     let notification = notification(channel);
-    let question: LookupQuery<'_> = question(channel, &notification);
-    let search = adapter.look_up(&question, std::slice::from_ref(answer));
+    let query: LookupQuery<'_> = lookup_query(channel, &notification);
+    let search = adapter.look_up(&query, std::slice::from_ref(answer));
     match search.into_result() {
         None => "log: asks on",
         Some(LookupResult::Found(ids)) => {
@@ -145,7 +149,7 @@ fn page(channel: &Channel, answer: &Response) -> &'static str {
         return "page: no listing";
     };
     let notification = notification(channel);
-    let (start, end) = question(channel, &notification).time_range();
+    let (start, end) = lookup_query(channel, &notification).time_range();
     let (period, cursor) = (&(start..end), None);
     let query = PageQuery { period, cursor };
     let page = match listing.page(&query, answer) {
@@ -181,9 +185,13 @@ fn post(channel: &Channel, answer: &Response) -> &'static str {
     };
     match channel.providers[0].adapter.receipts(&post, &[]) {
         Ok(WebhookAction::Receipts(receipts)) => {
-            let shown = answer.headers.get("authorization");
-            let shown = shown.is_some_and(|value| value.as_bytes() == SHOWN);
-            assert!(shown, "{} took a stranger's {receipts:?}", channel.name);
+            let authenticated = answer.headers.get("authorization");
+            let authenticated = authenticated.is_some_and(|value| value.as_bytes() == BASIC_AUTH);
+            assert!(
+                authenticated,
+                "{} accepted unauthenticated {receipts:?}",
+                channel.name
+            );
             receipts
                 .iter()
                 .for_each(|receipt| text::is_clean(&receipt.text, 200));

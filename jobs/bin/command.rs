@@ -1,14 +1,14 @@
-//! A command of `nuncio` under a name of its own. A program and not a link, since `cargo install` makes no links; a
-//! small one, since it has nothing of nuncio in it.
+//! Runs a `nuncio` subcommand under its own name. This is a small wrapper binary, because `cargo install` creates no
+//! symlinks.
 
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
-/// As the jobs end when something of ours is not to be had.
-const COULD_NOT_WORK: u8 = 2;
+/// The exit code that the jobs use when a dependency is unavailable.
+const EXIT_UNAVAILABLE: u8 = 2;
 
-/// Becomes `nuncio`, which is installed beside this program, with all that was given.
+/// Execs the `nuncio` installed next to this program, passing on all arguments.
 pub fn run(command: &str) -> ExitCode {
     let nuncio = match std::env::current_exe() {
         Ok(own) => own.with_file_name("nuncio"),
@@ -16,11 +16,11 @@ pub fn run(command: &str) -> ExitCode {
     };
     let given = std::env::args_os().skip(1);
     let error = Command::new(&nuncio).arg(command).args(given).exec();
-    // Without a reader there is nobody to tell.
+    // There is nowhere else to report a failed write to stderr.
     let _ = writeln!(
         std::io::stderr(),
         "{command}: cannot start {}, of which it is a part: {error}",
         nuncio.display()
     );
-    ExitCode::from(COULD_NOT_WORK)
+    ExitCode::from(EXIT_UNAVAILABLE)
 }

@@ -1,4 +1,4 @@
-//! `prune`: another name of `nuncio prune`.
+//! `prune`: an alias of `nuncio prune`.
 
 mod command;
 

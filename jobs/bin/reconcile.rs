@@ -1,4 +1,4 @@
-//! `reconcile`: another name of `nuncio reconcile`.
+//! `reconcile`: an alias of `nuncio reconcile`.
 
 mod command;
 

@@ -118,7 +118,7 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
         "cannot find the Postgres process: run the benchmark on the server's machine, as root or as its user"
     );
     let mut report = Report {
-        machine: Machine::look(bench.database.version().await?),
+        machine: Machine::detect(bench.database.version().await?),
         scale: args.workloads.scale,
         concurrency: args.workloads.concurrency,
         rounds: args.rounds,
