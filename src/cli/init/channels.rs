@@ -45,7 +45,7 @@ per_recipient = "3/d"
         sms: r#"budget = "5000/d"
 send_window = { hours = "09:00-20:00", time_zone = "TIME_ZONE" }    # check the rules for your recipients
 "#,
-        email: "# one_click_unsubscribe = true  # bulk email needs it; set up [receipts] first: docs/guides/consent.md\n",
+        email: "# one_click_unsubscribe = true  # bulk email needs it; set up [receipts] first: docs/guides/suppression.md\n",
     },
 ];
 

@@ -1,4 +1,4 @@
-//! `nuncio init`, secret files, and the commands of docs/get-started/shop.md.
+//! `nuncio init`, secret files, and the commands of docs/get-started/tutorial.md.
 
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -9,6 +9,9 @@ use tokio::process::Command;
 
 use crate::docs::references::page;
 use crate::harness::{Channel, Config, Gives, World, wait_until};
+
+const SANDBOX: &str = "127.0.0.1:8025";
+const INTAKE: &str = "127.0.0.1:8082";
 
 fn directory(world: &World) -> PathBuf {
     let file = world.file(&world.config());
@@ -36,7 +39,7 @@ async fn shell(directory: &Path, command: &str, variables: &[(&str, String)]) ->
 /// A generated configuration with the world's sandbox, exchange and queues.
 fn isolate(world: &World, generated: &str) -> Config {
     let mut config = world.config();
-    let mut text = generated.replace("127.0.0.1:8025", &world.sandbox.address.to_string());
+    let mut text = generated.replace(SANDBOX, &world.sandbox.address.to_string());
     for name in generated
         .lines()
         .filter_map(|line| line.strip_prefix("[channels.")?.strip_suffix(']'))
@@ -48,67 +51,92 @@ fn isolate(world: &World, generated: &str) -> Config {
             &format!("{table}queue = {:?}\n", config.queue(name)),
         );
     }
-    config.whole = Some(format!(
-        "{text}\n[database]\nurl = \"{}\"\n[broker]\nurl = \"{}\"\nexchange = \"{}\"\n[http]\nlisten = \"127.0.0.1:0\"\n",
-        world.database.url,
+    // Without a URL, step 1 cannot use the broker by accident.
+    let broker = format!(
+        "enabled = true\nurl = \"{}\"\nexchange = \"{}\"",
         world.broker.url,
         config.exchange()
+    );
+    let text = text
+        .replace("enabled = true", &broker)
+        .replace(INTAKE, "127.0.0.1:0");
+    config.whole = Some(format!(
+        "{text}\n[database]\nurl = \"{}\"\n[http]\nlisten = \"127.0.0.1:0\"\n",
+        world.database.url
     ));
     config
 }
 
+/// Runs a command of the tutorial. If a comment quotes its output, repeats it until it prints that.
+async fn run_step(directory: &Path, command: &str, variables: &[(&str, String)]) {
+    let Some((_, quoted)) = command.split_once(" # ") else {
+        let output = shell(directory, command, variables).await;
+        assert!(output.status.success(), "{command}: {output:?}");
+        return;
+    };
+    wait_until(command, async || {
+        let output = shell(directory, command, variables).await;
+        assert!(
+            matches!(output.status.code(), Some(0 | 1)),
+            "{command}: {output:?}"
+        );
+        String::from_utf8_lossy(&output.stdout)
+            .contains(quoted)
+            .then_some(())
+    })
+    .await;
+}
+
 #[tokio::test]
-async fn the_shop_tutorial_works_as_written() {
+async fn the_tutorial_works_as_written() {
     let world = World::new().await;
     let directory = directory(&world);
-    let tutorial = page("docs/get-started/shop.md").replace("\\\n", "");
+    let tutorial = page("docs/get-started/tutorial.md")
+        .replace("\\\n", "")
+        .replace(SANDBOX, &world.sandbox.address.to_string());
     let blocks = tutorial
         .split("```sh\n")
         .skip(1)
         .filter_map(|rest| rest.split("```").next());
-    let mut blocks: Vec<&str> = blocks.collect();
-    assert_eq!(blocks.pop(), Some("kill %1 %2\n"));
-    let start = blocks
-        .iter()
-        .position(|block| *block == "nuncio sandbox &\nnuncio run &\n");
-    let (setup, steps) = blocks.split_at(start.expect("it starts a worker"));
+    let mut commands: Vec<&str> = blocks.flat_map(str::lines).collect();
+    assert_eq!(commands.pop(), Some("kill %1 %2"));
 
-    let output = shell(&directory, &setup.concat(), &[]).await;
-    assert!(output.status.success(), "{output:?}");
-    let generated = std::fs::read_to_string(directory.join("nuncio.toml")).expect("written");
-    let config = isolate(&world, &generated);
-    let worker = world.start(&config).await;
-    let variables = [
-        ("NUNCIO_CONFIG", world.file(&config).display().to_string()),
-        ("USER", "ann".to_owned()),
-    ];
-    for command in steps[1..].iter().flat_map(|block| block.lines()) {
-        let Some((_, quoted)) = command.split_once(" # ") else {
-            let output = shell(&directory, command, &variables).await;
-            assert!(output.status.success(), "{command}: {output:?}");
-            continue;
-        };
-        wait_until(command, async || {
-            let output = shell(&directory, command, &variables).await;
-            assert!(
-                matches!(output.status.code(), Some(0 | 1)),
-                "{command}: {output:?}"
-            );
-            String::from_utf8_lossy(&output.stdout)
-                .contains(quoted.trim_matches('"'))
-                .then_some(())
-        })
-        .await;
+    let mut running = None;
+    let mut intake = String::new();
+    let mut variables = Vec::new();
+    for command in commands {
+        match command {
+            "nuncio sandbox &" => {}
+            "nuncio run &" => {
+                let generated = std::fs::read_to_string(directory.join("nuncio.toml"));
+                let config = isolate(&world, &generated.expect("written"));
+                let mut worker = world.spawn(&config, &[]);
+                let line = worker.says("listening for notifications").await;
+                let (_, address) = line.split_once("address=").expect("a logged address");
+                address.trim().clone_into(&mut intake);
+                worker.ready().await;
+                running = Some(worker);
+                variables = vec![
+                    ("NUNCIO_CONFIG", world.file(&config).display().to_string()),
+                    ("USER", "ann".to_owned()),
+                ];
+            }
+            "kill %2; wait %2" => {
+                running.take().expect("a worker").stop().await;
+            }
+            _ => run_step(&directory, &command.replace(INTAKE, &intake), &variables).await,
+        }
     }
 
     let expected = [
         ("login/1", Sent, 1),
-        ("login/2", Suppressed, 1),
+        ("login/2", Sent, 1),
+        ("login/3", Suppressed, 1),
         ("invoice/", Sent, 1),
-        ("parcel/", Queued, 1),
+        ("sale/eve", Queued, 1),
         ("sale/ann", Suppressed, 1),
         ("sale/bob", Sent, 1),
-        ("order/", Sent, 1),
+        ("order/", Sent, 2),
         ("loop/", Sent, 5),
         ("loop/", Suppressed, 2),
     ];
@@ -123,8 +151,8 @@ async fn the_shop_tutorial_works_as_written() {
         holds.then_some(())
     })
     .await;
-    assert_eq!(world.sandbox.summary().await["sent"], 9);
-    worker.stop().await;
+    assert_eq!(world.sandbox.summary().await["sent"], 11);
+    running.expect("a worker").stop().await;
 }
 
 #[tokio::test]
