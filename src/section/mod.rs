@@ -35,6 +35,9 @@ pub(crate) struct ParseContext<'a> {
     pub(crate) env: Env<'a>,
     pub(crate) files: SecretFiles,
     pub(crate) needs: RequiredSecrets,
+    /// The path of each key that was looked for, and whether the file has it. Tests compare the manual with these.
+    #[cfg(test)]
+    pub(crate) known_keys: RefCell<Vec<(String, bool)>>,
 }
 
 /// Which secrets must be available.
@@ -68,6 +71,8 @@ impl<'a> ParseContext<'a> {
             env,
             files: SecretFiles::default(),
             needs: RequiredSecrets::All,
+            #[cfg(test)]
+            known_keys: RefCell::default(),
         }
     }
 
@@ -207,7 +212,15 @@ impl<'r, 'de> Section<'r, 'de> {
 
     /// Whether the key is present and not yet consumed.
     pub(crate) fn has(&self, name: &str) -> bool {
+        #[cfg(test)]
+        self.record_known(name);
         self.table.contains_key(name)
+    }
+
+    #[cfg(test)]
+    fn record_known(&self, name: &str) {
+        let key = (join(&self.path, name), self.was_given(name));
+        self.context.known_keys.borrow_mut().push(key);
     }
 
     /// Whether the key is in the file, consumed or not.
@@ -229,6 +242,8 @@ impl<'r, 'de> Section<'r, 'de> {
 
     /// Consumes a raw value, and registers the key for suggestions.
     pub(crate) fn take(&mut self, name: &'static str) -> Option<Value<'de>> {
+        #[cfg(test)]
+        self.record_known(name);
         self.known.push(name);
         self.table.remove(name)
     }

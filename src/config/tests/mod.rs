@@ -3,6 +3,7 @@
 mod broker;
 mod channels;
 mod intake;
+mod keys;
 
 use std::time::Duration;
 
