@@ -28,7 +28,6 @@ pub enum BrokerError {
     /// A certificate file named in the URL is unusable.
     #[error("{0}")]
     Tls(#[from] TlsConfigError),
-    /// The operation timed out.
     #[error("the broker did not respond within {} s", OPEN_TIMEOUT.as_secs())]
     Timeout,
     /// Each of several hosts, with its error.

@@ -38,10 +38,8 @@ const PREFETCH_BYTES: usize = 64 << 20;
 
 /// Consumes one channel's queue.
 pub struct QueueConsumer {
-    /// The channel.
     pub lane: Arc<Lane>,
     pub broker: Arc<Broker>,
-    /// The process's connections.
     pub connections: Arc<ConnectionPool>,
     /// This channel's index in the pool.
     pub index: usize,

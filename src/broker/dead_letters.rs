@@ -60,7 +60,6 @@ pub enum RedriveError {
     /// The broker refused, or the connection was lost.
     #[error("the broker: {0}")]
     Broker(#[from] lapin::Error),
-    /// The broker timed out.
     #[error("the broker did not respond within {} s", RESPONSE_TIMEOUT.as_secs())]
     Timeout,
     /// The next message cannot be parsed, which closes the connection.

@@ -9,7 +9,6 @@ use crate::output::terminal::ignore_broken_pipe;
 
 /// A command's standard streams.
 pub struct Terminal<'a> {
-    /// Standard output.
     pub out: &'a mut dyn Write,
     /// Standard input, if it is a terminal.
     pub input: Option<&'a mut dyn BufRead>,

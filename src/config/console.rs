@@ -29,7 +29,6 @@ pub struct OperatorConfig {
     pub name: Arc<str>,
     /// The SHA-256 of each token. Several allow rotation.
     pub tokens: Vec<[u8; 32]>,
-    /// Their permissions.
     pub role: ConsoleRole,
 }
 
@@ -170,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_has_the_addresses_that_begin_alike() {
+    fn a_network_contains_the_addresses_with_its_prefix() {
         for (text, address, expected) in [
             ("10.0.0.7", "10.0.0.7", true),
             ("10.0.0.7", "10.0.0.6", false),

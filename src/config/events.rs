@@ -35,7 +35,6 @@ pub struct EventsConfig {
 /// The application's webhook.
 #[derive(Clone)]
 pub struct WebhookConfig {
-    /// The endpoint.
     pub url: Url,
     pub secret: SigningSecret,
     /// The requests' media type.
@@ -45,7 +44,6 @@ pub struct WebhookConfig {
 }
 
 impl EventsConfig {
-    /// Every configured destination.
     #[must_use]
     pub fn destinations(&self) -> Vec<Destination> {
         let webhook = self.webhook.as_ref().map(|_| Destination::Webhook);

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_share_is_never_rounded_to_nothing_or_everything() {
+    fn a_share_is_never_rounded_to_0_or_100_percent() {
         let shares = [0, 1, 12_345, 99_999, 100_000].map(|part| share(part, 100_000));
         assert_eq!(shares, ["0%", "<0.1%", "12.3%", "99.9%", "100%"]);
     }

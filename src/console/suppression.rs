@@ -27,7 +27,6 @@ struct SuppressionPage<'a> {
     /// Unmasked: the operator typed it, and the next form needs it.
     asked: Option<TypedAddress<'a>>,
     found: Option<SuppressionStatus>,
-    /// The configured categories.
     categories: Vec<&'a str>,
     notice: Option<&'a str>,
 }

@@ -40,7 +40,6 @@ pub struct Attachment {
     pub content_id: Option<String>,
     /// The file's size in bytes.
     pub size: usize,
-    /// The file's hash.
     #[serde(serialize_with = "to_hex", deserialize_with = "from_hex")]
     pub sha256: [u8; 32],
     /// The file. A notification from the ledger has it only while its request is built.
@@ -251,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn no_accepted_name_or_type_can_leave_its_header() {
+    fn no_accepted_name_or_type_can_inject_a_header() {
         let pieces = [
             "a",
             "é",

@@ -26,11 +26,9 @@ pub enum DoubtAfter {
 /// An update to one row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Change {
-    /// The target phase.
     pub to: Phase,
     /// From now until the row is due, or its lease ends. For open phases only.
     pub wait: Option<Duration>,
-    /// The effect on doubt.
     pub doubt: DoubtAfter,
     /// The evidence that it was sent.
     pub source: Option<Source>,

@@ -87,14 +87,12 @@ pub struct ChannelConsent {
     pub senders: Vec<(Arc<str>, Option<String>)>,
     /// Whether it also sends to suppressed recipients.
     pub ignores_suppression: bool,
-    /// Its settings.
     pub consent: Consent,
 }
 
 /// Where a report that names no message came from.
 #[derive(Clone, Copy, Debug)]
 pub struct ReportOrigin<'a> {
-    /// SMS or email.
     pub kind: Kind,
     pub provider: &'a str,
     /// For an inbound text: our number.
@@ -114,7 +112,6 @@ pub fn normalize_sender(sender: &str) -> String {
 pub struct ConsentRules(pub Vec<ChannelConsent>);
 
 impl ConsentRules {
-    /// The configured categories.
     #[must_use]
     pub fn categories(&self) -> BTreeSet<&str> {
         let channels = self.0.iter();
@@ -223,7 +220,6 @@ impl Keyword {
 /// A text that someone sent to one of our numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InboundText {
-    /// The provider's id.
     pub id: Option<String>,
     /// The sender's international number, with or without a plus sign.
     pub from: String,

@@ -17,7 +17,6 @@ pub const GROUP_SIZE: usize = 3;
 /// A notification that the provider accepted in its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Control {
-    /// The notification.
     pub id: Uuid,
     /// Its request was made no earlier than this.
     pub requested_at: DateTime<Utc>,

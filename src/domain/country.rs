@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn regions_that_share_a_calling_code_are_told_apart() {
+    fn regions_that_share_a_calling_code_are_distinguished() {
         for (recipient, country) in [
             ("+447400123456", Some("GB")),
             ("+447700900123", Some("GB")),

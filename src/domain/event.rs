@@ -18,7 +18,6 @@ pub enum Destination {
 }
 
 impl Destination {
-    /// Both.
     pub const ALL: [Self; 2] = [Self::Exchange, Self::Webhook];
 
     /// The name used in the ledger and the metrics.
@@ -50,7 +49,6 @@ pub struct EncodedEvent {
     pub id: String,
     /// Events with the same key are sent in order: the notification's id, or a hash of the recipient.
     pub ordering_key: Uuid,
-    /// When it happened.
     pub at: DateTime<Utc>,
     /// `CHANNEL.TYPE`, or the type of an event about a recipient.
     pub routing_key: String,

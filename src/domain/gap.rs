@@ -19,14 +19,12 @@ pub const HEARTBEAT_SLACK: TimeDelta = TimeDelta::seconds(5);
 pub struct Heartbeat {
     /// `ledger_identity()`: a table and a timeline, with a slash between them.
     pub identity: String,
-    /// When.
     pub at: DateTime<Utc>,
 }
 
 /// A heartbeat read from the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredHeartbeat {
-    /// Its content.
     pub heartbeat: Heartbeat,
     /// A restore wrote the row, not the original process.
     pub copied: bool,
@@ -46,7 +44,6 @@ pub enum GapSignal {
 }
 
 impl GapSignal {
-    /// Every one.
     pub const ALL: [Self; 4] = [Self::Restored, Self::Promoted, Self::WentBack, Self::Manual];
 
     /// The name used in the ledger.
@@ -89,7 +86,6 @@ pub enum RestoreCheck {
     Gap {
         /// The last moment that it knows of; `None` if the restore did not include its heartbeat.
         since: Option<DateTime<Utc>>,
-        /// How that was detected.
         sign: GapSignal,
     },
 }

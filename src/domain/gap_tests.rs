@@ -134,7 +134,7 @@ fn a_restored_ledger_is_distinguished_from_an_idle_one() {
 }
 
 #[test]
-fn a_gap_ends_when_it_is_noticed_or_soon_after_what_a_living_process_remembers() {
+fn a_gap_ends_at_detection_or_soon_after_a_surviving_process_s_last_heartbeat() {
     assert_eq!(end(at(10), at(100), None), at(100));
     let remembered = beat(HERE, 20);
     assert_eq!(end(at(10), at(100), Some(&remembered)), at(25));

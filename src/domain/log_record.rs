@@ -15,7 +15,6 @@ pub struct LogRecord {
     pub reference: Option<Uuid>,
     /// The recipient: E.164 with a plus sign, or a bare email address.
     pub to: Option<String>,
-    /// The sender.
     pub from: Option<String>,
     /// The text of an SMS or the subject of an email.
     pub text: Option<String>,

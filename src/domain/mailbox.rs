@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mailbox_comes_apart_into_name_and_address() {
+    fn a_mailbox_is_split_into_name_and_address() {
         let table = [
             ("ann@example.org", None, "ann@example.org"),
             ("Ann <ann@example.org>", Some("Ann"), "ann@example.org"),
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_domain_has_one_form_and_the_part_before_it_is_left_alone() {
+    fn the_domain_is_normalized_and_the_local_part_is_unchanged() {
         let table = [
             ("Ann.B@EXAMPLE.org", "Ann.B@example.org"),
             ("info@bücher.example", "info@xn--bcher-kva.example"),
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_one_address_is_refused() {
+    fn anything_but_a_single_address_is_refused() {
         for invalid in [
             "",
             "ann",
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn an_encoded_word_is_found_and_what_only_looks_like_one_is_not() {
+    fn encoded_words_are_detected_without_false_positives() {
         for bad in [
             "=?utf-8?b?DQpCY2M6IHhAZXhhbXBsZS5jb20=?=",
             "Re: =?ISO-8859-1?Q?a=0D=0Ab?= there",

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_domain_is_all_of_its_addresses_and_none_of_another_domain() {
+    fn a_domain_entry_matches_only_addresses_in_that_domain() {
         let only = only(
             Kind::Email,
             &["@Example.org", "bücher.example", "ann@example.com"],
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_allowed_by_an_empty_list() {
+    fn an_empty_list_allows_no_recipient() {
         assert!(!only(Kind::Email, &[]).allows("ann@example.org"));
     }
 

@@ -34,9 +34,7 @@ pub enum Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("illegal phase transition from {from} to {to}")]
 pub struct IllegalTransition {
-    /// The current phase.
     pub from: Phase,
-    /// The requested phase.
     pub to: Phase,
 }
 
@@ -187,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn an_illegal_move_names_both_sides() {
+    fn an_illegal_transition_names_both_phases() {
         let error = Phase::Expired.check_transition(Phase::Queued).unwrap_err();
         assert_eq!(
             error.to_string(),

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_span_holds_whole_requests_and_never_none() {
+    fn a_span_holds_a_whole_number_of_requests_and_at_least_one() {
         let in_100_ms = |text| rate(text).requests_in(Duration::from_millis(100));
         assert_eq!(in_100_ms("40/s"), 4);
         assert_eq!(in_100_ms("45/s"), 4);

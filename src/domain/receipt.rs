@@ -72,7 +72,6 @@ pub struct Receipt {
     /// The provider's message id, as in its response. `None` if the two are not comparable, as with ids of SMS parts: a
     /// different id under one reference means that the provider accepted the message twice.
     pub provider_id: Option<String>,
-    /// What happened.
     pub delivery: Delivery,
     /// The recipient has opted out, by STOP or by unsubscribing.
     pub opted_out: bool,
@@ -166,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_receipt_makes_sent_may_become_sent_and_nothing_else_moves() {
+    fn a_receipt_causes_only_legal_transitions_to_sent() {
         for phase in Phase::ALL {
             for (in_doubt, held) in [(false, false), (true, false), (true, true), (false, true)] {
                 let bearing = ReceiptEffect::on(phase, in_doubt, held);
@@ -197,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_queued_without_doubt_was_wrongly_held_to_be_unsent() {
+    fn a_receipt_contradicts_a_row_queued_without_doubt() {
         assert_eq!(
             ReceiptEffect::on(Phase::Queued, true, false),
             ReceiptEffect::Settles

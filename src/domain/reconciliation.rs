@@ -27,7 +27,6 @@ pub struct Reconciliation {
     pub dry_run: bool,
     /// It continued an interrupted run, and has that run's period.
     pub resumed: bool,
-    /// The summary.
     pub status: ReconciliationStatus,
     /// Exact counts, also of findings that were omitted.
     pub counts: ReconciliationCounts,
@@ -92,7 +91,6 @@ impl ReconciliationCounts {
 /// Something that could not be compared.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limitation {
-    /// The cause.
     pub reason: LimitationReason,
     /// The messages that are known to be affected. There may be more.
     pub messages: u64,
@@ -150,7 +148,6 @@ pub struct ReconciliationTotal {
 /// One notification, or one group of messages that are only in the log. It has no recipient or content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// What was found.
     pub kind: FindingKind,
     /// When it was sent. For a group, the start of its hour.
     pub at: DateTime<Utc>,

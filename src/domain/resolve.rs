@@ -37,7 +37,6 @@ pub enum Evidence {
 /// One row in doubt, as the resolver holds it. All ages are by the database's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Case {
-    /// The channel's policy.
     pub policy: Policy,
     /// What the provider of the last attempt promises.
     pub capability: Capability,
@@ -190,7 +189,6 @@ pub enum Verdict {
     },
     /// Stays in doubt for now.
     Wait {
-        /// How long.
         pause: Duration,
         /// Counts as a settled, empty lookup by recipient.
         empty_read: bool,

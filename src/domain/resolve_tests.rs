@@ -60,7 +60,7 @@ fn decide(case: &Case) -> Verdict {
 }
 
 #[test]
-fn row_1_a_receipt_settles_before_anything_is_asked_also_a_bad_one_also_when_expired() {
+fn row_1_any_receipt_settles_without_a_request_even_after_expiry() {
     for delivery in Delivery::ALL {
         for (policy, expired) in [(BOTH[0], false), (BOTH[1], false), (BOTH[0], true)] {
             let case = Case {
@@ -205,7 +205,7 @@ fn row_1_evidence_of_acceptance_is_sent() {
 }
 
 #[test]
-fn row_2_a_replay_needs_room_in_the_window_the_same_bytes_and_no_expiry() {
+fn row_2_a_replay_needs_time_in_the_window_the_same_bytes_and_no_expiry() {
     let first = |p| case(p, REPLAY, EXACT, Evidence::None);
     both(&Verdict::Replay, first);
     let almost = Duration::from_secs(3590);
@@ -348,7 +348,7 @@ fn row_11_several_matching_records_need_an_operator() {
 }
 
 #[test]
-fn row_12_a_failed_look_up_is_never_absence() {
+fn row_12_a_failed_lookup_is_never_absence() {
     both(&wait(9), |p| case(p, Dedupe::None, EXACT, failed_lookup(9)));
     undecidable(false, |p| Case {
         doubt_age: 2 * HOUR,
@@ -358,7 +358,7 @@ fn row_12_a_failed_look_up_is_never_absence() {
 }
 
 #[test]
-fn row_12_only_the_time_in_doubt_during_which_look_ups_failed_counts() {
+fn row_12_only_the_time_in_doubt_during_which_lookups_failed_counts() {
     for (doubt_age, failing_for) in [(9 * HOUR, HOUR), (HOUR, 9 * HOUR)] {
         both(&wait(9), |p| Case {
             doubt_age,
@@ -369,7 +369,7 @@ fn row_12_only_the_time_in_doubt_during_which_look_ups_failed_counts() {
 }
 
 #[test]
-fn row_13_what_nothing_can_settle_is_for_the_policy() {
+fn row_13_the_policy_decides_when_no_evidence_can() {
     let blind = |p| case(p, Dedupe::None, Lookup::None, Evidence::None);
     undecidable(false, blind);
     both(&Verdict::Park, |p| Case {
@@ -397,7 +397,7 @@ fn row_13_what_nothing_can_settle_is_for_the_policy() {
 }
 
 #[test]
-fn row_13_at_least_once_sends_again_after_growing_pauses_and_only_so_often() {
+fn row_13_at_least_once_resends_with_backoff_up_to_a_limit() {
     let blind = case(
         Policy::AtLeastOnce,
         Dedupe::None,
@@ -493,7 +493,7 @@ fn an_unclassified_response_remains_the_cause_after_replays() {
 }
 
 #[test]
-fn row_14_what_is_too_late_is_looked_up_and_never_sent() {
+fn row_14_an_expired_notification_is_looked_up_and_never_sent() {
     let expired: fn(&mut Case) = |case| case.expired = true;
     let behind: fn(&mut Case) = |case| case.superseded = true;
     let suppressed: fn(&mut Case) = |case| case.suppressed = true;
@@ -528,7 +528,7 @@ fn row_14_what_is_too_late_is_looked_up_and_never_sent() {
 }
 
 #[test]
-fn row_15_a_receipt_that_may_still_come_is_waited_for() {
+fn row_15_the_resolver_waits_for_an_expected_receipt() {
     for policy in BOTH {
         let mut case = case(policy, Dedupe::None, Lookup::None, Evidence::None);
         case.capability.receipts = ReceiptSupport::ByReference {

@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn in_doubt_it_stays_with_its_provider_whatever_the_others_do() {
+    fn a_notification_in_doubt_never_changes_provider() {
         assert_eq!(next(&[Unavailable, Available], Some(0), true), None);
         assert_eq!(next(&[Available, Available], Some(1), true), Some(1));
     }
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn each_is_tried_once_and_then_the_list_is_at_its_end() {
+    fn each_provider_is_tried_once_per_round() {
         let providers = [Available, Unavailable, Available];
         assert_eq!(after(&providers, 0), Some(2));
         assert_eq!(after(&providers, 2), None);

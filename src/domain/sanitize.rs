@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_that_breaks_a_write_or_a_terminal_is_left() {
+    fn characters_that_break_a_write_or_a_terminal_are_removed() {
         let table: [(&[u8], &str); 8] = [
             (b"plain", "plain"),
             (b"a\0b", "a\u{FFFD}b"),
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn the_recipient_is_taken_out_with_and_without_its_plus() {
+    fn the_recipient_is_redacted_with_and_without_its_plus() {
         let message = "The 'To' number +4915112345678 (4915112345678) is not valid";
         assert_eq!(
             redact(message, "+4915112345678"),

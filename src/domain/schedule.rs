@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pause_doubles_and_stops_at_the_longest() {
+    fn the_backoff_doubles_up_to_the_maximum() {
         let pauses: Vec<_> = [1, 2, 3, 9, 10, 4_000_000_000]
             .map(|tries| Schedule::DEFAULT.pause(tries, None, 1.0).as_secs())
             .into();

@@ -90,7 +90,7 @@ mod tests {
                             ¡ABCDEFGHIJKLMNOPQRSTUVWXYZÄÖÑÜ§¿abcdefghijklmnopqrstuvwxyzäöñüà";
 
     #[test]
-    fn the_alphabet_is_the_standards_and_nothing_else() {
+    fn the_alphabet_matches_the_gsm_standard() {
         assert_eq!(ALPHABET.chars().count(), 127);
         for c in ALPHABET.chars() {
             assert_eq!(septets(c), Some(1), "{c:?}");

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn it_opens_at_the_next_allowed_local_time() {
+    fn a_window_opens_at_the_next_allowed_local_time() {
         let new_york = TimeZone::named("America/New_York");
         let weekdays = window("08:00-21:00", &WEEK[..5]);
         for (now, zone, expected) in [
@@ -135,7 +135,7 @@ mod tests {
 
     /// Otherwise a message would wake up, find the window closed, and wait again.
     #[test]
-    fn it_is_open_at_every_opening_in_every_zone() {
+    fn a_window_is_open_at_every_opening_in_every_zone() {
         let mut random = fastrand::Rng::with_seed(1);
         let zones: Vec<&str> = crate::time_zone::database().names().collect();
         for _ in 0..5000 {

@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_attempt_that_was_none_leaves_the_decision_to_send_again_as_it_was() {
+    fn an_unsent_second_attempt_keeps_the_resend_decision() {
         for cause in [
             NotSent::Unreachable,
             NotSent::Throttled,
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_sent_is_tried_again_until_the_cap() {
+    fn an_unsent_notification_is_retried_up_to_the_attempt_cap() {
         let throttled = not_sent(NotSent::NotProcessed, Some(7));
         let again = Change {
             wait: Some(Duration::from_secs(7)),
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_provider_is_tried_at_once_and_after_the_last_the_first_after_a_pause() {
+    fn failover_is_immediate_and_wraps_to_the_first_provider_after_a_pause() {
         let away = not_sent(NotSent::NotProcessed, None);
         let at = |provider, another| Attempt {
             provider,
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn neither_doubt_nor_a_refusal_nor_trouble_of_our_own_moves_it_to_another_provider() {
+    fn doubt_refusals_and_local_errors_never_cause_failover() {
         let could = |in_doubt| Attempt {
             another: Some(1),
             ..attempt(1, in_doubt)
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn what_must_not_be_sent_again_after_all_goes_to_the_resolver_and_no_request_is_counted() {
+    fn a_withheld_resend_goes_to_the_resolver_and_counts_no_request() {
         for cause in [NotSent::TooOld, NotSent::ProviderLeft, NotSent::NotInOnlyTo] {
             let change = decide(attempt(2, true), &not_sent(cause, None));
             assert_eq!(

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_is_what_lies_between_and_did_not_come() {
+    fn a_gap_is_the_missing_range_between_sequence_numbers() {
         let table: [(Option<i64>, &[i64], u64, u64); 11] = [
             (None, &[7], 0, 0),
             (None, &[1, 2, 3], 0, 0),

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn one_after_the_other_and_past_what_may_never_come_after_the_gap_timeout() {
+    fn a_stream_advances_in_order_and_skips_a_gap_after_the_timeout() {
         use Predecessor::{Final, Open, Parked};
         let new = None;
         let table = [

@@ -37,7 +37,7 @@ mod tests {
     const GIVEN: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
     #[test]
-    fn only_what_the_standard_calls_one_is_taken() {
+    fn only_a_valid_traceparent_is_accepted() {
         assert_eq!(read(GIVEN), Some(GIVEN));
         assert_eq!(read(&format!(" {GIVEN} ")), Some(GIVEN));
         let later = GIVEN.replacen("00", "01", 1);

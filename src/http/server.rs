@@ -95,7 +95,6 @@ pub struct HttpListener {
 }
 
 impl HttpListener {
-    /// Binds `address` and listens.
     pub fn bind(
         address: SocketAddr,
         kind: ListenerKind,

@@ -8,9 +8,7 @@ pub const NEW_SINCE: &str = "nuncio-new-since";
 /// The properties and headers that accompany a message's body.
 #[derive(Clone, Debug, Default)]
 pub struct Envelope {
-    /// AMQP message id.
     pub message_id: Option<String>,
-    /// AMQP content type.
     pub content_type: Option<String>,
     /// AMQP content encoding: how the body is compressed.
     pub content_encoding: Option<String>,
@@ -18,7 +16,6 @@ pub struct Envelope {
     pub cloud_event: Option<(String, String)>,
     /// The fallback for `occurred_at`: the time of a binary-mode CloudEvent, or else the AMQP timestamp.
     pub time: Option<DateTime<Utc>>,
-    /// The W3C `traceparent` header.
     pub traceparent: Option<String>,
     /// See [`NEW_SINCE`]. Overrides every other source of `occurred_at`.
     pub new_since: Option<DateTime<Utc>>,

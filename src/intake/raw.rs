@@ -10,7 +10,6 @@ pub struct RawMessage {
     pub body: Vec<u8>,
     /// The size and hash of a body over the limit.
     pub large: Option<BodyDigest>,
-    /// The transport's metadata.
     pub envelope: Envelope,
     /// The broker has delivered it before.
     pub redelivered: bool,

@@ -21,7 +21,6 @@ pub struct MessageSummary {
     /// The recipient in canonical form.
     pub to: Option<String>,
     pub stream: Option<String>,
-    /// The producer's metadata.
     pub metadata: BTreeMap<String, String>,
     /// Not before this.
     pub send_at: Option<DateTime<Utc>>,

@@ -66,7 +66,6 @@ pub enum OpsError {
         "{error}; the decision may or may not have been stored: check with `nuncio explain {handle}`"
     )]
     Unsure {
-        /// What went wrong.
         error: LedgerError,
         /// How to name the notification on the command line.
         handle: String,

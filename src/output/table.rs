@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_breaks_between_words_and_a_long_word_where_it_must() {
+    fn text_wraps_between_words_and_splits_only_long_words() {
         assert_eq!(wrapped("one two three", 7), "one two\nthree");
         assert_eq!(wrapped("abcdefgh ij", 3), "abc\ndef\ngh\nij");
         assert_eq!(wrapped("", 3), "");

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cell_is_text_whatever_is_in_it() {
+    fn every_cell_is_written_as_text() {
         let (long, truncated) = ("🚀".repeat(MAX_CELL), "🚀".repeat(MAX_CELL / 2));
         let cells = [
             ("=1+2", "=1+2"),

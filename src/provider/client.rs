@@ -45,11 +45,9 @@ pub enum RequestFailure {
     /// The request was not made, because its token could not be fetched.
     #[error("{text}")]
     NoToken {
-        /// The classification.
         cause: NotSent,
         /// The token endpoint's `Retry-After`.
         retry_after: Option<Duration>,
-        /// The error message.
         text: String,
     },
     /// The request may have arrived.
@@ -57,7 +55,6 @@ pub enum RequestFailure {
     Unknown {
         /// Why the outcome is unknown.
         cause: Doubt,
-        /// The error message.
         text: String,
     },
 }

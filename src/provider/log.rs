@@ -24,7 +24,6 @@ pub enum LookupStep {
 }
 
 impl LookupStep {
-    /// Makes `request` next.
     #[must_use]
     pub fn request(request: Request) -> Self {
         Self::Request(Box::new(request))
@@ -179,7 +178,6 @@ pub struct LogReader<'a> {
 }
 
 impl<'a> LogReader<'a> {
-    /// Starts a lookup.
     #[must_use]
     pub fn new(provider: &'a Provider, question: &'a LookupQuery<'a>) -> Self {
         Self {

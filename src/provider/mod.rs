@@ -55,12 +55,10 @@ pub use webhook::{BasicAuth, WebhookAction, WebhookError, WebhookRequest};
 pub struct Message<'a> {
     /// Both the idempotency key and the reference for lookups and receipts.
     pub send_key: Uuid,
-    /// SMS or email.
     pub kind: Kind,
     /// Recipient in canonical form.
     pub to: &'a str,
     pub content: &'a Content,
-    /// The channel's default sender.
     pub default_from: Option<&'a str>,
     /// The expiry, for providers that support one.
     pub expires_at: Option<DateTime<Utc>>,
@@ -151,14 +149,12 @@ pub enum RenderError {
     /// A field is missing, or has a value that the request cannot carry.
     #[error("{0}")]
     Message(String),
-    /// The adapter panicked.
     #[error("nuncio panicked while it built the request, which is a bug: see the log")]
     Panicked,
 }
 
 /// The protocol of one provider.
 pub trait Adapter: Send + Sync {
-    /// What the provider guarantees.
     fn capability(&self) -> Capability;
 
     /// The request that sends a message.

@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn seconds_and_dates_are_understood_and_nonsense_is_as_if_absent() {
+    fn seconds_and_dates_are_parsed_and_invalid_values_are_ignored() {
         let their_clock = Some("Wed, 21 Oct 2026 07:28:00 GMT"); // Independent of our clock.
         let table = [
             ("2", None, Some(2)),

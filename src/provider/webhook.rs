@@ -20,7 +20,6 @@ use crate::section::Section;
 pub struct WebhookRequest<'a> {
     /// The public webhook URL with the received query. Several providers sign it.
     pub url: &'a Url,
-    /// All headers.
     pub headers: &'a HeaderMap,
     /// The raw body, which signatures cover.
     pub body: &'a [u8],

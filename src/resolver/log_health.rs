@@ -100,7 +100,7 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3600);
 
     #[test]
-    fn a_failing_log_is_probed_one_look_up_at_a_time_until_one_succeeds() {
+    fn a_failing_log_is_probed_one_lookup_at_a_time_until_one_succeeds() {
         let (mut log, mut now) = (LogHealth::default(), Instant::now());
         assert_eq!(log.window(now), 1);
         for _ in 0..500 {

@@ -103,7 +103,6 @@ pub(crate) struct Placeholder<'t> {
 }
 
 impl Placeholder<'_> {
-    /// The error message.
     pub(crate) fn message(&self) -> String {
         let name = self.name.filter(|_| self.is_whole_value).unwrap_or("NAME");
         format!(

@@ -47,7 +47,6 @@ pub enum LoadError {
         "an attachment is missing from the ledger: publish the same message again to restore it"
     )]
     Missing,
-    /// The database failed.
     #[error("cannot read its attachments: {0}")]
     Ledger(#[from] LedgerError),
 }

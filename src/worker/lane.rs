@@ -45,7 +45,6 @@ pub struct Job {
     pub claim: OwnClaim,
     /// The provider's index in the channel.
     pub provider: usize,
-    /// What is sent.
     pub notification: Arc<Notification>,
     /// The request, whose hash is in the ledger.
     pub request: Request,
@@ -72,7 +71,6 @@ pub struct LaneContext {
 
 /// The runtime state of one channel in this process.
 pub struct Lane {
-    /// Its configuration.
     pub channel: Arc<Channel>,
     /// The parameters of its claims.
     pub terms: ClaimTerms,
@@ -94,7 +92,6 @@ pub struct Lane {
     pub client: Client,
     /// Provider availability and pauses.
     pub breakers: Arc<Breakers>,
-    /// Prometheus metrics.
     pub metrics: Arc<Metrics>,
     /// Streams to check, on a channel with strict ordering.
     pub streams: Arc<Streams>,

@@ -45,7 +45,7 @@ fn a_malformed_host_list_is_rejected_without_showing_the_password() {
 }
 
 #[test]
-fn the_broker_may_be_left_out_if_there_is_another_way_in() {
+fn the_broker_is_optional_if_another_intake_is_configured() {
     let outbox = "[outbox.shop]\nurl = 'postgres://localhost/shop'";
     for sections in ["[intake]", outbox, &format!("[intake]\n{WEBHOOK}")] {
         let config = without_variable(sections).expect("valid");

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_channel_has_its_providers_in_order_and_each_once() {
+fn a_channel_lists_its_providers_in_order_without_duplicates() {
     let second = LEAST
         .split_once("[providers.gateway]")
         .map(|(_, gateway)| {

@@ -6,7 +6,7 @@ use super::*;
 const HASH: &str = "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
 
 #[test]
-fn callers_have_hashes_of_their_tokens_and_channels_of_their_own() {
+fn each_caller_has_a_token_hash_and_its_own_channels() {
     assert!(right(LEAST).intake.is_none());
     let text = format!(
         "{LEAST}\n[intake]\nlisten = \"0.0.0.0:8082\"\n[intake.tokens.shop]\n\

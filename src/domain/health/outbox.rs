@@ -27,7 +27,6 @@ pub struct RelayReport {
     pub waiting: Option<WaitingRows>,
     /// Row-level security may hide some rows.
     pub is_restricted: bool,
-    /// Why it cannot relay.
     pub error: Option<String>,
 }
 
@@ -60,7 +59,6 @@ pub enum OutboxProblem<'a> {
 }
 
 impl OutboxStatus {
-    /// The most serious problem.
     #[must_use]
     pub fn problem(&self) -> Option<OutboxProblem<'_>> {
         let reports = || self.reports.iter();

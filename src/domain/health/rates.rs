@@ -22,7 +22,6 @@ pub const MAX_COUNTRIES: usize = 5;
 /// A rule applies when at least `min_count` messages, and at least `share` of a sample within `window`, went wrong.
 #[derive(Clone, Copy, Debug)]
 pub struct RateRule {
-    /// What it measures.
     pub code: FindingCode,
     /// The level of its finding.
     pub level: Level,
@@ -89,9 +88,7 @@ pub struct Cohort {
 pub struct Sample {
     /// The level of the rule that applies.
     pub level: Level,
-    /// Messages that went wrong.
     pub count: u64,
-    /// All messages.
     pub total: u64,
     /// The start of the earliest period.
     pub since: DateTime<Utc>,
@@ -100,14 +97,12 @@ pub struct Sample {
 /// A rule that applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateFinding<'a> {
-    /// What was measured.
     pub code: FindingCode,
     /// `None` if it concerns the provider's whole account.
     pub channel: Option<&'a str>,
     pub provider: &'a str,
     /// Set if the other countries are not affected.
     pub country: Option<&'a str>,
-    /// The evidence.
     pub sample: Sample,
 }
 

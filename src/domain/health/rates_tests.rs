@@ -133,7 +133,7 @@ fn bounces_and_complaints_are_judged_over_a_whole_day() {
 }
 
 #[test]
-fn receipts_are_missed_only_where_they_used_to_come() {
+fn missing_receipts_are_reported_only_for_routes_that_had_them() {
     let before = reported(70, "DE", 100, 0);
     let mut cohorts = vec![before.clone(), sent(30, "DE", 50), sent(30, "US", 900)];
     assert_eq!(findings(&cohorts), ["warning receipts_stopped all 50/50"]);

@@ -12,7 +12,6 @@ use super::text::{TextMatch, compare, normalize};
 pub struct UnnamedRecord<'a> {
     /// The recipient, in lower case.
     pub to: &'a str,
-    /// The sender.
     pub from: Option<&'a str>,
     /// The text or subject.
     pub text: Option<&'a str>,
@@ -24,7 +23,6 @@ pub struct UnnamedRecord<'a> {
 /// A notification that a record may belong to.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
-    /// The recipient.
     pub to: &'a str,
     /// The text or subject.
     pub text: Option<&'a str>,

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_found_in_what_people_copy_and_export() {
+    fn an_address_is_extracted_from_pasted_and_exported_text() {
         for given in [
             "ann@example.org",
             " ann@EXAMPLE.org\r\n",
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_an_address_stays() {
+    fn characters_that_belong_to_an_address_are_kept() {
         for right in [
             "o'neil@example.org",
             "\"a b\"@example.org",
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_canonical_address_is_its_own_form() {
+    fn normalizing_a_canonical_address_changes_nothing() {
         for given in ["'ann@example.org", "Ann <a@BÜCHER.example>", "<'a@b.org>"] {
             if let Ok(canonical) = read(Kind::Email, given, None, true) {
                 let again = read(Kind::Email, &canonical, None, true);

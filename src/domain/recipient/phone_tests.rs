@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn every_spelling_of_a_number_gives_its_one_form() {
+fn every_spelling_of_a_number_has_the_same_canonical_form() {
     let table = [
         ("+442079460018", None, "+442079460018"),
         ("+44 20 7946 0018", None, "+442079460018"),
@@ -99,7 +99,7 @@ fn a_number_without_its_plus_resolves_to_the_intended_recipient() {
 }
 
 #[test]
-fn no_mobile_number_of_any_region_becomes_somebody_elses_without_its_plus_or_its_country() {
+fn a_mobile_number_without_plus_or_country_code_never_resolves_to_another_recipient() {
     let mut random = fastrand::Rng::with_seed(7);
     let (mut tried, mut refused) = (0, 0);
     for region in PHONE_NUMBER_UTIL.get_supported_regions() {
@@ -143,7 +143,7 @@ fn no_mobile_number_of_any_region_becomes_somebody_elses_without_its_plus_or_its
 }
 
 #[test]
-fn what_is_not_one_complete_number_is_refused() {
+fn anything_but_one_complete_number_is_refused() {
     let gb = region("GB");
     for invalid in [
         "",
@@ -182,7 +182,7 @@ fn what_is_not_one_complete_number_is_refused() {
 }
 
 #[test]
-fn whatever_is_written_with_digits_and_separators_has_one_form_or_none() {
+fn any_mix_of_digits_and_separators_is_normalized_or_refused() {
     let mut random = fastrand::Rng::with_seed(7);
     let regions = ["GB", "US", "DE", "IT", "RU", "AR", "MX", "BR"].map(region);
     let signs = [

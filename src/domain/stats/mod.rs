@@ -24,7 +24,6 @@ pub enum Dimension {
 }
 
 impl Dimension {
-    /// Every one.
     pub const ALL: [Self; 4] = [Self::Channel, Self::Provider, Self::Country, Self::Error];
 
     /// The name on the command line and in JSON.
@@ -101,7 +100,6 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// Adds `other`.
     pub fn merge(&mut self, other: &Self) {
         self.accepted += other.accepted;
         self.sent += other.sent;

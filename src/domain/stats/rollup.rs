@@ -20,13 +20,11 @@ pub struct Snapshot<'s> {
     /// Zero for an email.
     pub segments: u32,
     pub phase: Phase,
-    /// Its delivery status.
     pub delivery: Option<Delivery>,
     /// Why it failed or did not arrive.
     pub reason: Option<&'s str>,
     /// The provider's code for that.
     pub error_code: Option<&'s str>,
-    /// When it was recorded.
     pub accepted_at: DateTime<Utc>,
     /// The earliest time to send it.
     pub send_at: Option<DateTime<Utc>>,
@@ -73,7 +71,6 @@ pub struct RollupValues {
 }
 
 impl RollupValues {
-    /// Adds `other`.
     pub fn merge(&mut self, other: &Self) {
         self.count += other.count;
         self.segments += other.segments;

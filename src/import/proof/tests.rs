@@ -249,7 +249,7 @@ fn covered(lines: impl Iterator<Item = u32>, made: &str) -> Result<Vec<u32>, Str
 }
 
 #[test]
-fn half_a_file_says_nothing_of_the_other_half() {
+fn a_partial_file_proves_nothing_outside_its_period() {
     let all: Vec<u32> = (0..20).collect();
     let late = "2026-12-24T04:30:00Z";
     assert_eq!(covered((0..20).step_by(2), late), Ok(all[..17].to_vec()));
@@ -270,7 +270,7 @@ fn half_a_file_says_nothing_of_the_other_half() {
 }
 
 #[test]
-fn a_line_about_an_earlier_message_says_nothing_of_the_one_in_doubt() {
+fn a_line_about_an_earlier_message_is_no_evidence_for_the_one_in_doubt() {
     // It did not arrive, and was sent again under its next key.
     let row = Row {
         generation: 2,

@@ -23,7 +23,6 @@ pub type BrokerConfigLoader<'a> = &'a dyn Fn() -> Result<Config, ConfigErrors>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelQueues {
     pub own: QueueDepth,
-    /// Its dead-letter queue.
     pub dead: QueueDepth,
     /// The default lifetime of its messages, from their creation.
     pub expires_after: Option<Duration>,

@@ -29,7 +29,6 @@ const MAX_PAUSE: Duration = Duration::from_secs(3600);
 /// Reads pages of a provider's log.
 #[derive(Clone, Copy)]
 pub(crate) struct LogPager<'a> {
-    /// The HTTP client.
     pub(crate) client: &'a Client,
     pub(crate) provider: &'a Provider,
     /// The limiter of its log, which lookups share.

@@ -159,7 +159,7 @@ fn a_held_claim_is_left_alone() {
 }
 
 #[test]
-fn a_record_that_fits_two_notifications_settles_neither() {
+fn a_record_that_matches_two_notifications_settles_neither() {
     let rows = [row("a", Phase::Parked), row("b", Phase::Parked)];
     let found = summary(&scope(), &rows, &[record("x")]);
     assert_eq!(found, "in_doubt 2, Ambiguous 1");
@@ -224,7 +224,7 @@ fn a_message_that_an_operator_has_resent_is_no_evidence() {
 }
 
 #[test]
-fn a_shared_account_is_told_from_a_copy_after_a_failover() {
+fn a_shared_account_is_distinguished_from_a_duplicate_after_failover() {
     let mut other = row("a", Phase::Sent);
     other.provider = "q".into();
     let rows = [other];

@@ -28,7 +28,6 @@ pub(super) struct ChannelReport {
 /// The demo's result.
 pub(super) struct DemoReport {
     pub(super) args: DemoArgs,
-    /// Workers killed.
     pub(super) killed: u32,
     pub(super) seconds: f64,
     pub(super) config: PathBuf,

@@ -70,7 +70,7 @@ fn report(channels: Vec<ChannelReport>) -> DemoReport {
 }
 
 #[test]
-fn at_most_once_may_lose_in_the_open_but_never_send_twice_or_lose_silently() {
+fn at_most_once_may_report_a_loss_but_never_send_twice_or_lose_silently() {
     let promise = Promise::NeverTwice;
     assert_eq!(broken(promise, &[(Sent, 1), (Parked, 0), (Parked, 1)]), []);
     assert_eq!(
@@ -102,7 +102,7 @@ fn at_least_once_may_send_twice_but_never_lose_or_park() {
 }
 
 #[test]
-fn with_key_and_look_up_each_goes_out_once() {
+fn with_a_key_and_a_lookup_each_message_is_sent_once() {
     let promise = Promise::EachOnce;
     assert_eq!(broken(promise, &[(Sent, 1), (Sent, 1)]), []);
     assert_eq!(broken(promise, &[(Sent, 2)]), [Breach::Twice(1)]);
@@ -145,7 +145,7 @@ fn a_duplicate_that_reconciliation_did_not_find_is_a_breach() {
 }
 
 #[test]
-fn sends_are_summed_over_the_send_keys_of_a_row_and_what_is_left_belongs_to_nobody() {
+fn sends_are_summed_over_a_row_s_send_keys_and_the_rest_are_unattributed() {
     let row = LedgerRow {
         key: "k".into(),
         phase: Sent,
@@ -190,7 +190,7 @@ fn one_broken_promise_breaks_the_demo_and_is_named() {
 }
 
 #[test]
-fn what_was_kept_is_named_with_the_commands_to_look_at_it() {
+fn kept_resources_are_listed_with_commands_to_inspect_them() {
     let results = || vec![result(Promise::NeverTwice, &[(Sent, 1), (Parked, 0)])];
     let kept = report(results()).kept(true).print(false);
     assert!(kept.contains("list --stuck --config /tmp/demo/nuncio.toml"));

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kills_are_seeded_ascending_and_in_the_midst_of_the_run() {
+    fn kills_are_seeded_ascending_and_within_the_run() {
         let points = kills(34, 6, 3000);
         assert_eq!(points, kills(34, 6, 3000));
         assert_ne!(points, kills(35, 6, 3000));

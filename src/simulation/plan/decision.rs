@@ -45,7 +45,6 @@ pub struct PolicyDecision {
     pub at_most_once: Priced,
     /// At-least-once, per million.
     pub at_least_once: Priced,
-    /// Which is cheaper.
     pub verdict: CostVerdict,
     /// At which price of a lost message that changes.
     pub break_even: BreakEven,
@@ -70,7 +69,6 @@ pub fn decide(situation: &Situation, prices: &Prices) -> PolicyDecision {
 pub enum CostVerdict {
     /// This one, by so much per million messages.
     Cheaper {
-        /// The cheaper policy.
         policy: Policy,
         /// The difference, in the currency of the prices, above 0.
         saves: f64,
@@ -115,7 +113,6 @@ pub struct Cost {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Priced {
     pub policy: Policy,
-    /// What happens.
     pub counts: Prediction,
     pub cost: Cost,
 }

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn at_one_in_ten_a_message_takes_1_23_requests_and_one_in_nine_is_doubled() {
+    fn ten_percent_loss_gives_1_23_requests_and_one_duplicate_in_nine() {
         let forms = ClosedForms::without_limit(TENTH, TENTH);
         assert!(close(forms.sends, 1.0 / 0.81));
         assert!(close(forms.duplicates, 1.0 / 9.0));
@@ -151,14 +151,14 @@ mod tests {
     }
 
     #[test]
-    fn one_try_loses_what_is_lost_and_doubles_nothing() {
+    fn a_single_attempt_loses_at_the_request_loss_rate_and_never_duplicates() {
         let forms = ClosedForms::with_limit(TENTH, TENTH, 1);
         assert!(close(forms.sends, 1.0) && close(forms.lost, 0.1) && close(forms.duplicates, 0.0));
         assert!(close(forms.unsettled, 0.19));
     }
 
     #[test]
-    fn many_tries_come_close_to_no_limit() {
+    fn many_attempts_converge_to_the_unlimited_case() {
         let (limited, free) = (
             ClosedForms::with_limit(TENTH, TENTH, 60),
             ClosedForms::without_limit(TENTH, TENTH),
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_line_loses_everything_and_doubles_nothing() {
+    fn total_request_loss_loses_everything_and_duplicates_nothing() {
         let forms = ClosedForms::with_limit(Probability::ONE, TENTH, 8);
         assert_eq!((forms.sends, forms.lost, forms.duplicates), (8.0, 1.0, 0.0));
         let forms = ClosedForms::without_limit(Probability::ONE, TENTH);

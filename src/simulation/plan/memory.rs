@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_example_has_the_sizes_that_one_can_work_out_by_hand() {
+    fn the_example_has_the_expected_sizes() {
         let plan = size_memory(MemoryInputs::default());
         let rows: Vec<_> = plan
             .windows
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_as_long_as_the_age_catches_it() {
+    fn a_window_as_long_as_the_redelivery_age_catches_the_duplicate() {
         let age = RedeliveryAge {
             name: "retry".into(),
             age: Duration::from_secs(60),

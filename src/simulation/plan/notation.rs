@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_can_be_given_back() {
+    fn printed_notation_round_trips() {
         for text in ["none", "replay:1d", "tombstone:15m", "client-id:1h30m"] {
             assert_eq!(
                 text.parse::<Dedupe>().map(|d| d.to_string()),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_capability_that_means_nothing_is_refused() {
+    fn an_invalid_capability_is_refused() {
         for text in [
             "",
             "replay",

@@ -74,7 +74,7 @@ fn at_most_once_without_evidence_loses_p_m_and_parks_every_doubt_with_binomial_s
 }
 
 #[test]
-fn inside_the_window_or_with_an_exact_log_the_policies_do_the_same_and_double_nothing() {
+fn inside_the_window_or_with_an_exact_log_neither_policy_duplicates() {
     for situation in [lossy(REPLAY, Lookup::None), lossy(Dedupe::None, EXACT)] {
         let [once, again] = Policy::ALL.map(|policy| predict(1_000, policy, &situation));
         assert_eq!(once, again);
@@ -84,7 +84,7 @@ fn inside_the_window_or_with_an_exact_log_the_policies_do_the_same_and_double_no
 }
 
 #[test]
-fn a_request_is_repeated_while_the_window_has_room_for_it() {
+fn a_request_is_replayed_while_the_window_has_time_left() {
     // The resolver acts after 60 s and 180 s, and a request may take 10 s.
     let doubt = 0.10 + 0.90 * 0.15;
     for (seconds, requests) in [(190, 1.0 + doubt + doubt * doubt), (189, 1.0 + doubt)] {
@@ -96,7 +96,7 @@ fn a_request_is_repeated_while_the_window_has_room_for_it() {
 }
 
 #[test]
-fn an_expired_window_is_no_window_and_a_forgetful_log_is_no_log() {
+fn an_expired_window_or_log_counts_as_absent() {
     let short = Dedupe::Replay {
         window: Duration::from_secs(60),
     };
@@ -115,7 +115,7 @@ fn an_expired_window_is_no_window_and_a_forgetful_log_is_no_log() {
 }
 
 #[test]
-fn proved_absence_without_an_attempt_left_is_failed_and_nobody_s_work() {
+fn proved_absence_without_an_attempt_left_fails_and_needs_no_operator() {
     for policy in Policy::ALL {
         let once = Situation {
             tries: 1,
@@ -130,7 +130,7 @@ fn proved_absence_without_an_attempt_left_is_failed_and_nobody_s_work() {
 }
 
 #[test]
-fn a_late_log_makes_even_at_most_once_double_some() {
+fn a_late_log_causes_duplicates_even_under_at_most_once() {
     let late_log = Probability::clamped(0.02);
     let situation = Situation {
         late_log,

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_probability_is_refused() {
+    fn an_invalid_probability_is_refused() {
         for text in ["", "%", "ten", "-0.1", "1.1", "101%", "NaN", "inf"] {
             assert!(text.parse::<Probability>().is_err(), "{text}");
         }

@@ -96,7 +96,7 @@ fn a_provider_s_promise_can_be_overridden_one_by_one() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_with_a_reason() {
+fn invalid_arguments_are_refused_with_a_reason() {
     for (args, reason) in [
         ("--request-loss 110%", "not a probability"),
         ("--lost -1", "unexpected argument"),

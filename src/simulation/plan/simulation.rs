@@ -53,7 +53,6 @@ pub struct RunRow {
 /// The three strategies over the same draws.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct SimulationRun {
-    /// What was simulated.
     pub inputs: RunInputs,
     /// One try, whatever happens.
     pub at_most_once: RunRow,

@@ -25,7 +25,6 @@ pub enum Sweep {
 }
 
 impl Sweep {
-    /// Every sweep.
     pub const ALL: [Self; 4] = [
         Self::PriceRatio,
         Self::AnswerLoss,
@@ -207,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chart_of_nothing_has_no_bars() {
+    fn a_chart_of_zeros_has_no_bars() {
         let text = chart(&[point(0.0, 0.0)]);
         assert!(!text.contains(['█', '▏', '*']), "{text}");
     }

@@ -21,7 +21,6 @@ use crate::output::terminal;
 /// Settings of one sandbox. The durations, limits and `idempotency` can be overridden by `PUT /faults`.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// The initial fault plan.
     pub plan: FaultPlan,
     /// How long an idempotency key is remembered, from its first request.
     pub window: Duration,

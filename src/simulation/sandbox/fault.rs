@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_name_in_the_table_reads_back_as_itself() {
+    fn every_fault_name_round_trips() {
         for (kind, (name, make)) in TABLE.iter().enumerate() {
             let fault = make.sample();
             assert_eq!(fault.kind(), kind, "{name}");

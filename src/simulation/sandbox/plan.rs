@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn request_answer_and_number_are_drawn_independently() {
+    fn request_response_and_number_are_drawn_independently() {
         let both = (0..100_000)
             .filter(|i| {
                 let name = format!("reference-{i}");

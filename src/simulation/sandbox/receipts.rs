@@ -35,7 +35,6 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Debug, Clone)]
 pub struct Webhook {
     pub url: Url,
-    /// The bearer token.
     pub token: String,
 }
 

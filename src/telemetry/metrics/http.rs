@@ -14,7 +14,6 @@ use super::request_histogram;
 pub struct ByOperation {
     /// The route's pattern.
     pub route: &'static str,
-    /// The HTTP method.
     pub method: &'static str,
 }
 

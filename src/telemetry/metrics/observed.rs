@@ -20,7 +20,6 @@ pub struct SnapshotGauge<L, V = i64>(Arc<RwLock<Vec<(L, V)>>>);
 pub struct NoLabels;
 
 impl<L, V> SnapshotGauge<L, V> {
-    /// Replaces all series.
     pub fn replace(&self, values: impl IntoIterator<Item = (L, V)>) {
         let values = values.into_iter().collect();
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = values;

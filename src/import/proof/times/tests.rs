@@ -10,7 +10,7 @@ fn at(text: &str, zone: &str) -> Option<String> {
 }
 
 #[test]
-fn a_time_is_read_as_exports_write_it() {
+fn common_export_time_formats_are_parsed() {
     for text in [
         "2026-12-24T04:10:11Z",
         "2026-12-24 04:10:11",

@@ -341,7 +341,7 @@ fn a_time_has_an_offset_or_a_zone_and_nothing_is_guessed() {
 }
 
 #[test]
-fn a_time_is_read_as_programs_write_it() {
+fn common_producer_time_formats_are_parsed() {
     let send_at = |text: &str, zone: Option<&str>| {
         let read = read("sms", &sms(json!({"send_at": text, "time_zone": zone})));
         let time = read.unwrap_or_else(|invalid| panic!("{text}: {invalid:?}"));

@@ -28,7 +28,6 @@ use crate::section::{RequiredSecrets, Section, values};
 
 /// The endpoint and credentials of one AWS service in one region.
 pub struct Aws {
-    /// The endpoint.
     pub base: BaseUrl,
     credentials: Credentials,
 }

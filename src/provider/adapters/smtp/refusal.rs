@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_about_what_it_says_and_not_about_the_command_that_it_answers() {
+    fn a_refusal_is_attributed_by_its_content_rather_than_its_command() {
         let table = [
             // Postfix, after RCPT
             (

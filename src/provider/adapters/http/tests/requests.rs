@@ -120,7 +120,7 @@ fn a_text_body_is_encoded_only_by_its_filters() {
 }
 
 #[test]
-fn the_same_message_gives_the_same_bytes_and_credentials_are_no_part_of_them() {
+fn the_same_message_renders_the_same_bytes_regardless_of_credentials() {
     let file = |auth: &str, json: &str| {
         adapter(&format!(
             "{auth}\n[providers.p.send]\nurl = \"https://p.example/\"\njson = {{ {json} }}\n{ACCEPTING}"
@@ -163,7 +163,7 @@ fn the_same_message_gives_the_same_bytes_and_credentials_are_no_part_of_them() {
 }
 
 #[test]
-fn credentials_go_out_and_are_seen_nowhere_else() {
+fn credentials_appear_only_in_the_outgoing_request() {
     let table = [
         ("{ bearer = \"env:T\" }", "authorization", "Bearer secret T"),
         (
