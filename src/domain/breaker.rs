@@ -102,7 +102,7 @@ pub fn health_signal(outcome: &Outcome) -> HealthSignal {
         Outcome::Accepted { .. } | Outcome::Refused { .. } => HealthSignal::Healthy,
         Outcome::NotSent { cause, .. } => match cause {
             NotSent::Unattributed => HealthSignal::Healthy,
-            NotSent::Account => HealthSignal::Trips(TripCause::Account),
+            NotSent::Account | NotSent::RefusalRun => HealthSignal::Trips(TripCause::Account),
             NotSent::Throttled => HealthSignal::Trips(TripCause::Throttled),
             NotSent::Unreachable | NotSent::NotProcessed => HealthSignal::Failure,
             NotSent::Unrenderable

@@ -31,6 +31,14 @@ pub fn in_response_text(text: &str) -> Option<String> {
     code.or_else(|| clean(&format!("{}_{status}", protocol.to_lowercase())))
 }
 
+/// The status with which a response's text begins, such as `HTTP 401` or `SMTP 535`.
+#[must_use]
+pub fn response_status(text: &str) -> Option<&str> {
+    let status = text.split(':').next()?;
+    let (protocol, code) = status.split_once(' ')?;
+    (matches!(protocol, "HTTP" | "SMTP") && code.parse::<u16>().is_ok()).then_some(status)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -90,6 +90,8 @@ causes! {
         Account = "account_refused",
         /// Refused, and only other messages can show whether the account is at fault: see [`super::attribution`].
         Unattributed = "account_refused",
+        /// One of a run of equal refusals, which shows that the account is at fault. Only the breaker sees this cause.
+        RefusalRun = "account_refused",
         /// No request can be built for it with the present configuration.
         Unrenderable = "no_form",
         /// The provider is unavailable: no request was made.
@@ -170,7 +172,11 @@ impl NotSent {
     pub const fn reached_provider(self) -> bool {
         matches!(
             self,
-            Self::Throttled | Self::NotProcessed | Self::Account | Self::Unattributed
+            Self::Throttled
+                | Self::NotProcessed
+                | Self::Account
+                | Self::Unattributed
+                | Self::RefusalRun
         )
     }
 
@@ -190,6 +196,7 @@ impl NotSent {
                 | Self::NotProcessed
                 | Self::Account
                 | Self::Unattributed
+                | Self::RefusalRun
                 | Self::Unrenderable
                 | Self::Unavailable
         )
@@ -327,7 +334,7 @@ fn describe_not_sent(cause: NotSent) -> &'static str {
         NotSent::Unreachable => "not sent, the provider could not be reached",
         NotSent::Throttled => "not sent, the provider is rate limiting",
         NotSent::NotProcessed => "not sent, the provider did not process it",
-        NotSent::Account => "not sent, the provider refuses the account",
+        NotSent::Account | NotSent::RefusalRun => "not sent, the provider refuses the account",
         NotSent::Unattributed => "not sent, the provider refuses this message or the account",
         NotSent::Unrenderable => "not sent, no request can be built for it with this configuration",
         NotSent::Unavailable => "not sent, the provider is unavailable",

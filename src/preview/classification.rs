@@ -67,7 +67,7 @@ fn means(outcome: &Outcome) -> &'static str {
         Outcome::Refused { .. } => "refused",
         Outcome::NotSent { cause, .. } => match cause {
             NotSent::Throttled => "throttled",
-            NotSent::Account | NotSent::Unattributed => "account",
+            NotSent::Account | NotSent::Unattributed | NotSent::RefusalRun => "account",
             // No response has one of the other causes.
             NotSent::NotProcessed
             | NotSent::Unreachable

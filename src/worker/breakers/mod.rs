@@ -24,6 +24,7 @@ pub use self::state::BreakerPermit;
 use self::state::{BreakerState, BreakerTransition, Trip};
 use crate::domain::attribution::RUN_DETAIL;
 use crate::domain::breaker::{Availability, HealthSignal, TripCause, health_signal};
+use crate::domain::error_code::response_status;
 use crate::domain::outcome::{NotSent, Outcome, label};
 use crate::domain::schedule::Schedule;
 use crate::ledger::control::pauses::PauseTarget;
@@ -356,15 +357,13 @@ pub fn provider_unavailable(left: Duration) -> Outcome {
 /// What tripped the breaker: the status of a response that refuses the account, or the kind of failure. Never the
 /// provider's message.
 fn detail(outcome: &Outcome) -> &str {
-    match (outcome, health_signal(outcome)) {
-        (Outcome::NotSent { text, .. }, _) if text == RUN_DETAIL => RUN_DETAIL,
-        (Outcome::NotSent { text, .. }, HealthSignal::Trips(TripCause::Account)) => {
-            let status = text.split(':').next();
-            let is_code = |text: &&str| text.starts_with("HTTP ") || text.starts_with("SMTP ");
-            let status = status.filter(is_code);
-            status.unwrap_or(label(outcome))
-        }
-        _ => label(outcome),
+    let Outcome::NotSent { cause, text, .. } = outcome else {
+        return label(outcome);
+    };
+    match response_status(text) {
+        _ if *cause == NotSent::RefusalRun => RUN_DETAIL,
+        Some(status) if *cause == NotSent::Account => status,
+        Some(_) | None => label(outcome),
     }
 }
 

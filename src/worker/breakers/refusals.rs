@@ -7,9 +7,7 @@ use std::time::Instant;
 use uuid::Uuid;
 
 use super::{BreakerPermit, Breakers};
-use crate::domain::attribution::{
-    Attribution, Hint, RUN_DETAIL, attribute, probe_delay, signature,
-};
+use crate::domain::attribution::{Attribution, Hint, attribute, probe_delay, signature};
 use crate::domain::breaker::Availability;
 use crate::domain::gate::Path;
 use crate::domain::outcome::{NotSent, Outcome, describe};
@@ -95,11 +93,11 @@ impl Breakers {
                 Hint::Sender | Hint::Ambiguous => (Attribution::Undecided, Vec::new()),
             }
         });
-        let (cause, text) = match attribution {
-            Attribution::Account => (NotSent::Account, text),
-            Attribution::Run => (NotSent::Account, RUN_DETAIL),
+        let cause = match attribution {
+            Attribution::Account => NotSent::Account,
+            Attribution::Run => NotSent::RefusalRun,
             Attribution::Undecided | Attribution::Message | Attribution::Isolated => {
-                (NotSent::Unattributed, text)
+                NotSent::Unattributed
             }
         };
         let for_breaker = Outcome::NotSent {

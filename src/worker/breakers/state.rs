@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use super::{FAILURE_LOG_INTERVAL, detail};
-use crate::domain::attribution::{MAX_RUN_PAUSE, RUN_DETAIL};
+use super::FAILURE_LOG_INTERVAL;
+use crate::domain::attribution::MAX_RUN_PAUSE;
 use crate::domain::breaker::{
     Availability, FAILURE_THRESHOLD, HealthSignal, RECEIPT_DETAIL, RECEIPT_WAIT, TripCause,
     health_signal, pause,
 };
-use crate::domain::outcome::Outcome;
+use crate::domain::outcome::{NotSent, Outcome};
 use crate::domain::schedule::Schedule;
 use crate::ledger::control::breakers::UnavailableProvider;
 
@@ -117,7 +117,7 @@ impl BreakerState {
             return None;
         }
         let mut pause = pause(self.consecutive_trips(), requested, schedule);
-        if detail(outcome) == RUN_DETAIL {
+        if matches!(outcome, Outcome::NotSent { cause, .. } if *cause == NotSent::RefusalRun) {
             pause = pause.min(MAX_RUN_PAUSE);
         }
         Some(self.trip(trouble, pause))

@@ -45,3 +45,21 @@ fn an_accepted_probe_is_not_enough_for_a_provider_that_refuses_the_account_in_re
         Some(BreakerTransition::Recovered { times: 2 })
     ));
 }
+
+#[test]
+fn the_stored_detail_depends_on_the_cause_and_never_quotes_the_provider() {
+    for (cause, text, stored) in [
+        (NotSent::RefusalRun, "HTTP 400: no", "repeated refusals"),
+        (NotSent::Account, "repeated refusals", "account_refused"),
+        (NotSent::Account, "HTTP 401: bad key", "HTTP 401"),
+        (NotSent::Account, "SMTP login of ann: no", "account_refused"),
+        (NotSent::Throttled, "HTTP 429: slow down", "throttled"),
+    ] {
+        let outcome = Outcome::NotSent {
+            cause,
+            retry_after: None,
+            text: text.into(),
+        };
+        assert_eq!(detail(&outcome), stored, "{text}");
+    }
+}
