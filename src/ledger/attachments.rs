@@ -93,21 +93,22 @@ impl Ledger {
         unavailable: &[&str],
         limit: usize,
     ) -> Result<Vec<usize>, LedgerError> {
-        let sizes = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select (select coalesce(sum(size), 0) from attachment where notification_id = e.id) as "size!"
-                 from entry e
-                 where due_at <= now() and (phase = 'queued') is true and channel = $1
-                    and (doubt_since is null or provider <> all($2)) and delivery is null
-                 order by due_at limit $3"#,
-                channel,
-                unavailable as &[&str],
-                i64::try_from(limit).unwrap_or(i64::MAX),
-            )
-            .fetch_all(connection)
-            .await
-        });
-        Ok(sizes.await?.into_iter().map(to_usize).collect())
+        let query = sqlx::query_scalar!(
+            r#"select (select coalesce(sum(size), 0) from attachment where notification_id = e.id) as "size!"
+             from entry e
+             where due_at <= now() and (phase = 'queued') is true and channel = $1
+                and (doubt_since is null or provider <> all($2)) and delivery is null
+             order by due_at limit $3"#,
+            channel,
+            unavailable as &[&str],
+            i64::try_from(limit).unwrap_or(i64::MAX),
+        );
+        Ok(self
+            .fetch_all(query)
+            .await?
+            .into_iter()
+            .map(to_usize)
+            .collect())
     }
 
     /// Deletes the files that these notifications no longer list, unless others use them. Returns how many.

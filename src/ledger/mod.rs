@@ -38,6 +38,7 @@ pub mod reconcile;
 pub mod restore;
 pub mod retention;
 pub mod schema;
+mod statement;
 pub mod stats;
 pub mod status;
 pub mod stream;
@@ -123,12 +124,8 @@ impl Ledger {
 
     /// The database's clock, for times that have to be known before a row is written.
     pub async fn now(&self) -> Result<DateTime<Utc>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(r#"select now() as "now!""#)
-                .fetch_one(connection)
-                .await
-        })
-        .await
+        let query = sqlx::query_scalar!(r#"select now() as "now!""#);
+        self.fetch_one(query).await
     }
 
     /// Applies the settings on which claims depend.

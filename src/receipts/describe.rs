@@ -25,7 +25,7 @@ pub(super) fn result(bearing: ReceiptEffect, other: Option<&str>) -> &'static st
     }
 }
 
-/// Whether a receipt that changes no phase still belongs in the history. Only bad news does; a delivery is visible on
+/// Whether a receipt belongs in the history even if it changes no phase. Only bad news does; a delivery is visible on
 /// the row.
 pub(super) fn needs_history_entry(
     incoming: &IncomingReceipt,
@@ -42,7 +42,7 @@ pub(super) fn needs_history_entry(
 
 /// Describes a receipt and its effect. `other` is the row's provider id if the receipt has a different one.
 ///
-/// Do not reword this: history entries are deduplicated by their text, including those that earlier releases wrote.
+/// Do not reword this: earlier releases, which have no `receipt_code`, deduplicate and search lines by their text.
 pub(super) fn history_text(
     incoming: &IncomingReceipt,
     phase: Phase,
@@ -50,7 +50,6 @@ pub(super) fn history_text(
     other: Option<&str>,
 ) -> String {
     let receipt = &incoming.receipt;
-    // Must contain the delivery code: every release searches history lines for it.
     let mut text = format!("{} reports: {}", incoming.provider, receipt.delivery);
     if !receipt.text.is_empty() {
         text += &format!(" ({})", receipt.text);

@@ -140,7 +140,7 @@ impl ReceiptRecorder {
         let ids = self.match_rows(batch).await?;
         let subjects = self.ledger.record_deliveries(&updates(batch, &ids)).await?;
         let mut moves = HashMap::new();
-        let mut remarks = Vec::new();
+        let mut entries = Vec::new();
         let mut barred = Vec::new();
         let mut found = Vec::with_capacity(batch.len());
         for (incoming, id) in batch.iter().zip(ids) {
@@ -151,7 +151,8 @@ impl ReceiptRecorder {
             };
             let bearing = ReceiptEffect::on(subject.phase, subject.in_doubt, subject.held);
             let other = conflicting_provider_id(incoming, subject);
-            self.count(incoming, describe::result(bearing, other));
+            let result = describe::result(bearing, other);
+            self.count(incoming, result);
             barred.extend(
                 suppression_reason(&incoming.receipt).map(|reason| ReceiptSuppression {
                     notification: id,
@@ -161,10 +162,17 @@ impl ReceiptRecorder {
                 }),
             );
             let detail = describe::history_text(incoming, subject.phase, bearing, other);
+            if describe::needs_history_entry(incoming, bearing, other) {
+                entries.push(ReceiptHistoryEntry {
+                    id,
+                    incoming,
+                    result,
+                    second_id: other.and(incoming.receipt.provider_id.as_deref()),
+                    detail: (!bearing.proves_sent()).then(|| detail.clone()),
+                });
+            }
             if bearing.proves_sent() {
                 moves.entry(id).or_insert_with(|| sent(id, subject, detail));
-            } else if describe::needs_history_entry(incoming, bearing, other) {
-                remarks.push(ReceiptHistoryEntry { id, detail });
             }
         }
         if !barred.is_empty() {
@@ -175,8 +183,8 @@ impl ReceiptRecorder {
             // Whoever wins a concurrent transition has seen the receipt.
             self.ledger.apply(&moves).await?;
         }
-        if !remarks.is_empty() {
-            self.ledger.add_receipt_history(&remarks).await?;
+        if !entries.is_empty() {
+            self.ledger.add_receipt_history(&entries).await?;
         }
         Ok(found)
     }

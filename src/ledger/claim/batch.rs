@@ -109,16 +109,12 @@ impl Ledger {
         tokens: &[Uuid],
         known: &VerifiedLedger,
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "delete from claim_batch where token = any($1) and (select ledger_is($2))",
-                tokens,
-                known.heartbeat.identity,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "delete from claim_batch where token = any($1) and (select ledger_is($2))",
+            tokens,
+            known.heartbeat.identity,
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -144,38 +140,34 @@ impl Ledger {
             last += i32::try_from(of_one.len()).unwrap_or(i32::MAX);
             lasts.push(last);
         }
-        let written = self.run(async |connection| {
-            sqlx::query_scalar!(
-                // The lock keeps the batch from being ended. `isfinite`, because a comparison would make Postgres
-                // scan by lease instead of by token.
-                r#"
-                with standing as (
-                    select token from claim_batch
-                    where token = any($1) and isfinite(lease_ends)
-                    order by token for share
-                ), named as (
-                    -- True whatever else was decided.
-                    insert into provider_message (provider_id, notification_id, at)
-                    select u.name, u.id, now() from unnest($6::uuid[], $7::text[]) as u(id, name)
-                )
-                insert into acceptance (token, at, ids, provider_ids)
-                select u.token, now(), ($4::uuid[])[u.first:u.last], ($5::text[])[u.first:u.last]
-                from unnest($1::uuid[], $2::int[], $3::int[]) as u(token, first, last)
-                join standing on standing.token = u.token
-                returning token
-                "#,
-                &tokens,
-                &firsts,
-                &lasts,
-                &ids,
-                &provider_ids as &[Option<&str>],
-                &named,
-                &names as &[&str],
+        let query = sqlx::query_scalar!(
+            // The lock keeps the batch from being ended. `isfinite`, because a comparison would make Postgres
+            // scan by lease instead of by token.
+            r#"
+            with open_batch as (
+                select token from claim_batch
+                where token = any($1) and isfinite(lease_ends)
+                order by token for share
+            ), named as (
+                -- True whatever else was decided.
+                insert into provider_message (provider_id, notification_id, at)
+                select u.name, u.id, now() from unnest($6::uuid[], $7::text[]) as u(id, name)
             )
-            .fetch_all(connection)
-            .await
-        });
-        Ok(written.await?.into_iter().collect())
+            insert into acceptance (token, at, ids, provider_ids)
+            select u.token, now(), ($4::uuid[])[u.first:u.last], ($5::text[])[u.first:u.last]
+            from unnest($1::uuid[], $2::int[], $3::int[]) as u(token, first, last)
+            join open_batch on open_batch.token = u.token
+            returning token
+            "#,
+            &tokens,
+            &firsts,
+            &lasts,
+            &ids,
+            &provider_ids as &[Option<&str>],
+            &named,
+            &names as &[&str],
+        );
+        Ok(self.fetch_all(query).await?.into_iter().collect())
     }
 }
 
@@ -186,22 +178,22 @@ impl Ledger {
 /// resolver runs it.
 pub(crate) async fn end_overdue(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
     sqlx::query!(
-        "update claim_batch set lease_ends = '-infinity' where token in (
+        "update claim_batch set lease_ends = closed_batch_lease() where token in (
             select token from claim_batch
-            where lease_ends <= now() and lease_ends > '-infinity' for update skip locked)"
+            where lease_ends <= now() and lease_ends > closed_batch_lease() for update skip locked)"
     )
     .execute(&mut *connection)
     .await?;
     // Locks rows in the same order as settling does.
     sqlx::query!(
-        "with over as (
+        "with ended as (
             delete from claim_batch where token in (
-                select token from claim_batch where lease_ends = '-infinity' for update skip locked)
+                select token from claim_batch where lease_ends = closed_batch_lease() for update skip locked)
             returning ids
          ), late as (
             select e.id from entry e
-            where e.id = any(array(select unnest(ids) from over))
-                and e.phase = 'sending' and e.due_at is null
+            where e.id = any(array(select unnest(ids) from ended))
+                and is_batch_claim(e.phase, e.due_at)
                 and not exists (
                     select from acceptance a where a.token = e.owner and e.id = any(a.ids))
             order by e.id for update

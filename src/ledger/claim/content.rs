@@ -104,7 +104,7 @@ pub(crate) fn read_segments(bytes: &[u8]) -> Option<u32> {
     text.as_deref().map(segments).or_else(erased)
 }
 
-/// Decodes the metadata, which is the end of [`stored`] content: `"metadata":{…}}`.
+/// Decodes what `content_metadata()` returns: the end of [`stored`] content, `"metadata":{…}}`.
 pub(crate) fn read_metadata(end: &[u8]) -> BTreeMap<String, String> {
     match read_content(&[b"{", end].concat()) {
         Ok(content) => content.metadata,

@@ -1,7 +1,7 @@
 //! The fast path for claims: every message in the batch is new and can be sent now.
 //!
-//! These statements check the whole batch once, then insert all of it or nothing. Stream positions have their own
-//! statement, because they would add a fifth to the cost of a single claim.
+//! The statement checks the whole batch once, then inserts all of it or nothing. It does not advance streams, which
+//! would add a fifth to the cost of a single claim, so `latest` ordering takes the slow path.
 
 use std::time::Instant;
 
@@ -13,24 +13,7 @@ use crate::ledger::{Ledger, LedgerError, seconds};
 
 impl Ledger {
     /// Claims the whole batch, or writes nothing if any message needs the slow path.
-    pub(crate) async fn insert_fast(
-        &self,
-        terms: &ClaimTerms,
-        new: &ClaimColumns<'_>,
-        list: &[Vec<u8>],
-        token: Uuid,
-        latest: bool,
-        ledger: &str,
-    ) -> Result<Option<InsertedBatch>, LedgerError> {
-        if latest && !new.streams.is_empty() {
-            self.insert_with_streams(terms, new, list, token, ledger)
-                .await
-        } else {
-            self.insert_plain(terms, new, list, token, ledger).await
-        }
-    }
-
-    async fn insert_plain(
+    pub(super) async fn insert_fast(
         &self,
         terms: &ClaimTerms,
         new: &ClaimColumns<'_>,
@@ -97,109 +80,6 @@ impl Ledger {
             .fetch_optional(connection)
             .await?;
             Ok(row.and_then(|row| row.at).map(|at| InsertedBatch::ordinary(new, started, at)))
-        })
-        .await
-    }
-
-    /// Like [`Ledger::insert_plain`], and also advances stream positions for `latest` ordering.
-    async fn insert_with_streams(
-        &self,
-        terms: &ClaimTerms,
-        new: &ClaimColumns<'_>,
-        list: &[Vec<u8>],
-        token: Uuid,
-        ledger: &str,
-    ) -> Result<Option<InsertedBatch>, LedgerError> {
-        let repeated = new.repeated_streams();
-        self.run(async |connection| {
-            let started = Instant::now();
-            let rows = sqlx::query!(
-                r#"
-                with ordinary as materialized (
-                    select now() as at
-                    -- A cheaper ledger_identity(). On a mismatch the slow path raises the error.
-                    where 'entry'::regclass::oid::text || '/' || wal_timeline() = $21
-                        and not exists (select from entry where id = any($1))
-                        and coalesce($14 <= now(), true)
-                        and coalesce($15 > now(), true)
-                        and coalesce($16 > greatest(
-                            now() - make_interval(secs => $17),
-                            (select before from forgotten where one_row)), true)
-                        and not exists (
-                            select from suppression where kind = $18 and recipient = any($19))
-                ), batch as (
-                    -- First claims are in no index and are found here: see migration 0001.
-                    insert into claim_batch (token, lease_ends, ids)
-                    select $13, at + make_interval(secs => $12), $1 from ordinary
-                ), inserted as (
-                    insert into entry (
-                        id, channel, key, recipient, content, stream, seq, send_at,
-                        expires_at, provider, request_hash,
-                        phase, attempt, sends, owner, first_request_at, last_request_at)
-                    select
-                        u.id, $10, u.key, u.recipient, u.content, u.stream, u.seq, u.send_at,
-                        u.expires_at, $11, u.request_hash,
-                        'sending', 1, 1, $13, at, at + make_interval(secs => $12)
-                    from ordinary cross join unnest(
-                        $1::uuid[], $2::text[], $3::text[], $4::bytea[], $5::text[], $6::bigint[],
-                        $7::timestamptz[], $8::timestamptz[], $9::bytea[])
-                        as u(id, key, recipient, content, stream, seq, send_at, expires_at, request_hash)
-                    returning id, stream, seq
-                ), place as (
-                    insert into stream as s (channel, name, seq, taken_by)
-                    select distinct on (stream) $10, stream, seq, id
-                    from inserted where stream is not null
-                    order by stream, seq desc, id
-                    on conflict (name, channel) do update set
-                        seq = greatest(s.seq, excluded.seq),
-                        taken_by = case when s.seq >= excluded.seq
-                            then s.taken_by else excluded.taken_by end,
-                        taken_at = now(),
-                        before = s.seq
-                    returning name, seq, taken_by, before
-                )
-                select at as "at?", null as stream, null::bigint as before, (
-                    select bool_or(id not in (select taken_by from place))
-                    from inserted where stream is not null) as behind
-                from ordinary
-                union all
-                -- Report only streams that may have a sequence gap.
-                select null, name, before, null from place
-                where name = any($20)
-                    or case when before < seq then before <> seq - 1 else before is not null end"#,
-                &new.ids,
-                &new.keys as &[&str],
-                &new.recipients as &[&str],
-                &new.contents,
-                &new.streams as &[Option<&str>],
-                &new.seqs as &[Option<i64>],
-                &new.send_ats as _,
-                &new.expires_ats as _,
-                &new.hashes as &[&[u8]],
-                &*terms.channel,
-                &*terms.provider,
-                seconds(terms.lease),
-                token,
-                new.latest_send_at(),
-                new.earliest_expiry(),
-                new.oldest(),
-                seconds(terms.retention),
-                terms.suppression.map(Kind::as_str),
-                list as _,
-                &repeated as &[&str],
-                ledger,
-            )
-            .fetch_all(connection)
-            .await?;
-            let Some(at) = rows.iter().find_map(|row| row.at) else {
-                return Ok(None);
-            };
-            let mut written = InsertedBatch::ordinary(new, started, at);
-            for row in rows {
-                written.some_are_behind |= row.behind == Some(true);
-                written.before.extend(row.stream.map(|stream| (stream, row.before)));
-            }
-            Ok(Some(written))
         })
         .await
     }

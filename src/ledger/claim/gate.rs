@@ -100,7 +100,7 @@ impl Ledger {
                         or $8::text is not null and exists (select from category_suppression
                             where recipient = $2 and kind = $1 and category = $8) as "suppressed!",
                     exists (select from stream where channel = $3 and name = $4
-                        and (seq > $5 or (seq = $5 and taken_by <> $6))) as "superseded!",
+                        and is_behind_stream($5, $6, seq, taken_by)) as "superseded!",
                     exists (select from paused where part = 'channel' and name = $3) as "channel_paused!",
                     exists (select from paused where part = 'provider' and name = $7) as "provider_paused!""#,
                 list.map(|list| list.kind.as_str()),
@@ -135,21 +135,17 @@ impl Ledger {
         notification: &Notification,
     ) -> Result<Option<String>, LedgerError> {
         let (hash, keyed) = self.same_text_hashes(notification).await?;
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select n.key as "key!" from recent_text r join notification n on n.id = r.notification_id
-                 where r.channel = $1 and r.hash in ($2, $4) and r.until > now() and n.id <> $3
-                    and (n.phase = 'sent' or n.doubt_since is not null)
-                 limit 1"#,
-                &*notification.channel,
-                &hash[..],
-                notification.id,
-                &keyed,
-            )
-            .fetch_optional(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"select n.key as "key!" from recent_text r join notification n on n.id = r.notification_id
+             where r.channel = $1 and r.hash in ($2, $4) and r.until > now() and n.id <> $3
+                and (n.phase = 'sent' or n.doubt_since is not null)
+             limit 1"#,
+            &*notification.channel,
+            &hash[..],
+            notification.id,
+            &keyed,
+        );
+        self.fetch_optional(query).await
     }
 
     /// Reserves a text for this notification, unless another one of the channel holds it for the same recipient. A holder
@@ -160,45 +156,41 @@ impl Ledger {
         within: Duration,
     ) -> Result<SameText, LedgerError> {
         let (hash, keyed) = self.same_text_hashes(notification).await?;
-        let found = self.run(async |connection| {
-            sqlx::query!(
-                r#"
-                with holder as (
-                    -- An erasure moves a reservation to the keyed hash, with which the insert does not conflict.
-                    select n.key, n.phase in ('sent', 'parked', 'unconfirmed') or n.doubt_since is not null as has_sent
-                    from recent_text r left join lateral (
-                        select * from notification where id = r.notification_id offset 0) n on true
-                    where r.channel = $1 and r.hash in ($2, $5) and r.until > now() and r.notification_id <> $3
-                        and (n.phase in ('failed', 'expired', 'superseded', 'suppressed', 'cancelled')) is not true
-                ), noted as (
-                    insert into recent_text as r (channel, hash, notification_id, until)
-                    select $1, $2, $3, now() + make_interval(secs => $4) where not exists (select from holder)
-                    on conflict (channel, hash) do update set
-                        notification_id = excluded.notification_id, until = excluded.until
-                    where r.notification_id = excluded.notification_id or r.until <= now()
-                        or exists (
-                            select from entry e where e.id = r.notification_id and e.phase in
-                                ('failed', 'expired', 'superseded', 'suppressed', 'cancelled'))
-                    returning notification_id
-                ), forgotten as (
-                    -- Delete more than are inserted, so that the table stays bounded.
-                    delete from recent_text where (channel, hash) in (
-                        select channel, hash from recent_text
-                        where until <= now() and (channel, hash) <> ($1, $2)
-                        order by until limit 3 for update skip locked)
-                )
-                select exists (select from noted) as "is_first!",
-                    (select key from holder where has_sent limit 1) as sent"#,
-                &*notification.channel,
-                &hash[..],
-                notification.id,
-                seconds(within),
-                &keyed,
+        let query = sqlx::query!(
+            r#"
+            with holder as (
+                -- An erasure moves a reservation to the keyed hash, with which the insert does not conflict.
+                select n.key, n.phase in ('sent', 'parked', 'unconfirmed') or n.doubt_since is not null as has_sent
+                from recent_text r left join lateral (
+                    select * from notification where id = r.notification_id offset 0) n on true
+                where r.channel = $1 and r.hash in ($2, $5) and r.until > now() and r.notification_id <> $3
+                    and (n.phase in ('failed', 'expired', 'superseded', 'suppressed', 'cancelled')) is not true
+            ), reserved as (
+                insert into recent_text as r (channel, hash, notification_id, until)
+                select $1, $2, $3, now() + make_interval(secs => $4) where not exists (select from holder)
+                on conflict (channel, hash) do update set
+                    notification_id = excluded.notification_id, until = excluded.until
+                where r.notification_id = excluded.notification_id or r.until <= now()
+                    or exists (
+                        select from entry e where e.id = r.notification_id and e.phase in
+                            ('failed', 'expired', 'superseded', 'suppressed', 'cancelled'))
+                returning notification_id
+            ), expired as (
+                -- Delete more than are inserted, so that the table stays bounded.
+                delete from recent_text where (channel, hash) in (
+                    select channel, hash from recent_text
+                    where until <= now() and (channel, hash) <> ($1, $2)
+                    order by until limit 3 for update skip locked)
             )
-            .fetch_one(connection)
-            .await
-        });
-        let found = found.await?;
+            select exists (select from reserved) as "is_first!",
+                (select key from holder where has_sent limit 1) as sent"#,
+            &*notification.channel,
+            &hash[..],
+            notification.id,
+            seconds(within),
+            &keyed,
+        );
+        let found = self.fetch_one(query).await?;
         Ok(match found.sent {
             _ if found.is_first => SameText::Reserved,
             Some(key) => SameText::Sent(key),

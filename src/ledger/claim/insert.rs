@@ -156,10 +156,9 @@ impl Ledger {
         let known = self.verified().await?;
         let ledger = &*known.heartbeat.identity;
         let list = self.list_hashes(terms, new).await?;
-        if !terms.queued {
-            let written = self
-                .insert_fast(terms, new, &list, token, latest, ledger)
-                .await;
+        let advances_streams = latest && !new.streams.is_empty();
+        if !terms.queued && !advances_streams {
+            let written = self.insert_fast(terms, new, &list, token, ledger).await;
             match written {
                 // Another worker inserted one of the keys concurrently; the slow path handles that.
                 Err(LedgerError::Database(sqlx::Error::Database(error)))
@@ -243,7 +242,7 @@ impl Ledger {
                     insert into claim_batch (token, lease_ends, ids)
                     select $13, now() + make_interval(secs => $12), array_agg(id)
                     from inserted where phase = 'sending' having count(*) > 0
-                ), place as (
+                ), advanced as (
                     -- Scheduled rows advance their stream when they come due.
                     insert into stream as s (channel, name, seq, taken_by)
                     select distinct on (stream) $10, stream, seq, id
@@ -264,12 +263,12 @@ impl Ledger {
                 from inserted where phase <> 'sending' or expires_at is not null
                 union all
                 select null, null, null, count(*) filter (where expires_at is null),
-                    bool_or($19 and stream is not null and id not in (select taken_by from place)),
+                    bool_or($19 and stream is not null and id not in (select taken_by from advanced)),
                     null, null
                 from inserted where phase = 'sending'
                 union all
                 -- Report only streams that may have a sequence gap.
-                select null, null, null, null, null, name, before from place
+                select null, null, null, null, null, name, before from advanced
                 where name = any($20)
                     or case when before < seq then before <> seq - 1 else before is not null end"#,
                 &new.ids,

@@ -1,8 +1,12 @@
 //! Claims: the row that must be committed before any request is made.
+//!
+//! New rows are inserted by `fast_path` if a whole batch can be sent now, by `deferred` if none of it can be claimed,
+//! and otherwise by `insert`. The first eleven parameters of these statements are the same.
 
 pub mod batch;
 pub mod content;
-pub(crate) mod fast_path;
+mod deferred;
+mod fast_path;
 pub mod gate;
 pub(crate) mod insert;
 pub mod quota;
@@ -84,7 +88,7 @@ impl Ledger {
         if all_new && written.exceptions.is_empty() && new.ids.len() == batch.len() {
             return Ok(vec![Claim::Claimed { expires: None }; batch.len()]);
         }
-        let standing = if all_new {
+        let existing = if all_new {
             HashMap::new()
         } else {
             let others = new
@@ -95,7 +99,7 @@ impl Ledger {
                 .await?
         };
         // An erased notification can be compared only by its keyed hash.
-        let key = match standing.values().any(|row| row.erased.is_some()) {
+        let key = match existing.values().any(|row| row.erased.is_some()) {
             true => Some(self.list_key().await?),
             false => None,
         };
@@ -118,7 +122,7 @@ impl Ledger {
                 .exceptions
                 .get(&this.id)
                 .or(all_new.then_some(&claimed));
-            claim_results[i] = match (inserted, standing.get(&this.id)) {
+            claim_results[i] = match (inserted, existing.get(&this.id)) {
                 (Some(row), _) if is_first => claim_result(*row),
                 (Some(row), _) => compare(&original.to, &original.content, this, row.phase),
                 (None, Some(row)) if is_first && row.is_ours(token) => Claim::Claimed {
@@ -160,7 +164,7 @@ impl Ledger {
             Ok(rows
                 .into_iter()
                 .map(|row| {
-                    let standing = ExistingRow {
+                    let existing = ExistingRow {
                         phase: row.phase,
                         attempt: row.attempt,
                         owner: row.owner,
@@ -170,7 +174,7 @@ impl Ledger {
                         content: read_content(&row.content).unwrap_or_default(),
                         expires: to_deadline(started, row.expires_in),
                     };
-                    (row.id, standing)
+                    (row.id, existing)
                 })
                 .collect())
         })

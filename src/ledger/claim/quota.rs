@@ -58,53 +58,43 @@ impl Ledger {
         quota: Quota,
     ) -> Result<RecipientQuota, LedgerError> {
         let recipient = self.list_key().await?.hash(&notification.to);
-        let row = self.run(async |connection| {
-            sqlx::query!(
-                r#"
-                with known as materialized (
-                    select other.id, other.at, coalesce((
-                        select case when phase = 'sent' or doubt_since is not null then 'used'
-                            when phase = 'sending' then 'in flight' else 'free' end
-                        from notification where id = other.id), 'used') as state
-                    from recipient_quota, unnest(ids, times) as other(id, at)
-                    where channel = $1 and recipient = $2 and cardinality(ids) >= $5::bigint
-                        and other.id <> $3 and other.at > now() - make_interval(secs => $4)
-                ), reserved as (
-                    insert into recipient_quota as q (channel, recipient, ids, times, until)
-                    values ($1, $2, array[$3::uuid], array[now()], now() + make_interval(secs => $4))
-                    -- `q` may be newer than `known`. A reservation that was renewed in between has another time.
-                    on conflict (channel, recipient) do update set
-                        until = excluded.until,
-                        (ids, times) = (
-                            select array_agg(id order by n), array_agg(at order by n) from (
-                                select * from unnest(q.ids, q.times) with ordinality as other(id, at, n)
-                                where id <> $3 and at > now() - make_interval(secs => $4)
-                                    and (id, at) not in (select id, at from known where state = 'free')
-                                union all select $3, now(), 0) kept)
-                    where $5 > (
-                        select count(*) from unnest(q.ids, q.times) as other(id, at)
-                        where id <> $3 and at > now() - make_interval(secs => $4)
-                            and (id, at) not in (select id, at from known where state = 'free'))
-                    returning 1
-                ), expired as (
-                    -- Delete more than are inserted, so that the table stays bounded.
-                    delete from recipient_quota where (channel, recipient) in (
-                        select channel, recipient from recipient_quota
-                        where until <= now() and (channel, recipient) <> ($1, $2)
-                        order by until limit 3 for update skip locked)
-                )
-                select exists (select from reserved) as "reserved!",
-                    (select count(*) from known where state = 'used') >= $5 as "exhausted!""#,
-                &*notification.channel,
-                &recipient[..],
-                notification.id,
-                seconds(quota.period),
-                i64::from(quota.limit),
+        let query = sqlx::query!(
+            r#"
+            with known as materialized (
+                select * from quota_reservations($1, $2, $3, $4, $5)
+            ), reserved as (
+                insert into recipient_quota as q (channel, recipient, ids, times, until)
+                values ($1, $2, array[$3::uuid], array[now()], now() + make_interval(secs => $4))
+                -- `q` may be newer than `known`. A reservation that was renewed in between has another time.
+                on conflict (channel, recipient) do update set
+                    until = excluded.until,
+                    (ids, times) = (
+                        select array_agg(id order by n), array_agg(at order by n) from (
+                            select * from unnest(q.ids, q.times) with ordinality as other(id, at, n)
+                            where id <> $3 and at > now() - make_interval(secs => $4)
+                                and (id, at) not in (select id, at from known where state = 'free')
+                            union all select $3, now(), 0) kept)
+                where $5 > (
+                    select count(*) from unnest(q.ids, q.times) as other(id, at)
+                    where id <> $3 and at > now() - make_interval(secs => $4)
+                        and (id, at) not in (select id, at from known where state = 'free'))
+                returning 1
+            ), expired as (
+                -- Delete more than are inserted, so that the table stays bounded.
+                delete from recipient_quota where (channel, recipient) in (
+                    select channel, recipient from recipient_quota
+                    where until <= now() and (channel, recipient) <> ($1, $2)
+                    order by until limit 3 for update skip locked)
             )
-            .fetch_one(connection)
-            .await
-        });
-        let row = row.await?;
+            select exists (select from reserved) as "reserved!",
+                (select count(*) from known where state = 'used') >= $5 as "exhausted!""#,
+            &*notification.channel,
+            &recipient[..],
+            notification.id,
+            seconds(quota.period),
+            i64::from(quota.limit),
+        );
+        let row = self.fetch_one(query).await?;
         Ok(match (row.reserved, row.exhausted) {
             (true, _) => RecipientQuota::Reserved,
             (false, true) => RecipientQuota::Exhausted,
@@ -119,42 +109,31 @@ impl Ledger {
         quota: Quota,
     ) -> Result<bool, LedgerError> {
         let recipient = self.list_key().await?.hash(&notification.to);
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select count(*) >= $5 as "exhausted!" from recipient_quota, unnest(ids, times) as other(id, at)
-                   where channel = $1 and recipient = $2 and other.id <> $3
-                    and other.at > now() - make_interval(secs => $4)
-                    and coalesce((
-                        select phase = 'sent' or doubt_since is not null from notification where id = other.id), true)"#,
-                &*notification.channel,
-                &recipient[..],
-                notification.id,
-                seconds(quota.period),
-                i64::from(quota.limit),
-            )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"select count(*) >= $5::bigint as "exhausted!"
+               from quota_reservations($1, $2, $3, $4, $5) where state = 'used'"#,
+            &*notification.channel,
+            &recipient[..],
+            notification.id,
+            seconds(quota.period),
+            i64::from(quota.limit),
+        );
+        self.fetch_one(query).await
     }
 
     /// Deletes expired counters and charges. Sends do that too, but a channel may have stopped using them.
     pub async fn prune_quotas(&self) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "with charges as (
-                    delete from budget_charge where (notification_id, sends) in (
-                        select notification_id, sends from budget_charge where until <= now()
-                        order by until limit 100000 for update skip locked)
-                 )
-                 delete from recipient_quota where (channel, recipient) in (
-                    select channel, recipient from recipient_quota where until <= now()
-                    limit 100000 for update skip locked)"
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with charges as (
+                delete from budget_charge where (notification_id, sends) in (
+                    select notification_id, sends from budget_charge where until <= now()
+                    order by until limit 100000 for update skip locked)
+             )
+             delete from recipient_quota where (channel, recipient) in (
+                select channel, recipient from recipient_quota where until <= now()
+                limit 100000 for update skip locked)"
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -171,52 +150,48 @@ impl Ledger {
         units: u32,
         keep: Duration,
     ) -> Result<BudgetState, LedgerError> {
-        let charged = self.run(async |connection| {
-            sqlx::query!(
-                r#"
-                with covered as (
-                    update budget_charge set attempt = greatest(attempt, $7::bigint)
-                    where notification_id = $5 and sends = $6::bigint
-                    returning 1
-                ), charged as (
-                    insert into budget_usage as b (channel, period_seconds, period_start, used)
-                    select $1::text, $2::bigint, to_timestamp(floor(extract(epoch from now()))::bigint / $2 * $2), $3::bigint
-                    where not exists (select from covered)
-                    on conflict (channel, period_seconds) do update set
-                        -- A statement that began in the previous period may arrive after the first of the next.
-                        period_start = greatest(b.period_start, excluded.period_start),
-                        used = case when excluded.period_start > b.period_start then $3
-                            when b.used + $3 <= $4 then b.used + $3 else b.used end,
-                        rejected_units = case when excluded.period_start > b.period_start or b.used + $3 <= $4
-                            then 0 else $3 end
-                    returning period_start, rejected_units
-                ), recorded as (
-                    insert into budget_charge as c (notification_id, sends, attempt, until)
-                    select $5, $6, $7, now() + make_interval(secs => $8) from charged where rejected_units = 0
-                    on conflict (notification_id, sends) do update set attempt = greatest(c.attempt, excluded.attempt)
-                ), expired as (
-                    -- Delete more than are inserted, so that the table stays bounded.
-                    delete from budget_charge where (notification_id, sends) in (
-                        select notification_id, sends from budget_charge
-                        where until <= now() and notification_id <> $5
-                        order by until limit 3 for update skip locked)
-                )
-                select period_start as "period_start!", rejected_units = 0 as "fits!" from charged"#,
-                channel,
-                period_seconds(budget),
-                i64::from(units),
-                i64::from(budget.limit),
-                request.notification,
-                i64::from(request.sends),
-                i64::from(request.attempt),
-                seconds(keep),
+        let query = sqlx::query!(
+            r#"
+            with covered as (
+                update budget_charge set attempt = greatest(attempt, $7::bigint)
+                where notification_id = $5 and sends = $6::bigint
+                returning 1
+            ), charged as (
+                insert into budget_usage as b (channel, period_seconds, period_start, used)
+                select $1::text, $2::bigint, to_timestamp(floor(extract(epoch from now()))::bigint / $2 * $2), $3::bigint
+                where not exists (select from covered)
+                on conflict (channel, period_seconds) do update set
+                    -- A statement that began in the previous period may arrive after the first of the next.
+                    period_start = greatest(b.period_start, excluded.period_start),
+                    used = case when excluded.period_start > b.period_start then $3
+                        when b.used + $3 <= $4 then b.used + $3 else b.used end,
+                    rejected_units = case when excluded.period_start > b.period_start or b.used + $3 <= $4
+                        then 0 else $3 end
+                returning period_start, rejected_units
+            ), recorded as (
+                insert into budget_charge as c (notification_id, sends, attempt, until)
+                select $5, $6, $7, now() + make_interval(secs => $8) from charged where rejected_units = 0
+                on conflict (notification_id, sends) do update set attempt = greatest(c.attempt, excluded.attempt)
+            ), expired as (
+                -- Delete more than are inserted, so that the table stays bounded.
+                delete from budget_charge where (notification_id, sends) in (
+                    select notification_id, sends from budget_charge
+                    where until <= now() and notification_id <> $5
+                    order by until limit 3 for update skip locked)
             )
-            .fetch_optional(connection)
-            .await
-        });
-        Ok(match charged.await? {
+            select period_start as "period_start!", rejected_units = 0 as "is_charged!" from charged"#,
+            channel,
+            period_seconds(budget),
+            i64::from(units),
+            i64::from(budget.limit),
+            request.notification,
+            i64::from(request.sends),
+            i64::from(request.attempt),
+            seconds(keep),
+        );
+        Ok(match self.fetch_optional(query).await? {
             None => BudgetState::Spent,
-            Some(row) if row.fits => BudgetState::Charged(BudgetCharge {
+            Some(row) if row.is_charged => BudgetState::Charged(BudgetCharge {
                 units,
                 period_start: row.period_start,
             }),
@@ -232,26 +207,22 @@ impl Ledger {
         request: RequestId,
         charge: BudgetCharge,
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "with refunded as (
-                    delete from budget_charge where notification_id = $5 and sends = $6::bigint and attempt = $7::bigint
-                    returning 1
-                 )
-                 update budget_usage set used = greatest(used - $4, 0)
-                 where channel = $1 and period_seconds = $2 and period_start = $3 and exists (select from refunded)",
-                channel,
-                period_seconds(budget),
-                charge.period_start,
-                i64::from(charge.units),
-                request.notification,
-                i64::from(request.sends),
-                i64::from(request.attempt),
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with refunded as (
+                delete from budget_charge where notification_id = $5 and sends = $6::bigint and attempt = $7::bigint
+                returning 1
+             )
+             update budget_usage set used = greatest(used - $4, 0)
+             where channel = $1 and period_seconds = $2 and period_start = $3 and exists (select from refunded)",
+            channel,
+            period_seconds(budget),
+            charge.period_start,
+            i64::from(charge.units),
+            request.notification,
+            i64::from(request.sends),
+            i64::from(request.attempt),
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -266,24 +237,20 @@ impl Ledger {
         let channels: Vec<&str> = budgets.iter().map(|(name, _)| name.as_ref()).collect();
         let periods: Vec<i64> = budgets.iter().map(|(_, of)| period_seconds(*of)).collect();
         let limits: Vec<i64> = budgets.iter().map(|(_, of)| of.limit.into()).collect();
-        self.run(async |connection| {
-            sqlx::query_as!(
-                BudgetUsage,
-                r#"select to_timestamp(start + b.seconds) as "resets_at!", coalesce(used, 0) as "used!",
-                    coalesce(used + greatest(rejected_units, 1) > b.units, false) as "is_exhausted!"
-                 from unnest($1::text[], $2::bigint[], $3::bigint[]) with ordinality b(name, seconds, units, position)
-                 cross join lateral (select floor(extract(epoch from now()))::bigint / b.seconds * b.seconds as start) period
-                 left join budget_usage
-                    on channel = b.name and period_seconds = b.seconds and period_start >= to_timestamp(start)
-                 order by b.position"#,
-                &channels as &[&str],
-                &periods,
-                &limits,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            BudgetUsage,
+            r#"select to_timestamp(start + b.seconds) as "resets_at!", coalesce(used, 0) as "used!",
+                coalesce(used + greatest(rejected_units, 1) > b.units, false) as "is_exhausted!"
+             from unnest($1::text[], $2::bigint[], $3::bigint[]) with ordinality b(name, seconds, units, position)
+             cross join lateral (select floor(extract(epoch from now()))::bigint / b.seconds * b.seconds as start) period
+             left join budget_usage
+                on channel = b.name and period_seconds = b.seconds and period_start >= to_timestamp(start)
+             order by b.position"#,
+            &channels as &[&str],
+            &periods,
+            &limits,
+        );
+        self.fetch_all(query).await
     }
 }
 

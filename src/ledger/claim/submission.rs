@@ -19,7 +19,8 @@ pub struct SubmissionStatus {
     pub accepted_at: DateTime<Utc>,
 }
 
-/// The recipient of a notification that was cancelled before its message arrived.
+/// The recipient of a notification that was erased on request, or cancelled before its message arrived.
+/// `no_recipient()` in SQL.
 pub(crate) const NO_RECIPIENT: &str = "";
 
 impl Ledger {
@@ -28,17 +29,13 @@ impl Ledger {
         &self,
         ids: &[Uuid],
     ) -> Result<Vec<SubmissionStatus>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                SubmissionStatus,
-                r#"select id as "id!", phase as "phase!: Phase", accepted_at as "accepted_at!"
-                   from notification where id = any($1)"#,
-                ids,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            SubmissionStatus,
+            r#"select id as "id!", phase as "phase!: Phase", accepted_at as "accepted_at!"
+               from notification where id = any($1)"#,
+            ids,
+        );
+        self.fetch_all(query).await
     }
 
     /// Inserts a cancelled row for a key that has none, so that its message will be a duplicate. Returns whether it
@@ -50,27 +47,23 @@ impl Ledger {
         provider: &str,
         in_doubt: bool,
     ) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let done = sqlx::query!(
-                "insert into entry (
-                    id, channel, key, recipient, content, provider, phase, attempt, sends, settled_at,
-                    doubt_since, doubt_cause, doubt_generation)
-                 values ($1, $2, $3, $4, $5, $6, case when $7 then 'unconfirmed' else 'cancelled' end::phase,
-                    0, 0, now(),
-                    case when $7 then now() end, case when $7 then 'ledger_restored' end, case when $7 then 0 end)
-                 on conflict (id) do nothing",
-                notification_id(channel, key),
-                channel,
-                key,
-                NO_RECIPIENT,
-                stored(&Content::default()),
-                provider,
-                in_doubt,
-            )
-            .execute(connection)
-            .await?;
-            Ok(done.rows_affected() == 1)
-        })
-        .await
+        let query = sqlx::query!(
+            "insert into entry (
+                id, channel, key, recipient, content, provider, phase, attempt, sends, settled_at,
+                doubt_since, doubt_cause, doubt_generation)
+             values ($1, $2, $3, $4, $5, $6, case when $7 then 'unconfirmed' else 'cancelled' end::phase,
+                0, 0, now(),
+                case when $7 then now() end, case when $7 then 'ledger_restored' end,
+                case when $7 then gap_generation() end)
+             on conflict (id) do nothing",
+            notification_id(channel, key),
+            channel,
+            key,
+            NO_RECIPIENT,
+            stored(&Content::default()),
+            provider,
+            in_doubt,
+        );
+        Ok(self.execute(query).await? == 1)
     }
 }

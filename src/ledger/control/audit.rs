@@ -95,97 +95,94 @@ impl Ledger {
         before: Option<AuditCursor>,
         limit: u32,
     ) -> Result<Vec<AuditEntry>, LedgerError> {
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"
-                with bulk as materialized (
-                    select coalesce(range_agg(history_ids), '{}') as history_ids,
-                        coalesce(range_agg(quarantine_history_ids), '{}') as quarantine_history_ids,
-                        coalesce(range_agg(suppression_past_ids), '{}') as suppression_past_ids,
-                        coalesce(range_agg(tstzrange(least(first_at, last_at), last_at, '[]')), '{}') as periods
-                    from bulk_action
-                ), log (at, tiebreak, actor, kind, subject, reason, total, notification_id, quarantine_id,
-                    decision_id) as (
-                    (select at, id * 8, actor, 'notification', '', detail, null::bigint, notification_id,
-                        null::bigint, null::bigint
-                    from history
-                    where event = 'person' and ($1::text is null or actor = $1)
-                        and ($4::timestamptz is null or (at, id * 8) < ($4, $5::bigint))
-                        and case when id <@ (select history_ids from bulk) and at <@ (select periods from bulk)
-                            then false
-                            -- Fallback for released programs, which only end a decision's lines with its
-                            -- `BulkDecision::tag`. An operator can type "(decision 12)" too, so id, actor and reason
-                            -- must all match. The map is built once: a join would run for each line.
-                            else starts_with(reverse(detail),
-                                (select jsonb_object_agg(id || ' ' || actor,
-                                    reverse(reason || ' (decision ' || id || ')')) from decision)
-                                ->> (substring(right(detail, 21) from '([0-9]+)\)$') || ' ' || actor)) is not true
-                            end
-                        and id > (select case when exists (select from pg_index
-                                where indexrelid = to_regclass('history_person') and indisvalid)
-                            then 0 else coalesce(max(id), 0) - $3 end from history)
-                    order by id desc limit $2::bigint + $6::bigint)
-                    union all
-                    select at, id * 8 + 1, actor, 'quarantine', event, detail, null, null, quarantine_id, null
-                    from quarantine_history
-                    where not (id <@ (select quarantine_history_ids from bulk) and at <@ (select periods from bulk))
-                    union all
-                    select first_at, hashtext(id::text)::bigint * 8 + 2, actor, kind, subject, reason,
-                        -- An erasure writes up to two lines for a notification.
-                        case when kind <> 'forget' then total end, null,
-                        (select quarantine_id from quarantine_history h
-                            where a.total = 1 and h.id = lower(a.quarantine_history_ids)),
-                        (select max(d.id) from decision d where d.id = a.decision_id and d.at <= a.first_at)
-                    from bulk_action a
-                    union all
-                    select since, hashtext(part || name)::bigint * 8 + 3, paused_by, 'pause', part || ' ' || name,
-                        reason, null, null, null, null
-                    from pause
-                    union all
-                    select ended_at, hashtext(part || name)::bigint * 8 + 4, ended_by, 'resume', part || ' ' || name,
-                        coalesce(ended_for, ''), null, null, null, null
-                    from pause
-                    where ended_at is not null
-                        -- A pause that replaces another starts at the instant at which that one ends.
-                        and not exists (select from pause next
-                            where (next.part, next.name, next.since) = (pause.part, pause.name, pause.ended_at))
-                    -- The rest has no bulk action: it changed nothing, or a provider or a released program did it.
-                    union all
-                    select confirmed_at, id * 8 + 5, actor, 'decision', about, reason, total, null, null, id
-                    from decision d
-                    where confirmed_at is not null
-                        and not exists (select from bulk_action a where a.decision_id = d.id and d.at <= a.first_at)
-                    union all
-                    select until, id * 8 + 6, removed_by, 'suppress_remove', '', why, 1, null, null, null
-                    from suppression_past
-                    where not (id <@ (select suppression_past_ids from bulk) and until <@ (select periods from bulk))
-                    union all
-                    select at, 7, actor, 'forget', '', reason, null, null, null, null from erasure e
-                    where not exists (select from bulk_action a
-                        where a.kind = 'forget' and a.actor = e.actor and e.at between a.first_at and a.last_at)
-                )
-                select h.at as "at!", h.tiebreak as "tiebreak!", h.actor as "actor!", h.kind as "kind!",
-                    h.subject as "subject!", h.reason as "reason!", h.total as "total?",
-                    e.id as "id?", e.channel as "channel?", e.key as "key?",
-                    h.quarantine_id as "quarantine_id?", h.decision_id as "decision_id?"
-                from (
-                    select * from log
-                    where ($1 is null or actor = $1) and ($4 is null or (at, tiebreak) < ($4, $5))
-                    order by at desc, tiebreak desc limit $2
-                ) h left join entry e on e.id = h.notification_id
-                order by h.at desc, h.tiebreak desc
-                "#,
-                by,
-                i64::from(limit),
-                MAX_UNINDEXED_LINES,
-                before.map(|cursor| cursor.at),
-                before.map(|cursor| cursor.tiebreak),
-                ORDER_MARGIN,
+        let query = sqlx::query!(
+            r#"
+            with bulk as materialized (
+                select coalesce(range_agg(history_ids), '{}') as history_ids,
+                    coalesce(range_agg(quarantine_history_ids), '{}') as quarantine_history_ids,
+                    coalesce(range_agg(suppression_past_ids), '{}') as suppression_past_ids,
+                    coalesce(range_agg(tstzrange(least(first_at, last_at), last_at, '[]')), '{}') as periods
+                from bulk_action
+            ), log (at, tiebreak, actor, kind, subject, reason, total, notification_id, quarantine_id,
+                decision_id) as (
+                (select at, id * 8, actor, 'notification', '', detail, null::bigint, notification_id,
+                    null::bigint, null::bigint
+                from history
+                where event = 'person' and ($1::text is null or actor = $1)
+                    and ($4::timestamptz is null or (at, id * 8) < ($4, $5::bigint))
+                    and case when id <@ (select history_ids from bulk) and at <@ (select periods from bulk)
+                        then false
+                        -- Fallback for released programs, which only end a decision's lines with its
+                        -- `BulkDecision::tag`. An operator can type "(decision 12)" too, so id, actor and reason
+                        -- must all match. The map is built once: a join would run for each line.
+                        else starts_with(reverse(detail),
+                            (select jsonb_object_agg(id || ' ' || actor,
+                                reverse(reason || ' (decision ' || id || ')')) from decision)
+                            ->> (substring(right(detail, 21) from '([0-9]+)\)$') || ' ' || actor)) is not true
+                        end
+                    and id > (select case when exists (select from pg_index
+                            where indexrelid = to_regclass('history_person') and indisvalid)
+                        then 0 else coalesce(max(id), 0) - $3 end from history)
+                order by id desc limit $2::bigint + $6::bigint)
+                union all
+                select at, id * 8 + 1, actor, 'quarantine', event, detail, null, null, quarantine_id, null
+                from quarantine_history
+                where not (id <@ (select quarantine_history_ids from bulk) and at <@ (select periods from bulk))
+                union all
+                select first_at, hashtext(id::text)::bigint * 8 + 2, actor, kind, subject, reason,
+                    -- An erasure writes up to two lines for a notification.
+                    case when kind <> 'forget' then total end, null,
+                    (select quarantine_id from quarantine_history h
+                        where a.total = 1 and h.id = lower(a.quarantine_history_ids)),
+                    (select max(d.id) from decision d where d.id = a.decision_id and d.at <= a.first_at)
+                from bulk_action a
+                union all
+                select since, hashtext(part || name)::bigint * 8 + 3, paused_by, 'pause', part || ' ' || name,
+                    reason, null, null, null, null
+                from pause
+                union all
+                select ended_at, hashtext(part || name)::bigint * 8 + 4, ended_by, 'resume', part || ' ' || name,
+                    coalesce(ended_for, ''), null, null, null, null
+                from pause
+                where ended_at is not null
+                    -- A pause that replaces another starts at the instant at which that one ends.
+                    and not exists (select from pause next
+                        where (next.part, next.name, next.since) = (pause.part, pause.name, pause.ended_at))
+                -- The rest has no bulk action: it changed nothing, or a provider or a released program did it.
+                union all
+                select confirmed_at, id * 8 + 5, actor, 'decision', about, reason, total, null, null, id
+                from decision d
+                where confirmed_at is not null
+                    and not exists (select from bulk_action a where a.decision_id = d.id and d.at <= a.first_at)
+                union all
+                select until, id * 8 + 6, removed_by, 'suppress_remove', '', why, 1, null, null, null
+                from suppression_past
+                where not (id <@ (select suppression_past_ids from bulk) and until <@ (select periods from bulk))
+                union all
+                select at, 7, actor, 'forget', '', reason, null, null, null, null from erasure e
+                where not exists (select from bulk_action a
+                    where a.kind = 'forget' and a.actor = e.actor and e.at between a.first_at and a.last_at)
             )
-            .fetch_all(connection)
-            .await
-        });
-        let entries = rows.await?.into_iter().map(|row| AuditEntry {
+            select h.at as "at!", h.tiebreak as "tiebreak!", h.actor as "actor!", h.kind as "kind!",
+                h.subject as "subject!", h.reason as "reason!", h.total as "total?",
+                e.id as "id?", e.channel as "channel?", e.key as "key?",
+                h.quarantine_id as "quarantine_id?", h.decision_id as "decision_id?"
+            from (
+                select * from log
+                where ($1 is null or actor = $1) and ($4 is null or (at, tiebreak) < ($4, $5))
+                order by at desc, tiebreak desc limit $2
+            ) h left join entry e on e.id = h.notification_id
+            order by h.at desc, h.tiebreak desc
+            "#,
+            by,
+            i64::from(limit),
+            MAX_UNINDEXED_LINES,
+            before.map(|cursor| cursor.at),
+            before.map(|cursor| cursor.tiebreak),
+            ORDER_MARGIN,
+        );
+        let rows = self.fetch_all(query).await?;
+        let entries = rows.into_iter().map(|row| AuditEntry {
             at: row.at,
             actor: row.actor,
             detail: describe(&row.kind, &row.subject, row.total, &row.reason),

@@ -47,24 +47,20 @@ impl Ledger {
 
     /// Reads unavailable providers and pauses in one statement, since every process polls them once a second.
     pub async fn availability_snapshot(&self) -> Result<AvailabilitySnapshot, LedgerError> {
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"select null as part, provider as "name!", cause as "why!", detail as "detail!",
-                        closed_since as "since!", null::timestamptz as until, times as "times!", now() as "now!",
-                        greatest(extract(epoch from opens_at - now()), 0)::float8 as "pause!",
-                        greatest(extract(epoch from probe_ends_at - now()), 0)::float8 as "probe!"
-                   from closed_provider
-                   union all
-                   (select distinct on (part, name) part, name, reason, paused_by, since, until, 0, now(), 0, 0
-                    from pause where ended_at is null and coalesce(until > now(), true)
-                    order by part, name, since desc)
-                   order by 1, 2"#
-            )
-            .fetch_all(connection)
-            .await
-        });
+        let query = sqlx::query!(
+            r#"select null as part, provider as "name!", cause as "why!", detail as "detail!",
+                    closed_since as "since!", null::timestamptz as until, times as "times!", now() as "now!",
+                    greatest(extract(epoch from opens_at - now()), 0)::float8 as "pause!",
+                    greatest(extract(epoch from probe_ends_at - now()), 0)::float8 as "probe!"
+               from closed_provider
+               union all
+               (select distinct on (part, name) part, name, reason, paused_by, since, until, 0, now(), 0, 0
+                from pause where ended_at is null and coalesce(until > now(), true)
+                order by part, name, since desc)
+               order by 1, 2"#
+        );
         let mut found = AvailabilitySnapshot::default();
-        for row in rows.await? {
+        for row in self.fetch_all(query).await? {
             match row.part.as_deref().map(PauseTarget::from_name) {
                 None => found.unavailable.push(UnavailableProvider {
                     provider: row.name,
@@ -101,69 +97,55 @@ impl Ledger {
         pause: Duration,
         times: u32,
     ) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let done = sqlx::query!(
-                "insert into closed_provider as c (provider, cause, detail, opens_at, times)
-                 values ($1, $2, $3, now() + make_interval(secs => $4), $5)
-                 on conflict (provider) do update set
-                    cause = excluded.cause,
-                    detail = excluded.detail,
-                    opens_at = excluded.opens_at,
-                    times = excluded.times,
-                    probe_ends_at = null
-                 where c.times = excluded.times - 1",
-                provider,
-                trouble.as_str(),
-                detail,
-                seconds(pause),
-                i32::try_from(times).unwrap_or(i32::MAX),
-            )
-            .execute(connection)
-            .await?;
-            Ok(done.rows_affected() == 1)
-        })
-        .await
+        let query = sqlx::query!(
+            "insert into closed_provider as c (provider, cause, detail, opens_at, times)
+             values ($1, $2, $3, now() + make_interval(secs => $4), $5)
+             on conflict (provider) do update set
+                cause = excluded.cause,
+                detail = excluded.detail,
+                opens_at = excluded.opens_at,
+                times = excluded.times,
+                probe_ends_at = null
+             where c.times = excluded.times - 1",
+            provider,
+            trouble.as_str(),
+            detail,
+            seconds(pause),
+            i32::try_from(times).unwrap_or(i32::MAX),
+        );
+        Ok(self.execute(query).await? == 1)
     }
 
     /// Marks a provider unavailable whose receipts refuse the account. Returns `false` and changes nothing if it is
     /// already unavailable for that cause.
     /// Safe to retry after an error.
     pub async fn mark_unavailable_by_receipt(&self, provider: &str) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let done = sqlx::query!(
-                "insert into closed_provider as c (provider, cause, detail, opens_at, times)
-                 values ($1, $2, $3, now() + make_interval(secs => $4), 1)
-                 on conflict (provider) do update set
-                    cause = excluded.cause,
-                    detail = excluded.detail,
-                    -- Somebody may have paused it for longer.
-                    opens_at = greatest(c.opens_at, excluded.opens_at),
-                    times = c.times + 1,
-                    probe_ends_at = null
-                 where c.cause <> excluded.cause",
-                provider,
-                TripCause::Account.as_str(),
-                RECEIPT_DETAIL,
-                seconds(RECEIPT_TRIP_PAUSE),
-            )
-            .execute(connection)
-            .await?;
-            Ok(done.rows_affected() == 1)
-        })
-        .await
+        let query = sqlx::query!(
+            "insert into closed_provider as c (provider, cause, detail, opens_at, times)
+             values ($1, $2, $3, now() + make_interval(secs => $4), 1)
+             on conflict (provider) do update set
+                cause = excluded.cause,
+                detail = excluded.detail,
+                -- Somebody may have paused it for longer.
+                opens_at = greatest(c.opens_at, excluded.opens_at),
+                times = c.times + 1,
+                probe_ends_at = null
+             where c.cause <> excluded.cause",
+            provider,
+            TripCause::Account.as_str(),
+            RECEIPT_DETAIL,
+            seconds(RECEIPT_TRIP_PAUSE),
+        );
+        Ok(self.execute(query).await? == 1)
     }
 
     /// Whether a notification has no sender of its own, and so uses its channel's.
     pub async fn uses_channel_sender(&self, id: Uuid) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let content = sqlx::query_scalar!("select content from entry where id = $1", id)
-                .fetch_optional(connection)
-                .await?;
-            Ok(content.is_some_and(|content| {
-                read_content(&content).is_ok_and(|content| content.from.is_none())
-            }))
-        })
-        .await
+        let query = sqlx::query_scalar!("select content from entry where id = $1", id);
+        let content = self.fetch_optional(query).await?;
+        Ok(content.is_some_and(|content| {
+            read_content(&content).is_ok_and(|content| content.from.is_none())
+        }))
     }
 
     /// Acquires the single probe of a provider whose pause is over, for `lease`. Returns whether it succeeded.
@@ -176,67 +158,50 @@ impl Ledger {
         times: u32,
         lease: Duration,
     ) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let done = sqlx::query!(
-                "update closed_provider set probe_ends_at = now() + make_interval(secs => $3)
-                 where provider = $1 and times = $2 and opens_at <= now()
-                    and coalesce(probe_ends_at <= now(), true)",
-                provider,
-                i32::try_from(times).unwrap_or(i32::MAX),
-                seconds(lease),
-            )
-            .execute(connection)
-            .await?;
-            Ok(done.rows_affected() == 1)
-        })
-        .await
+        let query = sqlx::query!(
+            "update closed_provider set probe_ends_at = now() + make_interval(secs => $3)
+             where provider = $1 and times = $2 and opens_at <= now()
+                and coalesce(probe_ends_at <= now(), true)",
+            provider,
+            i32::try_from(times).unwrap_or(i32::MAX),
+            seconds(lease),
+        );
+        Ok(self.execute(query).await? == 1)
     }
 
     /// Makes a provider's probe due now, after an operator has fixed the cause. Returns the number of trips, or `None`
     /// if no probe is needed.
     /// Safe to retry after an error.
     pub async fn probe_now(&self, provider: &str) -> Result<Option<u32>, LedgerError> {
-        self.run(async |connection| {
-            let times = sqlx::query_scalar!(
-                "update closed_provider set opens_at = least(opens_at, now())
-                 where provider = $1 and cause <> 'throttled' and not exists (
-                    select from pause where part = 'provider' and name = $1
-                        and ended_at is null and coalesce(until > now(), true))
-                 returning times",
-                provider,
-            )
-            .fetch_optional(connection)
-            .await?;
-            Ok(times.map(count))
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            "update closed_provider set opens_at = least(opens_at, now())
+             where provider = $1 and cause <> 'throttled' and not exists (
+                select from pause where part = 'provider' and name = $1
+                    and ended_at is null and coalesce(until > now(), true))
+             returning times",
+            provider,
+        );
+        let times = self.fetch_optional(query).await?;
+        Ok(times.map(count))
     }
 
     /// Deletes providers that got no request for a day after their pause ended. One still in use trips again on its
     /// next failure.
     /// Safe to retry after an error.
     pub async fn prune_unused_providers(&self) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!("delete from closed_provider where opens_at < now() - interval '1 day'")
-                .execute(connection)
-                .await
-        })
-        .await?;
+        let query =
+            sqlx::query!("delete from closed_provider where opens_at < now() - interval '1 day'");
+        self.execute(query).await?;
         Ok(())
     }
 
     /// Marks a provider available after `times` trips, unless it has tripped again.
     pub async fn mark_available(&self, provider: &str, times: u32) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let done = sqlx::query!(
-                "delete from closed_provider where provider = $1 and times = $2",
-                provider,
-                i32::try_from(times).unwrap_or(i32::MAX),
-            )
-            .execute(connection)
-            .await?;
-            Ok(done.rows_affected() == 1)
-        })
-        .await
+        let query = sqlx::query!(
+            "delete from closed_provider where provider = $1 and times = $2",
+            provider,
+            i32::try_from(times).unwrap_or(i32::MAX),
+        );
+        Ok(self.execute(query).await? == 1)
     }
 }

@@ -107,37 +107,29 @@ impl Ledger {
         action: &BulkAction,
         changed: u64,
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                "select record_bulk_action($1, $2, null, null)",
-                action.param(),
-                i64::try_from(changed).unwrap_or(i64::MAX),
-            )
-            .fetch_one(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query_scalar!(
+            "select record_bulk_action($1, $2, null, null)",
+            action.param(),
+            i64::try_from(changed).unwrap_or(i64::MAX),
+        );
+        self.fetch_one(query).await?;
         Ok(())
     }
 
     /// Deletes actions that ended more than `age` ago and whose lines are all deleted. Idempotent.
     pub async fn prune_bulk_actions(&self, age: Duration) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "delete from bulk_action a
-                 where last_at < now() - make_interval(secs => $1)
-                    -- Past suppression entries are never deleted.
-                    and isempty(suppression_past_ids)
-                    and not exists (select from unnest(a.history_ids) ids, lateral (
-                        select from history where id >= lower(ids) and id < upper(ids) limit 1) line)
-                    and not exists (select from unnest(a.quarantine_history_ids) ids, lateral (
-                        select from quarantine_history where id >= lower(ids) and id < upper(ids) limit 1) line)",
-                seconds(age),
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "delete from bulk_action a
+             where last_at < now() - make_interval(secs => $1)
+                -- Past suppression entries are never deleted.
+                and isempty(suppression_past_ids)
+                and not exists (select from unnest(a.history_ids) ids, lateral (
+                    select from history where id >= lower(ids) and id < upper(ids) limit 1) line)
+                and not exists (select from unnest(a.quarantine_history_ids) ids, lateral (
+                    select from quarantine_history where id >= lower(ids) and id < upper(ids) limit 1) line)",
+            seconds(age),
+        );
+        self.execute(query).await?;
         Ok(())
     }
 }

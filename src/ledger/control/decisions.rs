@@ -162,51 +162,43 @@ impl Ledger {
         let proofs: Vec<Option<&str>> = each.iter().map(|one| one.proof.as_deref()).collect();
         let provider_ids = each.iter().map(|one| one.provider_id.as_deref());
         let provider_ids: Vec<Option<&str>> = provider_ids.collect();
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                with written as (
-                    insert into decision (actor, reason, about, total)
-                    values ($1, $2, $3, cardinality($4::uuid[]))
-                    returning id
-                ), each as (
-                    insert into decided (
-                        decision_id, place, notification_id, phase, attempt, sends, action, proof, provider_id)
-                    select written.id, u.place, u.id, u.phase, u.attempt, u.sends, u.action, u.proof, u.provider_id
-                    from written, unnest($4::uuid[], $5::text[], $6::int[], $7::int[], $8::text[], $9::text[], $10::text[])
-                        with ordinality as u(id, phase, attempt, sends, action, proof, provider_id, place)
-                )
-                select id from written
-                "#,
-                by,
-                reason,
-                about,
-                &ids,
-                &phases as &[&str],
-                &attempts,
-                &sends,
-                &actions as &[&str],
-                &proofs as &[Option<&str>],
-                &provider_ids as &[Option<&str>],
+        let query = sqlx::query_scalar!(
+            r#"
+            with written as (
+                insert into decision (actor, reason, about, total)
+                values ($1, $2, $3, cardinality($4::uuid[]))
+                returning id
+            ), each as (
+                insert into decided (
+                    decision_id, place, notification_id, phase, attempt, sends, action, proof, provider_id)
+                select written.id, u.place, u.id, u.phase, u.attempt, u.sends, u.action, u.proof, u.provider_id
+                from written, unnest($4::uuid[], $5::text[], $6::int[], $7::int[], $8::text[], $9::text[], $10::text[])
+                    with ordinality as u(id, phase, attempt, sends, action, proof, provider_id, place)
             )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+            select id from written
+            "#,
+            by,
+            reason,
+            about,
+            &ids,
+            &phases as &[&str],
+            &attempts,
+            &sends,
+            &actions as &[&str],
+            &proofs as &[Option<&str>],
+            &provider_ids as &[Option<&str>],
+        );
+        self.fetch_one(query).await
     }
 
     /// Records the operator's confirmation. Idempotent.
     pub async fn confirm_decision(&self, id: i64) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "update decision set confirmed_at = now(), ended_at = case when total = 0 then now() end
-                 where id = $1 and confirmed_at is null",
-                id,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "update decision set confirmed_at = now(), ended_at = case when total = 0 then now() end
+             where id = $1 and confirmed_at is null",
+            id,
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -216,33 +208,29 @@ impl Ledger {
         id: Option<i64>,
         limit: u32,
     ) -> Result<Vec<BulkDecision>, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                r#"select *, now() as "now!" from decision
-                   where id = $1 or ($1 is null and confirmed_at is not null)
-                   order by id desc limit $2"#,
-                id,
-                i64::from(limit),
-            )
-            .fetch_all(connection)
-            .await?;
-            let decisions = rows.into_iter().map(|row| BulkDecision {
-                id: row.id,
-                at: row.at,
-                by: row.actor,
-                reason: row.reason,
-                about: row.about,
-                total: count(row.total),
-                done: count(row.done),
-                moved: count(row.moved),
-                refused: count(row.refused),
-                confirmed_at: row.confirmed_at,
-                ended_at: row.ended_at,
-                now: row.now,
-            });
-            Ok(decisions.collect())
-        })
-        .await
+        let query = sqlx::query!(
+            r#"select *, now() as "now!" from decision
+               where id = $1 or ($1 is null and confirmed_at is not null)
+               order by id desc limit $2"#,
+            id,
+            i64::from(limit),
+        );
+        let rows = self.fetch_all(query).await?;
+        let decisions = rows.into_iter().map(|row| BulkDecision {
+            id: row.id,
+            at: row.at,
+            by: row.actor,
+            reason: row.reason,
+            about: row.about,
+            total: count(row.total),
+            done: count(row.done),
+            moved: count(row.moved),
+            refused: count(row.refused),
+            confirmed_at: row.confirmed_at,
+            ended_at: row.ended_at,
+            now: row.now,
+        });
+        Ok(decisions.collect())
     }
 
     /// The next unprocessed items of a decision.
@@ -251,30 +239,26 @@ impl Ledger {
         id: i64,
         limit: u32,
     ) -> Result<Vec<DecisionItem>, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                "select place, notification_id, phase, attempt, sends, action, proof, provider_id from decided
-                 where decision_id = $1 and outcome is null order by place limit $2",
-                id,
-                i64::from(limit),
-            )
-            .fetch_all(connection)
-            .await?;
-            let decided = rows.into_iter().filter_map(|row| {
-                Some(DecisionItem {
-                    position: count(row.place),
-                    id: row.notification_id,
-                    phase: row.phase,
-                    attempt: count(row.attempt),
-                    sends: count(row.sends),
-                    action: Action::from_name(&row.action)?,
-                    proof: row.proof,
-                    provider_id: row.provider_id,
-                })
-            });
-            Ok(decided.collect())
-        })
-        .await
+        let query = sqlx::query!(
+            "select place, notification_id, phase, attempt, sends, action, proof, provider_id from decided
+             where decision_id = $1 and outcome is null order by place limit $2",
+            id,
+            i64::from(limit),
+        );
+        let rows = self.fetch_all(query).await?;
+        let decided = rows.into_iter().filter_map(|row| {
+            Some(DecisionItem {
+                position: count(row.place),
+                id: row.notification_id,
+                phase: row.phase,
+                attempt: count(row.attempt),
+                sends: count(row.sends),
+                action: Action::from_name(&row.action)?,
+                proof: row.proof,
+                provider_id: row.provider_id,
+            })
+        });
+        Ok(decided.collect())
     }
 
     /// Records the results of items by position, and the decision's progress. Idempotent: earlier results are kept.
@@ -292,32 +276,28 @@ impl Ledger {
             .map(|(_, result, _)| result.as_str())
             .collect();
         let whys: Vec<Option<&str>> = results.iter().map(|(.., why)| why.as_deref()).collect();
-        self.run(async |connection| {
-            sqlx::query!(
-                "with noted as (
-                    -- No join: Postgres estimates one row for a new decision, and would use a nested loop over 50,000.
-                    update decided set outcome = ($3::text[])[array_position($2::int[], place)],
-                        why = ($4::text[])[array_position($2, place)]
-                    where decision_id = $1 and place = any($2) and outcome is null
-                    returning outcome
-                 ), counted as (
-                    select count(*) filter (where outcome = 'done') as done,
-                        count(*) filter (where outcome = 'moved') as moved,
-                        count(*) filter (where outcome = 'refused') as refused from noted
-                 )
-                 update decision d set done = d.done + c.done, moved = d.moved + c.moved, refused = d.refused + c.refused,
-                    ended_at = case when d.done + d.moved + d.refused + c.done + c.moved + c.refused >= d.total
-                        then coalesce(d.ended_at, now()) end
-                 from counted c where d.id = $1",
-                id,
-                &positions,
-                &outcomes as &[&str],
-                &whys as &[Option<&str>],
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with recorded as (
+                -- No join: Postgres estimates one row for a new decision, and would use a nested loop over 50,000.
+                update decided set outcome = ($3::text[])[array_position($2::int[], place)],
+                    why = ($4::text[])[array_position($2, place)]
+                where decision_id = $1 and place = any($2) and outcome is null
+                returning outcome
+             ), counted as (
+                select count(*) filter (where outcome = 'done') as done,
+                    count(*) filter (where outcome = 'moved') as moved,
+                    count(*) filter (where outcome = 'refused') as refused from recorded
+             )
+             update decision d set done = d.done + c.done, moved = d.moved + c.moved, refused = d.refused + c.refused,
+                ended_at = case when d.done + d.moved + d.refused + c.done + c.moved + c.refused >= d.total
+                    then coalesce(d.ended_at, now()) end
+             from counted c where d.id = $1",
+            id,
+            &positions,
+            &outcomes as &[&str],
+            &whys as &[Option<&str>],
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -328,24 +308,20 @@ impl Ledger {
         decision: &BulkDecision,
         ids: &[Uuid],
     ) -> Result<HashSet<Uuid>, LedgerError> {
-        self.run(async |connection| {
-            let changed = sqlx::query_scalar!(
-                "select distinct notification_id from history
-                 where notification_id = any($1) and event = 'person' and actor = $2
-                    and (exists (select from bulk_action a
-                            where a.id = $4 and history.id <@ a.history_ids and at between a.first_at and a.last_at)
-                        -- Fallback for the lines of released programs.
-                        or right(detail, length($3)) = $3)",
-                ids,
-                decision.by,
-                decision.tag(),
-                BulkAction::from(decision).id,
-            )
-            .fetch_all(connection)
-            .await?;
-            Ok(changed.into_iter().collect())
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            "select distinct notification_id from history
+             where notification_id = any($1) and event = 'person' and actor = $2
+                and (exists (select from bulk_action a
+                        where a.id = $4 and history.id <@ a.history_ids and at between a.first_at and a.last_at)
+                    -- Fallback for the lines of released programs.
+                    or right(detail, length($3)) = $3)",
+            ids,
+            decision.by,
+            decision.tag(),
+            BulkAction::from(decision).id,
+        );
+        let changed = self.fetch_all(query).await?;
+        Ok(changed.into_iter().collect())
     }
 
     /// Up to `limit` items of a decision with this result.
@@ -355,53 +331,45 @@ impl Ledger {
         result: ItemResult,
         limit: u32,
     ) -> Result<Vec<SkippedItem>, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                r#"select d.notification_id, e.key as "key?", d.why
-                   from decided d left join entry e on e.id = d.notification_id
-                   where d.decision_id = $1 and d.outcome = $2 order by d.place limit $3"#,
-                id,
-                result.as_str(),
-                i64::from(limit),
-            )
-            .fetch_all(connection)
-            .await?;
-            let left = rows.into_iter().map(|row| SkippedItem {
-                id: row.notification_id,
-                key: row.key,
-                why: row.why,
-            });
-            Ok(left.collect())
-        })
-        .await
+        let query = sqlx::query!(
+            r#"select d.notification_id, e.key as "key?", d.why
+               from decided d left join entry e on e.id = d.notification_id
+               where d.decision_id = $1 and d.outcome = $2 order by d.place limit $3"#,
+            id,
+            result.as_str(),
+            i64::from(limit),
+        );
+        let rows = self.fetch_all(query).await?;
+        let left = rows.into_iter().map(|row| SkippedItem {
+            id: row.notification_id,
+            key: row.key,
+            why: row.why,
+        });
+        Ok(left.collect())
     }
 
     /// Deletes up to `limit` items of decisions that are older than `age`, or unconfirmed after a day, and decisions
     /// without items. Returns whether there may be more. Idempotent.
     pub async fn prune_decisions(&self, age: Duration, limit: u32) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let gone = sqlx::query_scalar!(
-                r#"with old as (
-                    select id from decision where at < now() - make_interval(secs => $1)
-                        or (confirmed_at is null and at < now() - interval '1 day')
-                 ), gone as (
-                    delete from decided where ctid = any(array(
-                        select ctid from decided where decision_id = any(array(select id from old)) limit $2))
-                    returning 1
-                 ), empty as (
-                    delete from decision d using old
-                    where d.id = old.id and not exists (select from decided where decision_id = d.id)
-                 )
-                 select count(*) as "rows!" from gone"#,
-                seconds(age),
-                i64::from(limit),
-            )
-            .fetch_one(connection)
-            .await?;
-            // A decision whose last items were just deleted is removed by the next call.
-            Ok(gone > 0)
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"with old as (
+                select id from decision where at < now() - make_interval(secs => $1)
+                    or (confirmed_at is null and at < now() - interval '1 day')
+             ), deleted as (
+                delete from decided where ctid = any(array(
+                    select ctid from decided where decision_id = any(array(select id from old)) limit $2))
+                returning 1
+             ), empty as (
+                delete from decision d using old
+                where d.id = old.id and not exists (select from decided where decision_id = d.id)
+             )
+             select count(*) as "rows!" from deleted"#,
+            seconds(age),
+            i64::from(limit),
+        );
+        let deleted = self.fetch_one(query).await?;
+        // A decision whose last items were just deleted is removed by the next call.
+        Ok(deleted > 0)
     }
 }
 

@@ -73,67 +73,63 @@ impl Ledger {
     ) -> Result<ControlCandidates, LedgerError> {
         let (channels, scopes): (Vec<&str>, Vec<&str>) =
             (of.scopes.iter().map(|(name, scope)| (*name, &**scope))).unzip();
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"
-                with doubt as materialized (
-                    select coalesce(min(coalesce(first_request_at, accepted_at)), now()) as since,
-                        coalesce(max(last_request_at), now()) as until,
-                        min(accepted_at) as oldest, max(accepted_at) as newest
-                    from (
-                        select first_request_at, last_request_at, accepted_at from entry
-                        where channel = any($2) and due_at is not null and attempt > 0
-                            and (phase = 'sending' and provider = $1 and doubt_since is not null
-                                and last_request_at <= now() - make_interval(secs => $4)
-                                and first_request_at > now() - make_interval(secs => $5)) is true
-                        union all
-                        select first_request_at, last_request_at, accepted_at from entry where id = $6) in_doubt
-                )
-                select since as "since!", until as "until!", now() as "now!",
-                    c.id as "id?", c.requested_at as "requested_at?", c.accepted_at as "accepted_at?"
-                from doubt cross join lateral (values
-                    (since, false, null, since), (oldest, false, null, null), (oldest, true, null, null),
-                    (until, false, null, null), (until, true, null, null),
-                    (newest, false, until, null), (newest, true, until, null)
-                ) as search(origin, is_forward, requested_from, accepted_by)
-                left join lateral (
-                    select n.id, n.first_request_at as requested_at, n.settled_at as accepted_at
-                    from (
-                        (select id, channel, provider, owner, phase, due_at, first_request_at from entry
-                         where is_forward and accepted_at >= origin order by accepted_at limit $7)
-                        union all
-                        (select id, channel, provider, owner, phase, due_at, first_request_at from entry
-                         where not is_forward and accepted_at < origin order by accepted_at desc limit $7)
-                    ) e cross join lateral (
-                        -- The offset keeps this a nested loop, which ends with the last control needed.
-                        select * from notification where id = e.id offset 0
-                    ) n
-                    where e.provider = $1 and e.channel = any($2) and e.due_at is null and e.phase in ('sending', 'sent')
-                        and e.first_request_at > now() - make_interval(secs => $5)
-                        and coalesce(e.first_request_at >= requested_from, true)
-                        and coalesce(e.first_request_at <= accepted_by, true)
-                        and coalesce(n.settled_at <= accepted_by, true)
-                        and n.settled_by = 'answer' and n.recipient <> ''
-                        and coalesce(n.delivery not in ('undelivered', 'bounced'), true)
-                        -- Earlier releases recorded no scope, so their notifications qualify.
-                        and coalesce((
-                            select s.scope = ($3::text[])[array_position($2, e.channel)] from process_scope s
-                            where (s.process, s.channel, s.provider) = (left(e.owner::text, 13), e.channel, $1)), true)
-                    limit $8
-                ) c on true"#,
-                of.provider,
-                &channels as &[&str],
-                &scopes as &[&str],
-                seconds(of.settle),
-                seconds(of.retention),
-                of.including,
-                MAX_SCANNED,
-                GROUP_SIZE as i64,
+        let query = sqlx::query!(
+            r#"
+            with doubt as materialized (
+                select coalesce(min(coalesce(first_request_at, accepted_at)), now()) as since,
+                    coalesce(max(last_request_at), now()) as until,
+                    min(accepted_at) as oldest, max(accepted_at) as newest
+                from (
+                    select first_request_at, last_request_at, accepted_at from entry
+                    where channel = any($2) and due_at is not null and attempt > 0
+                        and (phase = 'sending' and provider = $1 and doubt_since is not null
+                            and last_request_at <= now() - make_interval(secs => $4)
+                            and first_request_at > now() - make_interval(secs => $5)) is true
+                    union all
+                    select first_request_at, last_request_at, accepted_at from entry where id = $6) in_doubt
             )
-            .fetch_all(connection)
-            .await
-        });
-        let rows = rows.await?;
+            select since as "since!", until as "until!", now() as "now!",
+                c.id as "id?", c.requested_at as "requested_at?", c.accepted_at as "accepted_at?"
+            from doubt cross join lateral (values
+                (since, false, null, since), (oldest, false, null, null), (oldest, true, null, null),
+                (until, false, null, null), (until, true, null, null),
+                (newest, false, until, null), (newest, true, until, null)
+            ) as search(origin, is_forward, requested_from, accepted_by)
+            left join lateral (
+                select n.id, n.first_request_at as requested_at, n.settled_at as accepted_at
+                from (
+                    (select id, channel, provider, owner, phase, due_at, first_request_at from entry
+                     where is_forward and accepted_at >= origin order by accepted_at limit $7)
+                    union all
+                    (select id, channel, provider, owner, phase, due_at, first_request_at from entry
+                     where not is_forward and accepted_at < origin order by accepted_at desc limit $7)
+                ) e cross join lateral (
+                    -- The offset keeps this a nested loop, which ends with the last control needed.
+                    select * from notification where id = e.id offset 0
+                ) n
+                where e.provider = $1 and e.channel = any($2) and e.due_at is null and e.phase in ('sending', 'sent')
+                    and e.first_request_at > now() - make_interval(secs => $5)
+                    and coalesce(e.first_request_at >= requested_from, true)
+                    and coalesce(e.first_request_at <= accepted_by, true)
+                    and coalesce(n.settled_at <= accepted_by, true)
+                    and n.settled_by = 'answer' and n.recipient <> no_recipient()
+                    and coalesce(n.delivery not in ('undelivered', 'bounced'), true)
+                    -- Earlier releases recorded no scope, so their notifications qualify.
+                    and coalesce((
+                        select s.scope = ($3::text[])[array_position($2, e.channel)] from process_scope s
+                        where (s.process, s.channel, s.provider) = (token_process(e.owner), e.channel, $1)), true)
+                limit $8
+            ) c on true"#,
+            of.provider,
+            &channels as &[&str],
+            &scopes as &[&str],
+            seconds(of.settle),
+            seconds(of.retention),
+            of.including,
+            MAX_SCANNED,
+            GROUP_SIZE as i64,
+        );
+        let rows = self.fetch_all(query).await?;
         // Every search yields at least one row.
         let first = rows.first().ok_or(sqlx::Error::RowNotFound)?;
         let controls = rows.iter().filter_map(|row| {
@@ -152,21 +148,17 @@ impl Ledger {
 
     /// Reads a control, unless it has ceased to be one.
     pub async fn control(&self, id: Uuid) -> Result<Option<ControlRow>, LedgerError> {
-        let row = self.run(async |connection| {
-            sqlx::query!(
-                r#"select channel as "channel!", key as "key!", recipient as "recipient!", content as "content!",
-                    expires_at, generation as "generation!", first_request_at as "first!", settled_at as "last!",
-                    extract(epoch from now() - first_request_at)::float8 as "key_age!",
-                    extract(epoch from now() - settled_at)::float8 as "age!"
-                   from notification
-                   where id = $1 and settled_by = 'answer' and recipient <> '' and first_request_at is not null
-                    and coalesce(delivery not in ('undelivered', 'bounced'), true)"#,
-                id,
-            )
-            .fetch_optional(connection)
-            .await
-        });
-        Ok(row.await?.map(|row| ControlRow {
+        let query = sqlx::query!(
+            r#"select channel as "channel!", key as "key!", recipient as "recipient!", content as "content!",
+                expires_at, generation as "generation!", first_request_at as "first!", settled_at as "last!",
+                extract(epoch from now() - first_request_at)::float8 as "key_age!",
+                extract(epoch from now() - settled_at)::float8 as "age!"
+               from notification
+               where id = $1 and settled_by = 'answer' and recipient <> no_recipient() and first_request_at is not null
+                and coalesce(delivery not in ('undelivered', 'bounced'), true)"#,
+            id,
+        );
+        Ok(self.fetch_optional(query).await?.map(|row| ControlRow {
             notification: Notification {
                 id,
                 channel: Arc::from(row.channel),
@@ -192,31 +184,23 @@ impl Ledger {
         provider: &str,
         id: Uuid,
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "insert into missing_control as m (provider, notification_id) values ($1, $2)
-                 on conflict (provider) do update set notification_id = $2, missed_at = now(), checked_at = now(),
-                    since = case when m.missed_at > now() - make_interval(secs => $3) then m.since else now() end",
-                provider,
-                id,
-                seconds(REPORTED_FOR),
-            )
-            .execute(connection)
-            .await
-            .map(drop)
-        })
-        .await
+        let query = sqlx::query!(
+            "insert into missing_control as m (provider, notification_id) values ($1, $2)
+             on conflict (provider) do update set notification_id = $2, missed_at = now(), checked_at = now(),
+                since = case when m.missed_at > now() - make_interval(secs => $3) then m.since else now() end",
+            provider,
+            id,
+            seconds(REPORTED_FOR),
+        );
+        self.execute(query).await?;
+        Ok(())
     }
 
     /// Ends the report of a missing control.
     pub async fn clear_missing_control(&self, provider: &str) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!("delete from missing_control where provider = $1", provider)
-                .execute(connection)
-                .await
-                .map(drop)
-        })
-        .await
+        let query = sqlx::query!("delete from missing_control where provider = $1", provider);
+        self.execute(query).await?;
+        Ok(())
     }
 
     /// The missing controls of these providers.
@@ -224,18 +208,14 @@ impl Ledger {
         &self,
         providers: &[String],
     ) -> Result<Vec<MissingControl>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                MissingControl,
-                "select provider, since from missing_control
-                 where provider = any($1) and missed_at > now() - make_interval(secs => $2) order by provider",
-                providers,
-                seconds(REPORTED_FOR),
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            MissingControl,
+            "select provider, since from missing_control
+             where provider = any($1) and missed_at > now() - make_interval(secs => $2) order by provider",
+            providers,
+            seconds(REPORTED_FOR),
+        );
+        self.fetch_all(query).await
     }
 
     /// Returns a provider's missing control, if no process has looked it up for `interval`.
@@ -244,16 +224,12 @@ impl Ledger {
         provider: &str,
         interval: Duration,
     ) -> Result<Option<Uuid>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                "update missing_control set checked_at = now()
-                 where provider = $1 and checked_at <= now() - make_interval(secs => $2) returning notification_id",
-                provider,
-                seconds(interval),
-            )
-            .fetch_optional(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            "update missing_control set checked_at = now()
+             where provider = $1 and checked_at <= now() - make_interval(secs => $2) returning notification_id",
+            provider,
+            seconds(interval),
+        );
+        self.fetch_optional(query).await
     }
 }

@@ -73,35 +73,31 @@ impl Ledger {
         by: &str,
         reason: &str,
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "with before as (
-                    update pause set ended_at = now(), ended_by = $4, ended_for = $7
-                    where part = $1 and name = $2 and ended_at is null
-                 ), closed as (
-                    -- Workers of every version obey this. What had closed it before is known afterwards. One time more
-                    -- than before: no outcome of an earlier request opens it, or closes it for less long.
-                    insert into closed_provider as c (provider, cause, detail, opens_at, times)
-                    select $2, 'throttled', $6, coalesce($3, now() + interval '10 years'), 1
-                    where $1 = 'provider'
-                    on conflict (provider) do update set
-                        opens_at = excluded.opens_at,
-                        times = c.times + 1,
-                        probe_ends_at = null
-                 )
-                 insert into pause (part, name, until, paused_by, reason) values ($1, $2, $3, $4, $5)",
-                part.as_str(),
-                name,
-                until,
-                by,
-                reason,
-                PAUSED_DETAIL,
-                REPLACED,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with before as (
+                update pause set ended_at = now(), ended_by = $4, ended_for = $7
+                where part = $1 and name = $2 and ended_at is null
+             ), made_unavailable as (
+                -- Workers of every version obey this row. An earlier cause is kept. Incrementing `times` keeps
+                -- outcomes of earlier requests from ending or shortening the pause.
+                insert into closed_provider as c (provider, cause, detail, opens_at, times)
+                select $2, 'throttled', $6, coalesce($3, now() + interval '10 years'), 1
+                where $1 = 'provider'
+                on conflict (provider) do update set
+                    opens_at = excluded.opens_at,
+                    times = c.times + 1,
+                    probe_ends_at = null
+             )
+             insert into pause (part, name, until, paused_by, reason) values ($1, $2, $3, $4, $5)",
+            part.as_str(),
+            name,
+            until,
+            by,
+            reason,
+            PAUSED_DETAIL,
+            REPLACED,
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -114,63 +110,51 @@ impl Ledger {
         by: &str,
         reason: Option<&str>,
     ) -> Result<bool, LedgerError> {
-        let ended = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"with ended as (
-                    update pause set ended_at = now(), ended_by = $3, ended_for = $4
-                    where part = $1 and name = $2 and ended_at is null and coalesce(until > now(), true)
-                    returning since
-                 ), opened as (
-                    delete from closed_provider
-                    where $1 = 'provider' and provider = $2 and detail = $5 and exists (select from ended)
-                 ), tested as (
-                    -- It was closed when it was paused, and nobody has tried it since.
-                    update closed_provider set opens_at = now()
-                    where $1 = 'provider' and provider = $2 and detail <> $5 and exists (select from ended)
-                 )
-                 select count(*) as "ended!" from ended"#,
-                part.as_str(),
-                name,
-                by,
-                reason,
-                PAUSED_DETAIL,
-            )
-            .fetch_one(connection)
-            .await
-        });
-        Ok(ended.await? > 0)
+        let query = sqlx::query_scalar!(
+            r#"with ended as (
+                update pause set ended_at = now(), ended_by = $3, ended_for = $4
+                where part = $1 and name = $2 and ended_at is null and coalesce(until > now(), true)
+                returning since
+             ), made_available as (
+                delete from closed_provider
+                where $1 = 'provider' and provider = $2 and detail = $5 and exists (select from ended)
+             ), probe_due as (
+                -- It was unavailable before the pause, and has not been probed since.
+                update closed_provider set opens_at = now()
+                where $1 = 'provider' and provider = $2 and detail <> $5 and exists (select from ended)
+             )
+             select count(*) as "ended!" from ended"#,
+            part.as_str(),
+            name,
+            by,
+            reason,
+            PAUSED_DETAIL,
+        );
+        Ok(self.fetch_one(query).await? > 0)
     }
 
     /// Whether an unregistered process claims messages of a channel: a worker of a release that ignores pauses.
     pub async fn has_old_workers(&self, channel: &str) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select exists (
-                    select from claim_batch b
-                    where lease_ends > now()
-                        and not exists (select from process where id = left(b.token::text, 13))
-                        and exists (select from entry where id = b.ids[1] and channel = $1)
-                 ) as "has!""#,
-                channel,
-            )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"select exists (
+                select from claim_batch b
+                where lease_ends > now()
+                    and not exists (select from process where id = left(b.token::text, 13))
+                    and exists (select from entry where id = b.ids[1] and channel = $1)
+             ) as "has!""#,
+            channel,
+        );
+        self.fetch_one(query).await
     }
 
     /// Deletes pauses that ended more than `age` ago.
     /// Safe to retry after an error.
     pub async fn prune_pauses(&self, age: Duration) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "delete from pause where least(ended_at, until) < now() - make_interval(secs => $1)",
-                seconds(age),
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "delete from pause where least(ended_at, until) < now() - make_interval(secs => $1)",
+            seconds(age),
+        );
+        self.execute(query).await?;
         Ok(())
     }
 }

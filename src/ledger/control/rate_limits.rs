@@ -32,47 +32,52 @@ impl Ledger {
         pause: Duration,
     ) -> Result<SharedLimit, LedgerError> {
         let int = |count| i32::try_from(count).unwrap_or_default();
-        self.run(async |connection| {
-            let row = sqlx::query!(
-                r#"insert into provider_limit as l (name, requests, throttled, served, paused_until)
-                values ($1, $2, $3, $4, now() + make_interval(secs => $5))
-                on conflict (name) do update set
-                    requests = l.requests + $2 * (l.sampled_from <= now())::int,
-                    throttled = l.throttled + $3 * (l.sampled_from <= now())::int,
-                    served = l.served + $4 * (l.sampled_from <= now())::int,
-                    throttled_at = case when $3 > 0 then now() else l.throttled_at end,
-                    served_at = case when $4 > 0 then now() else l.served_at end,
-                    -- An adjustment in the future means that the clock was set back.
-                    sampled_from = case when l.adjusted_at > clock_timestamp() then now() else l.sampled_from end,
-                    paused_until = greatest(excluded.paused_until,
-                        case when l.adjusted_at <= clock_timestamp() then l.paused_until end),
-                    adjusted_at = least(l.adjusted_at, clock_timestamp())
-                returning rate, step, peak, congested, adjusted_at, requests, throttled, served,
-                    extract(epoch from now() - sampled_from)::float8 as "elapsed!",
-                    extract(epoch from now() - throttled_at)::float8 as "unthrottled_for!",
-                    extract(epoch from now() - served_at)::float8 as "unserved_for!",
-                    extract(epoch from paused_until - clock_timestamp())::float8 as "paused_for!""#,
-                name,
-                int(sample.requests),
-                int(sample.throttled),
-                int(sample.served),
-                seconds(pause),
-            )
-            .fetch_one(connection)
-            .await?;
-            Ok(SharedLimit {
-                control: match age(row.unthrottled_for) < FORGET_AFTER {
-                    true => RateControl { rate: row.rate, step: row.step, congested: row.congested, peak: row.peak },
-                    false => RateControl::default(),
+        let query = sqlx::query!(
+            r#"insert into provider_limit as l (name, requests, throttled, served, paused_until)
+            values ($1, $2, $3, $4, now() + make_interval(secs => $5))
+            on conflict (name) do update set
+                requests = l.requests + $2 * (l.sampled_from <= now())::int,
+                throttled = l.throttled + $3 * (l.sampled_from <= now())::int,
+                served = l.served + $4 * (l.sampled_from <= now())::int,
+                throttled_at = case when $3 > 0 then now() else l.throttled_at end,
+                served_at = case when $4 > 0 then now() else l.served_at end,
+                -- An adjustment in the future means that the clock was set back.
+                sampled_from = case when l.adjusted_at > clock_timestamp() then now() else l.sampled_from end,
+                paused_until = greatest(excluded.paused_until,
+                    case when l.adjusted_at <= clock_timestamp() then l.paused_until end),
+                adjusted_at = least(l.adjusted_at, clock_timestamp())
+            returning rate, step, peak, congested, adjusted_at, requests, throttled, served,
+                extract(epoch from now() - sampled_from)::float8 as "elapsed!",
+                extract(epoch from now() - throttled_at)::float8 as "unthrottled_for!",
+                extract(epoch from now() - served_at)::float8 as "unserved_for!",
+                extract(epoch from paused_until - clock_timestamp())::float8 as "paused_for!""#,
+            name,
+            int(sample.requests),
+            int(sample.throttled),
+            int(sample.served),
+            seconds(pause),
+        );
+        let row = self.fetch_one(query).await?;
+        Ok(SharedLimit {
+            control: match age(row.unthrottled_for) < FORGET_AFTER {
+                true => RateControl {
+                    rate: row.rate,
+                    step: row.step,
+                    congested: row.congested,
+                    peak: row.peak,
                 },
-                sample: Sample { requests: count(row.requests), throttled: count(row.throttled), served: count(row.served) },
-                elapsed: Duration::try_from_secs_f64(row.elapsed).ok(),
-                paused_for: age(row.paused_for),
-                unserved_for: age(row.unserved_for),
-                adjusted_at: row.adjusted_at,
-            })
+                false => RateControl::default(),
+            },
+            sample: Sample {
+                requests: count(row.requests),
+                throttled: count(row.throttled),
+                served: count(row.served),
+            },
+            elapsed: Duration::try_from_secs_f64(row.elapsed).ok(),
+            paused_for: age(row.paused_for),
+            unserved_for: age(row.unserved_for),
+            adjusted_at: row.adjusted_at,
         })
-        .await
     }
 
     /// Replaces the controller's state and starts a new sample. Returns `false` if another process did so first.
@@ -82,24 +87,19 @@ impl Ledger {
         from: &SharedLimit,
         to: RateControl,
     ) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let updated = sqlx::query!(
-                "update provider_limit set rate = $3, step = $4, peak = $5, congested = $6, adjusted_at = now(),
-                    sampled_from = greatest(paused_until, now() + make_interval(secs => $7)),
-                    requests = 0, throttled = 0, served = 0
-                where name = $1 and adjusted_at = $2",
-                name,
-                from.adjusted_at,
-                to.rate,
-                to.step,
-                to.peak,
-                to.congested,
-                seconds(to.settling_time()),
-            )
-            .execute(connection)
-            .await?;
-            Ok(updated.rows_affected() == 1)
-        })
-        .await
+        let query = sqlx::query!(
+            "update provider_limit set rate = $3, step = $4, peak = $5, congested = $6, adjusted_at = now(),
+                sampled_from = greatest(paused_until, now() + make_interval(secs => $7)),
+                requests = 0, throttled = 0, served = 0
+            where name = $1 and adjusted_at = $2",
+            name,
+            from.adjusted_at,
+            to.rate,
+            to.step,
+            to.peak,
+            to.congested,
+            seconds(to.settling_time()),
+        );
+        Ok(self.execute(query).await? == 1)
     }
 }

@@ -27,21 +27,17 @@ impl Ledger {
         requested: Instant,
         retried: &[Uuid],
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "with recovered as (
-                    update refusal set accepted_at = now() where notification_id = any($3) and provider = $1
-                 )
-                 insert into last_acceptance as a values ($1, now() - make_interval(secs => $2))
-                 on conflict (provider) do update set requested_at = greatest(a.requested_at, excluded.requested_at)",
-                provider,
-                seconds(requested.elapsed()),
-                retried,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with recovered as (
+                update refusal set accepted_at = now() where notification_id = any($3) and provider = $1
+             )
+             insert into last_acceptance as a values ($1, now() - make_interval(secs => $2))
+             on conflict (provider) do update set requested_at = greatest(a.requested_at, excluded.requested_at)",
+            provider,
+            seconds(requested.elapsed()),
+            retried,
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -128,19 +124,15 @@ impl Ledger {
         is_new: bool,
     ) -> Result<(), LedgerError> {
         let signature = &self.keyed_signature(signature).await?;
-        self.run(async |connection| {
-            sqlx::query!(
-                "insert into refusal_run as r (provider, signature) values ($1, hashtext($2))
-                 on conflict (provider, signature) do update set
-                    started_at = case when $3 then now() else r.started_at end, last_at = now()",
-                provider,
-                signature,
-                is_new,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "insert into refusal_run as r (provider, signature) values ($1, hashtext($2))
+             on conflict (provider, signature) do update set
+                started_at = case when $3 then now() else r.started_at end, last_at = now()",
+            provider,
+            signature,
+            is_new,
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -156,40 +148,31 @@ impl Ledger {
         id: Uuid,
         provider: &str,
     ) -> Result<Option<ProbeCandidate>, LedgerError> {
-        self.run(async |connection| {
-            let row = sqlx::query!(
-                r#"with run as (select * from run_members($2))
-                 select e.channel in (select channel from run) as "same_channel!",
-                    content_fingerprint(e.content) in (select fingerprint from run) as "same_content!",
-                    greatest(extract(epoch from now() - c.opens_at), 0)::float8 as "due_for!"
-                 from entry e, closed_provider c where e.id = $1 and c.provider = $2"#,
-                id,
-                provider,
-            )
-            .fetch_optional(connection)
-            .await?;
-            Ok(row.map(|row| ProbeCandidate {
-                same_channel: row.same_channel,
-                same_content: row.same_content,
-                due_for: age(row.due_for),
-            }))
-        })
-        .await
+        let query = sqlx::query!(
+            r#"with run as (select * from run_members($2))
+             select e.channel in (select channel from run) as "same_channel!",
+                content_fingerprint(e.content) in (select fingerprint from run) as "same_content!",
+                greatest(extract(epoch from now() - c.opens_at), 0)::float8 as "due_for!"
+             from entry e, closed_provider c where e.id = $1 and c.provider = $2"#,
+            id,
+            provider,
+        );
+        let row = self.fetch_optional(query).await?;
+        Ok(row.map(|row| ProbeCandidate {
+            same_channel: row.same_channel,
+            same_content: row.same_content,
+            due_for: age(row.due_for),
+        }))
     }
 
     /// Deletes evidence older than a day, up to 10,000 refusals. Returns whether it deleted any.
     /// Safe to retry after an error.
     pub async fn prune_refusals(&self) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let deleted = sqlx::query!(
-                "with runs as (delete from refusal_run where last_at < now() - interval '1 day')
-                 delete from refusal where ctid = any(array(
-                    select ctid from refusal where last_at < now() - interval '1 day' limit 10000))"
-            )
-            .execute(connection)
-            .await?;
-            Ok(deleted.rows_affected() > 0)
-        })
-        .await
+        let query = sqlx::query!(
+            "with runs as (delete from refusal_run where last_at < now() - interval '1 day')
+             delete from refusal where ctid = any(array(
+                select ctid from refusal where last_at < now() - interval '1 day' limit 10000))"
+        );
+        Ok(self.execute(query).await? > 0)
     }
 }

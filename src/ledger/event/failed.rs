@@ -57,38 +57,34 @@ impl Ledger {
         filter: &FailedEventFilter,
         limit: u32,
     ) -> Result<Vec<FailedEvent>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                FailedEvent,
-                r#"select event_id as "id!", destination as "destination!", body::json ->> 'type' as kind,
-                    body::json #>> '{data,channel}' as channel, body::json #>> '{data,key}' as key, at as "at!",
-                    tries as "attempts!", nullif(greatest(due_at, now()), 'infinity') as next_attempt_at,
-                    error as "error?", notification_id as "ordering_key!"
-                 from (
-                    select * from (
-                        select 'webhook' as destination, id, notification_id, event_id, at, body, tries, due_at, error
-                        from webhook_event where tries > 0
-                        union all
-                        select 'exchange', id, notification_id, event_id, at, body, tries, due_at,
-                            'a queue bound to the exchange refused it, and may be full'
-                        from refused_event
-                    ) failed
-                    where (cardinality($1::text[]) = 0 or event_id = any($1))
-                        and ($2::text is null or destination = $2)
-                        and ($3::text is null or body::json #>> '{data,channel}' = $3)
-                        and ($4::text is null or right('.' || (body::json ->> 'type'), length($4) + 1) = '.' || $4)
-                    order by at, id limit $5
-                 ) oldest order by oldest.at, oldest.id"#,
-                &filter.ids,
-                filter.destination.map(Destination::as_str),
-                filter.channel,
-                filter.kind,
-                i64::from(limit),
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            FailedEvent,
+            r#"select event_id as "id!", destination as "destination!", body::json ->> 'type' as kind,
+                body::json #>> '{data,channel}' as channel, body::json #>> '{data,key}' as key, at as "at!",
+                tries as "attempts!", nullif(greatest(due_at, now()), 'infinity') as next_attempt_at,
+                error as "error?", notification_id as "ordering_key!"
+             from (
+                select * from (
+                    select 'webhook' as destination, id, notification_id, event_id, at, body, tries, due_at, error
+                    from webhook_event where tries > 0
+                    union all
+                    select 'exchange', id, notification_id, event_id, at, body, tries, due_at,
+                        'a queue bound to the exchange refused it, and may be full'
+                    from refused_event
+                ) failed
+                where (cardinality($1::text[]) = 0 or event_id = any($1))
+                    and ($2::text is null or destination = $2)
+                    and ($3::text is null or body::json #>> '{data,channel}' = $3)
+                    and ($4::text is null or right('.' || (body::json ->> 'type'), length($4) + 1) = '.' || $4)
+                order by at, id limit $5
+             ) oldest order by oldest.at, oldest.id"#,
+            &filter.ids,
+            filter.destination.map(Destination::as_str),
+            filter.channel,
+            filter.kind,
+            i64::from(limit),
+        );
+        self.fetch_all(query).await
     }
 
     /// Makes failed events due before all others, or with `drop` deletes them, and records the action. Returns how many
@@ -106,37 +102,33 @@ impl Ledger {
         };
         let (webhook_keys, webhook_ids) = identities(Destination::Webhook);
         let (exchange_keys, exchange_ids) = identities(Destination::Exchange);
-        let changed = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"with webhook_dropped as (
-                    delete from webhook_event where $5 and notification_id = any($1) and event_id = any($2) returning 1
-                 ), webhook_due as (
-                    -- Includes the later events of these notifications, which were waiting.
-                    update webhook_event set due_at = '-infinity'
-                    where notification_id = any($1) and not ($5 and event_id = any($2))
-                    returning event_id = any($2) as is_selected
-                 ), exchange_dropped as (
-                    delete from refused_event where $5 and notification_id = any($3) and event_id = any($4) returning 1
-                 ), exchange_due as (
-                    update refused_event set due_at = '-infinity'
-                    where not $5 and notification_id = any($3) and event_id = any($4) returning 1
-                 ), changed as materialized (
-                    select (select count(*) from webhook_dropped) + (select count(*) from webhook_due where is_selected)
-                        + (select count(*) from exchange_dropped) + (select count(*) from exchange_due) as total
-                 )
-                 select total as "total!" from changed
-                 where case when total > 0 then record_bulk_action($6, total, null, null) >= 0 else true end"#,
-                &webhook_keys,
-                &webhook_ids as &[&str],
-                &exchange_keys,
-                &exchange_ids as &[&str],
-                drop,
-                action.param(),
-            )
-            .fetch_one(connection)
-            .await
-        });
-        Ok(changed.await?.unsigned_abs())
+        let query = sqlx::query_scalar!(
+            r#"with webhook_dropped as (
+                delete from webhook_event where $5 and notification_id = any($1) and event_id = any($2) returning 1
+             ), webhook_due as (
+                -- Includes the later events of these notifications, which were waiting.
+                update webhook_event set due_at = manual_retry_time()
+                where notification_id = any($1) and not ($5 and event_id = any($2))
+                returning event_id = any($2) as is_selected
+             ), exchange_dropped as (
+                delete from refused_event where $5 and notification_id = any($3) and event_id = any($4) returning 1
+             ), exchange_due as (
+                update refused_event set due_at = manual_retry_time()
+                where not $5 and notification_id = any($3) and event_id = any($4) returning 1
+             ), changed as materialized (
+                select (select count(*) from webhook_dropped) + (select count(*) from webhook_due where is_selected)
+                    + (select count(*) from exchange_dropped) + (select count(*) from exchange_due) as total
+             )
+             select total as "total!" from changed
+             where case when total > 0 then record_bulk_action($6, total, null, null) >= 0 else true end"#,
+            &webhook_keys,
+            &webhook_ids as &[&str],
+            &exchange_keys,
+            &exchange_ids as &[&str],
+            drop,
+            action.param(),
+        );
+        Ok(self.fetch_one(query).await?.unsigned_abs())
     }
 
     /// Deletes a batch of a destination's events that are older than `age`, unless a process is sending to it. Returns
@@ -146,38 +138,34 @@ impl Ledger {
         destination: Destination,
         age: Duration,
     ) -> Result<u64, LedgerError> {
-        let deleted = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"with cutoff as (
-                    select now() - make_interval(secs => $2) as at
-                    where not exists (select from event_sender where destination = $1 and until >= now())
-                 ), changes as (
-                    delete from event where ctid = any(array(
-                        select ctid from event where destination = $1 and at < (select at from cutoff) limit $3))
-                    returning cardinality(ids) as events
-                 ), topical as (
-                    delete from recipient_event where ctid = any(array(
-                        select ctid from recipient_event
-                        where destination = $1 and at < (select at from cutoff) limit $3))
-                    returning 1
-                 ), queued as (
-                    delete from webhook_event where ctid = any(array(
-                        select ctid from webhook_event where $1 = 'webhook' and at < (select at from cutoff) limit $3))
-                    returning 1
-                 ), refused as (
-                    delete from refused_event where ctid = any(array(
-                        select ctid from refused_event where $1 = 'exchange' and at < (select at from cutoff) limit $3))
-                    returning 1
-                 )
-                 select (select coalesce(sum(events), 0) from changes) + (select count(*) from topical)
-                    + (select count(*) from queued) + (select count(*) from refused) as "deleted!""#,
-                destination.as_str(),
-                seconds(age),
-                EXPIRY_BATCH,
-            )
-            .fetch_one(connection)
-            .await
-        });
-        Ok(deleted.await?.unsigned_abs())
+        let query = sqlx::query_scalar!(
+            r#"with cutoff as (
+                select now() - make_interval(secs => $2) as at
+                where not exists (select from event_sender where destination = $1 and until >= now())
+             ), changes as (
+                delete from event where ctid = any(array(
+                    select ctid from event where destination = $1 and at < (select at from cutoff) limit $3))
+                returning cardinality(ids) as events
+             ), topical as (
+                delete from recipient_event where ctid = any(array(
+                    select ctid from recipient_event
+                    where destination = $1 and at < (select at from cutoff) limit $3))
+                returning 1
+             ), queued as (
+                delete from webhook_event where ctid = any(array(
+                    select ctid from webhook_event where $1 = 'webhook' and at < (select at from cutoff) limit $3))
+                returning 1
+             ), refused as (
+                delete from refused_event where ctid = any(array(
+                    select ctid from refused_event where $1 = 'exchange' and at < (select at from cutoff) limit $3))
+                returning 1
+             )
+             select (select coalesce(sum(events), 0) from changes) + (select count(*) from topical)
+                + (select count(*) from queued) + (select count(*) from refused) as "deleted!""#,
+            destination.as_str(),
+            seconds(age),
+            EXPIRY_BATCH,
+        );
+        Ok(self.fetch_one(query).await?.unsigned_abs())
     }
 }

@@ -103,34 +103,26 @@ impl Ledger {
         lease: Duration,
     ) -> Result<Option<Instant>, LedgerError> {
         let started = Instant::now();
-        let ours = self.run(async |connection| {
-            // After a restore there may be two rows, which are always updated together.
-            sqlx::query!(
-                "update event_sender s set owner = $2, until = now() + make_interval(secs => $3)
-                 where destination = $1 and (owner = $2 or until < now()) and not exists (
-                    select from event_sender o
-                    where o.destination = $1 and o.owner <> $2 and o.until >= now())",
-                destination.as_str(),
-                owner,
-                seconds(lease),
-            )
-            .execute(connection)
-            .await
-        });
-        Ok((ours.await?.rows_affected() > 0).then(|| started + lease))
+        // After a restore there may be two rows, which are always updated together.
+        let query = sqlx::query!(
+            "update event_sender s set owner = $2, until = now() + make_interval(secs => $3)
+             where destination = $1 and (owner = $2 or until < now()) and not exists (
+                select from event_sender o
+                where o.destination = $1 and o.owner <> $2 and o.until >= now())",
+            destination.as_str(),
+            owner,
+            seconds(lease),
+        );
+        Ok((self.execute(query).await? > 0).then(|| started + lease))
     }
 
     /// Releases the lease, so that another process need not wait for it to expire.
     pub async fn release_event_lease(&self, owner: Uuid) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "update event_sender set until = '-infinity' where owner = $1",
-                owner
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "update event_sender set until = '-infinity' where owner = $1",
+            owner
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -142,48 +134,43 @@ impl Ledger {
         limit: u32,
         recipients: bool,
     ) -> Result<Vec<PendingEvent>, LedgerError> {
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"
-                with head as (
-                    select *, sum(cardinality(ids)) over (order by id) - cardinality(ids) as before
-                    from (select * from event where destination = $1 order by id limit $3) oldest
-                )
-                select h.id as "row!", h.at as "at!", extract(epoch from now() - h.at)::float8 as "age!",
-                    (select coalesce(sum(cardinality(ids)), 0) from (
-                        select at, ids from event where destination = $1 order by id desc limit 100) newest
-                        where at > now() - interval '500 ms') as "recent!", h.attempt as "attempt!", h.phase::phase as "phase: Phase",
-                    h.settled_by, h.delivery::delivery as "delivery: Delivery", h.delivery_at,
-                    u.id as "notification_id!",
-                    e.channel as "channel?", e.key as "key?", e.stream, e.seq, e.accepted_at as "accepted_at?",
-                    case when $4 then nullif(e.recipient, '') end as recipient,
-                    -- The last field of the JSON. No text can look like that, since it has its quotes escaped.
-                    substring(e.content from nullif(position('"metadata":{'::bytea in e.content), 0)) as metadata,
-                    e.delivery as "delivery_now: Delivery", e.delivery_at as delivery_now_at,
-                    n.phase as "phase_now: Phase", n.settled_by as settled_by_now, n.settled_at as settled_now_at,
-                    case when h.phase in ('parked', 'unconfirmed') then e.doubt_cause else error.reason end as reason,
-                    error.code, case when error.reason is not null and e.last_text is not null and (
-                        h.phase in ('failed', 'suppressed') and e.settled_at = h.at
-                            or error.is_recorded and e.delivery::text = h.delivery and e.delivery_at = h.delivery_at)
-                        then array[e.last_text, e.recipient] end as text_and_recipient
-                from head h cross join lateral unnest(h.ids) with ordinality u(id, place)
-                left join entry e on e.id = u.id
-                -- Looked for only where it is needed: it costs more than all the rest.
-                left join notification n on n.id = case when h.phase is null then u.id end
-                left join lateral notification_error(u.id, h.attempt, h.phase, h.at, h.delivery, h.delivery_at)
-                    error on true
-                where h.before < $2
-                order by h.id, u.place
-                "#,
-                destination.as_str(),
-                i64::from(limit),
-                MAX_ROWS as i64,
-                recipients,
+        let query = sqlx::query!(
+            r#"
+            with head as (
+                select *, sum(cardinality(ids)) over (order by id) - cardinality(ids) as before
+                from (select * from event where destination = $1 order by id limit $3) oldest
             )
-            .fetch_all(connection)
-            .await
-        });
-        let rows = rows.await?.into_iter();
+            select h.id as "row!", h.at as "at!", extract(epoch from now() - h.at)::float8 as "age!",
+                (select coalesce(sum(cardinality(ids)), 0) from (
+                    select at, ids from event where destination = $1 order by id desc limit 100) newest
+                    where at > now() - interval '500 ms') as "recent!", h.attempt as "attempt!", h.phase::phase as "phase: Phase",
+                h.settled_by, h.delivery::delivery as "delivery: Delivery", h.delivery_at,
+                u.id as "notification_id!",
+                e.channel as "channel?", e.key as "key?", e.stream, e.seq, e.accepted_at as "accepted_at?",
+                case when $4 then nullif(e.recipient, no_recipient()) end as recipient,
+                content_metadata(e.content) as metadata,
+                e.delivery as "delivery_now: Delivery", e.delivery_at as delivery_now_at,
+                n.phase as "phase_now: Phase", n.settled_by as settled_by_now, n.settled_at as settled_now_at,
+                case when h.phase in ('parked', 'unconfirmed') then e.doubt_cause else error.reason end as reason,
+                error.code, case when error.reason is not null and e.last_text is not null and (
+                    h.phase in ('failed', 'suppressed') and e.settled_at = h.at
+                        or error.is_recorded and e.delivery::text = h.delivery and e.delivery_at = h.delivery_at)
+                    then array[e.last_text, e.recipient] end as text_and_recipient
+            from head h cross join lateral unnest(h.ids) with ordinality u(id, ordinal)
+            left join entry e on e.id = u.id
+            -- Joined only where it is needed: it costs more than all the rest.
+            left join notification n on n.id = case when h.phase is null then u.id end
+            left join lateral notification_error(u.id, h.attempt, h.phase, h.at, h.delivery, h.delivery_at)
+                error on true
+            where h.before < $2
+            order by h.id, u.ordinal
+            "#,
+            destination.as_str(),
+            i64::from(limit),
+            MAX_ROWS as i64,
+            recipients,
+        );
+        let rows = self.fetch_all(query).await?.into_iter();
         let events = rows.filter_map(|row| {
             let news = match (row.phase, row.delivery) {
                 (Some(phase), _) => StatusChange::Phase(phase),
@@ -235,54 +222,45 @@ impl Ledger {
         destination: Destination,
         rows: &[i64],
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "delete from event where destination = $1 and id = any($2)",
-                destination.as_str(),
-                rows,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "delete from event where destination = $1 and id = any($2)",
+            destination.as_str(),
+            rows,
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
     /// How far back pending events may need their notifications. `None` if there are none.
     pub async fn event_retention_horizon(&self) -> Result<Option<Duration>, LedgerError> {
-        let oldest = self.run(async |connection| {
-            sqlx::query_scalar!(
-                "select extract(epoch from now() - min(oldest.at))::float8
-                 from event_sender s cross join lateral (
-                    select at from event where destination = s.destination order by id limit 1) oldest"
-            )
-            .fetch_one(connection)
-            .await
-        });
-        Ok(oldest.await?.map(|oldest| age(oldest) + RECEIPT_WINDOW))
+        let query = sqlx::query_scalar!(
+            "select extract(epoch from now() - min(oldest.at))::float8
+             from event_sender s cross join lateral (
+                select at from event where destination = s.destination order by id limit 1) oldest"
+        );
+        Ok(self
+            .fetch_one(query)
+            .await?
+            .map(|oldest| age(oldest) + RECEIPT_WINDOW))
     }
 
     /// The backlog of each destination that has one.
     pub async fn event_backlog(&self) -> Result<Vec<EventBacklog>, LedgerError> {
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"select destination as "destination!", sum(events)::bigint as "events!",
-                    extract(epoch from now() - min(since))::float8 as "oldest!"
-                 from (
-                    select destination, sum(cardinality(ids)) as events, min(at) as since
-                    from event group by destination
-                    union all
-                    select destination, count(*), min(at) from recipient_event group by destination
-                    union all
-                    select 'webhook', count(*), min(at) from webhook_event having count(*) > 0
-                    union all
-                    select 'exchange', count(*), min(at) from refused_event having count(*) > 0
-                 ) each group by destination"#
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let rows = rows.await?.into_iter();
+        let query = sqlx::query!(
+            r#"select destination as "destination!", sum(events)::bigint as "events!",
+                extract(epoch from now() - min(since))::float8 as "oldest!"
+             from (
+                select destination, sum(cardinality(ids)) as events, min(at) as since
+                from event group by destination
+                union all
+                select destination, count(*), min(at) from recipient_event group by destination
+                union all
+                select 'webhook', count(*), min(at) from webhook_event having count(*) > 0
+                union all
+                select 'exchange', count(*), min(at) from refused_event having count(*) > 0
+             ) each group by destination"#
+        );
+        let rows = self.fetch_all(query).await?.into_iter();
         let waiting = rows.filter_map(|row| {
             Some(EventBacklog {
                 destination: Destination::from_name(&row.destination)?,

@@ -37,18 +37,14 @@ impl Ledger {
         destination: Destination,
         topics: &[&str],
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "with others as (delete from event_subscription where destination = $1 and topic <> all($2::text[]))
-                 insert into event_subscription select $1, wanted from unnest($2::text[]) wanted
-                 where not exists (select from event_subscription where destination = $1 and topic = wanted)",
-                destination.as_str(),
-                topics as &[&str],
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with others as (delete from event_subscription where destination = $1 and topic <> all($2::text[]))
+             insert into event_subscription select $1, wanted from unnest($2::text[]) wanted
+             where not exists (select from event_subscription where destination = $1 and topic = wanted)",
+            destination.as_str(),
+            topics as &[&str],
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -58,18 +54,15 @@ impl Ledger {
         destination: Destination,
         limit: u32,
     ) -> Result<Vec<RecipientEvent>, LedgerError> {
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"select id, event_id, type as name, at, recipient,
-                    data::text as "data!"
-                 from recipient_event where destination = $1 order by id limit $2"#,
-                destination.as_str(),
-                i64::from(limit),
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let events = rows.await?.into_iter().map(|row| RecipientEvent {
+        let query = sqlx::query!(
+            r#"select id, event_id, type as name, at, recipient,
+                data::text as "data!"
+             from recipient_event where destination = $1 order by id limit $2"#,
+            destination.as_str(),
+            i64::from(limit),
+        );
+        let rows = self.fetch_all(query).await?;
+        let events = rows.into_iter().map(|row| RecipientEvent {
             row: row.id,
             id: row.event_id,
             name: row.name,
@@ -86,16 +79,12 @@ impl Ledger {
         destination: Destination,
         rows: &[i64],
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "delete from recipient_event where destination = $1 and id = any($2)",
-                destination.as_str(),
-                rows,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "delete from recipient_event where destination = $1 and id = any($2)",
+            destination.as_str(),
+            rows,
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -107,47 +96,39 @@ impl Ledger {
         let rows: Vec<i64> = ready.iter().map(|one| one.row).collect();
         let keys: Vec<Uuid> = ready.iter().map(|one| one.notification_id).collect();
         let bodies: Vec<&str> = ready.iter().map(|one| &*one.body).collect();
-        self.run(async |connection| {
-            sqlx::query!(
-                "with taken as (
-                    delete from recipient_event where destination = $1 and id = any($2) returning id, event_id, at
-                 )
-                 insert into webhook_event (notification_id, event_id, at, body)
-                 select u.key, taken.event_id::text, taken.at, u.body
-                 from unnest($2::bigint[], $3::uuid[], $4::text[]) as u(id, key, body) join taken using (id)
-                 order by id",
-                Destination::Webhook.as_str(),
-                &rows,
-                &keys,
-                &bodies as &[&str],
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with taken as (
+                delete from recipient_event where destination = $1 and id = any($2) returning id, event_id, at
+             )
+             insert into webhook_event (notification_id, event_id, at, body)
+             select u.key, taken.event_id::text, taken.at, u.body
+             from unnest($2::bigint[], $3::uuid[], $4::text[]) as u(id, key, body) join taken using (id)
+             order by id",
+            Destination::Webhook.as_str(),
+            &rows,
+            &keys,
+            &bodies as &[&str],
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
     /// Erases the address and the text from a canonical recipient's pending events. Safe to retry after an error.
     pub async fn erase_recipient_events(&self, address: &str) -> Result<(), LedgerError> {
         let recipient = self.list_key().await?.hash(address);
-        self.run(async |connection| {
-            sqlx::query!(
-                "with pending as (
-                    update recipient_event set data = data - '{to,from,text}'::text[] where recipient = $1
-                 ), refused as (
-                    update refused_event set body = (body::jsonb #- '{data,to}' #- '{data,from}' #- '{data,text}')::text
-                    where notification_id = $2
-                 )
-                 update webhook_event set body = (body::jsonb #- '{data,to}' #- '{data,from}' #- '{data,text}')::text
-                 where notification_id = $2",
-                &recipient[..],
-                ordering_key(&recipient),
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with pending as (
+                update recipient_event set data = data - '{to,from,text}'::text[] where recipient = $1
+             ), refused as (
+                update refused_event set body = (body::jsonb #- '{data,to}' #- '{data,from}' #- '{data,text}')::text
+                where notification_id = $2
+             )
+             update webhook_event set body = (body::jsonb #- '{data,to}' #- '{data,from}' #- '{data,text}')::text
+             where notification_id = $2",
+            &recipient[..],
+            ordering_key(&recipient),
+        );
+        self.execute(query).await?;
         Ok(())
     }
 }

@@ -16,25 +16,21 @@ impl Ledger {
         let routing_keys: Vec<&str> = events.iter().map(|event| &*event.routing_key).collect();
         let times: Vec<_> = events.iter().map(|event| event.at).collect();
         let bodies: Vec<&str> = events.iter().map(|event| &*event.body).collect();
-        self.run(async |connection| {
-            sqlx::query!(
-                "insert into refused_event (notification_id, event_id, routing_key, at, body, due_at)
-                 select u.key, u.id, u.routing_key, u.at, u.body, now() + make_interval(secs => $6)
-                 from unnest($1::uuid[], $2::text[], $3::text[], $4::timestamptz[], $5::text[])
-                    with ordinality as u(key, id, routing_key, at, body, position)
-                 where not exists (select from refused_event r where r.notification_id = u.key and r.event_id = u.id)
-                 order by u.position",
-                &keys,
-                &ids as &[&str],
-                &routing_keys as &[&str],
-                &times,
-                &bodies as &[&str],
-                RETRY_DELAYS[0],
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "insert into refused_event (notification_id, event_id, routing_key, at, body, due_at)
+             select u.key, u.id, u.routing_key, u.at, u.body, now() + make_interval(secs => $6)
+             from unnest($1::uuid[], $2::text[], $3::text[], $4::timestamptz[], $5::text[])
+                with ordinality as u(key, id, routing_key, at, body, position)
+             where not exists (select from refused_event r where r.notification_id = u.key and r.event_id = u.id)
+             order by u.position",
+            &keys,
+            &ids as &[&str],
+            &routing_keys as &[&str],
+            &times,
+            &bodies as &[&str],
+            RETRY_DELAYS[0],
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -45,22 +41,19 @@ impl Ledger {
         limit: u32,
         requested_only: bool,
     ) -> Result<Vec<EncodedEvent>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                EncodedEvent,
-                "select event_id as id, notification_id as ordering_key, at, routing_key, body from refused_event r
-                 where due_at <= case when $2 then '-infinity' else now() end and not exists (
-                    select from refused_event o
-                    where o.notification_id = r.notification_id and o.id < r.id
-                        and o.due_at < 'infinity' and (o.due_at = '-infinity' or r.due_at > '-infinity'))
-                 order by r.due_at, r.id limit $1",
-                i64::from(limit),
-                requested_only,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            EncodedEvent,
+            "select event_id as id, notification_id as ordering_key, at, routing_key, body from refused_event r
+             where due_at <= case when $2 then manual_retry_time() else now() end and not exists (
+                select from refused_event o
+                where o.notification_id = r.notification_id and o.id < r.id
+                    and o.due_at < 'infinity'
+                    and (o.due_at = manual_retry_time() or r.due_at > manual_retry_time()))
+             order by r.due_at, r.id limit $1",
+            i64::from(limit),
+            requested_only,
+        );
+        self.fetch_all(query).await
     }
 
     /// Deletes the retried events that were confirmed, and schedules those that were refused again.
@@ -71,24 +64,20 @@ impl Ledger {
     ) -> Result<(), LedgerError> {
         let (confirmed_keys, confirmed_ids) = identities(confirmed);
         let (refused_keys, refused_ids) = identities(refused);
-        self.run(async |connection| {
-            sqlx::query!(
-                "with confirmed as (
-                    delete from refused_event where notification_id = any($1) and event_id = any($2)
-                 )
-                 update refused_event set tries = tries + 1,
-                    due_at = coalesce(now() + make_interval(secs => ($5::float8[])[tries + 1]), 'infinity')
-                 where notification_id = any($3) and event_id = any($4)",
-                &confirmed_keys,
-                &confirmed_ids as &[&str],
-                &refused_keys,
-                &refused_ids as &[&str],
-                &RETRY_DELAYS[..],
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with confirmed as (
+                delete from refused_event where notification_id = any($1) and event_id = any($2)
+             )
+             update refused_event set tries = tries + 1,
+                due_at = coalesce(now() + make_interval(secs => ($5::float8[])[tries + 1]), 'infinity')
+             where notification_id = any($3) and event_id = any($4)",
+            &confirmed_keys,
+            &confirmed_ids as &[&str],
+            &refused_keys,
+            &refused_ids as &[&str],
+            &RETRY_DELAYS[..],
+        );
+        self.execute(query).await?;
         Ok(())
     }
 }

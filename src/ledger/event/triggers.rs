@@ -31,17 +31,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 impl Ledger {
     /// The destinations for which events are recorded.
     pub async fn enabled_destinations(&self) -> Result<Vec<Destination>, LedgerError> {
-        let names = self.run(async |connection| {
-            sqlx::query_scalar!(
-                "select distinct destination from event_sender
-                 where (select count(*) from pg_trigger
-                    where tgrelid in ('entry'::regclass, 'acceptance'::regclass)
-                        and tgname in ('events_for_' || destination, 'new_events_for_' || destination)) = 3"
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let names = names.await?;
+        let query = sqlx::query_scalar!(
+            "select distinct destination from event_sender
+             where (select count(*) from pg_trigger
+                where tgrelid in ('entry'::regclass, 'acceptance'::regclass)
+                    and tgname in ('events_for_' || destination, 'new_events_for_' || destination)) = 3"
+        );
+        let names = self.fetch_all(query).await?;
         let is_enabled = |one: &Destination| names.iter().any(|name| name == one.as_str());
         Ok(Destination::ALL.into_iter().filter(is_enabled).collect())
     }
@@ -57,15 +53,11 @@ impl Ledger {
             return Ok(true);
         }
         // Without the privilege, the attempt would only block writers: locking a table needs fewer privileges.
-        let is_allowed = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select has_table_privilege('entry', 'trigger')
-                    and has_table_privilege('acceptance', 'trigger') as "is_allowed!""#
-            )
-            .fetch_one(connection)
-            .await
-        });
-        if !is_allowed.await? {
+        let query = sqlx::query_scalar!(
+            r#"select has_table_privilege('entry', 'trigger')
+                and has_table_privilege('acceptance', 'trigger') as "is_allowed!""#
+        );
+        if !self.fetch_one(query).await? {
             return Ok(false);
         }
         self.change_triggers(CREATE_TRIGGERS, destination, tries)
@@ -112,20 +104,20 @@ impl Ledger {
     /// Deletes one batch and returns its size.
     async fn delete_pending_events(&self, destination: Destination) -> Result<u64, LedgerError> {
         self.run(async |connection| {
-            let noted = sqlx::query!(
+            let recorded = sqlx::query!(
                 "delete from event where ctid = any(array(
                     select ctid from event where destination = $1 limit $2))",
                 destination.as_str(),
                 DELETE_BATCH,
             );
-            let noted = noted.execute(&mut *connection).await?.rows_affected();
+            let recorded = recorded.execute(&mut *connection).await?.rows_affected();
             let about_recipients = sqlx::query!(
                 "delete from recipient_event where ctid = any(array(
                     select ctid from recipient_event where destination = $1 limit $2))",
                 destination.as_str(),
                 DELETE_BATCH,
             );
-            let noted = noted + about_recipients.execute(&mut *connection).await?.rows_affected();
+            let recorded = recorded + about_recipients.execute(&mut *connection).await?.rows_affected();
             let ready = match destination {
                 Destination::Exchange => sqlx::query!(
                     "delete from refused_event where ctid = any(array(select ctid from refused_event limit $1))",
@@ -136,7 +128,7 @@ impl Ledger {
                     DELETE_BATCH,
                 ),
             };
-            Ok(noted + ready.execute(connection).await?.rows_affected())
+            Ok(recorded + ready.execute(connection).await?.rows_affected())
         })
         .await
     }

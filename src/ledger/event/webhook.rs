@@ -96,49 +96,41 @@ impl Ledger {
         let event_ids: Vec<&str> = ready.iter().map(|one| &*one.event_id).collect();
         let ats: Vec<DateTime<Utc>> = ready.iter().map(|one| one.at).collect();
         let bodies: Vec<&str> = ready.iter().map(|one| &*one.body).collect();
-        self.run(async |connection| {
-            sqlx::query!(
-                "with taken as (
-                    delete from event where destination = $1 and id = any($2) returning id
-                 )
-                 insert into webhook_event (notification_id, event_id, at, body, due_at, error)
-                 select u.notification_id, u.event_id, u.at, u.body, coalesce(earlier.due_at, now()), earlier.error
-                 from unnest($3::bigint[], $4::uuid[], $5::text[], $6::timestamptz[], $7::text[])
-                    with ordinality as u(id, notification_id, event_id, at, body, place)
-                 left join lateral (
-                    select due_at, error from webhook_event
-                    where notification_id = u.notification_id and error is not null limit 1) earlier on true
-                 where u.id = any(array(select id from taken))
-                 order by u.place",
-                Destination::Webhook.as_str(),
-                rows,
-                &of,
-                &ids,
-                &event_ids as &[&str],
-                &ats,
-                &bodies as &[&str],
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with taken as (
+                delete from event where destination = $1 and id = any($2) returning id
+             )
+             insert into webhook_event (notification_id, event_id, at, body, due_at, error)
+             select u.notification_id, u.event_id, u.at, u.body, coalesce(earlier.due_at, now()), earlier.error
+             from unnest($3::bigint[], $4::uuid[], $5::text[], $6::timestamptz[], $7::text[])
+                with ordinality as u(id, notification_id, event_id, at, body, ordinal)
+             left join lateral (
+                select due_at, error from webhook_event
+                where notification_id = u.notification_id and error is not null limit 1) earlier on true
+             where u.id = any(array(select id from taken))
+             order by u.ordinal",
+            Destination::Webhook.as_str(),
+            rows,
+            &of,
+            &ids,
+            &event_ids as &[&str],
+            &ats,
+            &bodies as &[&str],
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
     /// Counts the new events that could be posted now, up to `limit`.
     pub async fn count_new_webhook_events(&self, limit: usize) -> Result<usize, LedgerError> {
-        let count = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select count(*) as "count!" from (
-                    select from webhook_event w where tries = 0 and error is null and id = (
-                        select min(id) from webhook_event o where o.notification_id = w.notification_id offset 0)
-                    limit $1) new"#,
-                limit as i64,
-            )
-            .fetch_one(connection)
-            .await
-        });
-        Ok(to_usize(count.await?))
+        let query = sqlx::query_scalar!(
+            r#"select count(*) as "count!" from (
+                select from webhook_event w where tries = 0 and error is null and id = (
+                    select min(id) from webhook_event o where o.notification_id = w.notification_id offset 0)
+                limit $1) new"#,
+            limit as i64,
+        );
+        Ok(to_usize(self.fetch_one(query).await?))
     }
 
     /// Due events that are the earliest of their notification, except for `busy` notifications.
@@ -149,31 +141,28 @@ impl Ledger {
         busy: &[Uuid],
     ) -> Result<Vec<DueWebhookEvent>, LedgerError> {
         let (first, retries) = (first.limits(), retries.limits());
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"with earliest as not materialized (
-                    select *, tries = 0 and error is null as is_new from webhook_event w
-                    where notification_id not in (select unnest($1::uuid[])) and id = (
-                        select min(id) from webhook_event o where o.notification_id = w.notification_id offset 0)
-                 )
-                 select notification_id as "notification_id!", event_id as "event_id!", body as "body!",
-                    is_new as "is_new!"
-                 from (
-                    (select * from earliest where is_new order by id limit $2)
-                    union all (select * from earliest where is_new order by id desc limit $3)
-                    union all (select * from earliest where not is_new and due_at <= now() order by due_at limit $4)
-                    union all (select * from earliest where not is_new and due_at <= now() order by due_at desc limit $5)
-                 ) due"#,
-                busy,
-                first.0,
-                first.1,
-                retries.0,
-                retries.1,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let due = rows.await?.into_iter().map(|row| DueWebhookEvent {
+        let query = sqlx::query!(
+            r#"with earliest as not materialized (
+                select *, tries = 0 and error is null as is_new from webhook_event w
+                where notification_id not in (select unnest($1::uuid[])) and id = (
+                    select min(id) from webhook_event o where o.notification_id = w.notification_id offset 0)
+             )
+             select notification_id as "notification_id!", event_id as "event_id!", body as "body!",
+                is_new as "is_new!"
+             from (
+                (select * from earliest where is_new order by id limit $2)
+                union all (select * from earliest where is_new order by id desc limit $3)
+                union all (select * from earliest where not is_new and due_at <= now() order by due_at limit $4)
+                union all (select * from earliest where not is_new and due_at <= now() order by due_at desc limit $5)
+             ) due"#,
+            busy,
+            first.0,
+            first.1,
+            retries.0,
+            retries.1,
+        );
+        let rows = self.fetch_all(query).await?;
+        let due = rows.into_iter().map(|row| DueWebhookEvent {
             notification_id: row.notification_id,
             event_id: row.event_id,
             body: row.body,
@@ -194,32 +183,28 @@ impl Ledger {
         let ids: Vec<Uuid> = results.iter().map(|one| one.notification_id).collect();
         let event_ids: Vec<&str> = results.iter().map(|one| &*one.event_id).collect();
         let errors: Vec<Option<&str>> = results.iter().map(|one| one.error.as_deref()).collect();
-        self.run(async |connection| {
-            sqlx::query!(
-                "with results as materialized (
-                    select u.id, u.error, found.rows, found.tries
-                    from unnest($1::uuid[], $2::text[], $3::text[]) u(id, event_id, error), lateral (
-                        select array_agg(ctid) as rows, max(tries) as tries from webhook_event
-                        where notification_id = u.id and event_id = u.event_id) found
-                    where found.rows is not null
-                 ), accepted as (
-                    delete from webhook_event
-                    where ctid = any(array(select unnest(rows) from results where error is null))
-                 )
-                 update webhook_event w set
-                    tries = w.tries + (w.ctid = any(r.rows))::int, error = r.error,
-                    due_at = now() + make_interval(secs => least(power(2, least(r.tries, 30)), $4))
-                 from results r
-                 where r.error is not null and w.notification_id = r.id",
-                &ids,
-                &event_ids as &[&str],
-                &errors as &[Option<&str>],
-                MAX_BACKOFF_SECS,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with results as materialized (
+                select u.id, u.error, found.rows, found.tries
+                from unnest($1::uuid[], $2::text[], $3::text[]) u(id, event_id, error), lateral (
+                    select array_agg(ctid) as rows, max(tries) as tries from webhook_event
+                    where notification_id = u.id and event_id = u.event_id) found
+                where found.rows is not null
+             ), accepted as (
+                delete from webhook_event
+                where ctid = any(array(select unnest(rows) from results where error is null))
+             )
+             update webhook_event w set
+                tries = w.tries + (w.ctid = any(r.rows))::int, error = r.error,
+                due_at = now() + make_interval(secs => least(power(2, least(r.tries, 30)), $4))
+             from results r
+             where r.error is not null and w.notification_id = r.id",
+            &ids,
+            &event_ids as &[&str],
+            &errors as &[Option<&str>],
+            MAX_BACKOFF_SECS,
+        );
+        self.execute(query).await?;
         Ok(())
     }
 }

@@ -15,7 +15,8 @@ impl Ledger {
         self.run(async |connection| {
             sqlx::query!(
                 "delete from queue_inspection i using entry e
-                 where i.queue = $1 and e.id = i.last_id and e.accepted_at > i.inspected_at and e.recipient <> ''",
+                 where i.queue = $1 and e.id = i.last_id and e.accepted_at > i.inspected_at
+                    and e.recipient <> no_recipient()",
                 queue,
             )
             .execute(&mut *connection)
@@ -40,17 +41,13 @@ impl Ledger {
         deliveries: i64,
         last_id: Option<Uuid>,
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "update queue_inspection set deliveries = $2, last_id = $3, inspected_at = now() where queue = $1",
-                queue,
-                deliveries,
-                last_id,
-            )
-            .execute(connection)
-            .await?;
-            Ok(())
-        })
-        .await
+        let query = sqlx::query!(
+            "update queue_inspection set deliveries = $2, last_id = $3, inspected_at = now() where queue = $1",
+            queue,
+            deliveries,
+            last_id,
+        );
+        self.execute(query).await?;
+        Ok(())
     }
 }

@@ -75,39 +75,35 @@ impl Ledger {
             digests.push(digest.to_vec());
             reasons.push(one.reason);
         }
-        self.run(async |connection| {
-            sqlx::query!(
-                "with new as materialized (
-                    select distinct on (u.event_id) u.*
-                    from unnest($2::uuid[], $3::uuid[], $4::text[], $5::text[], $6::bytea[], $7::text[])
-                        as u(id, event_id, data, queue, digest, reason)
-                    -- A message over the quota has no row.
-                    where exists (select from quarantine q
-                            where (q.queue, q.digest, q.reason) = (u.queue, u.digest, u.reason))
-                        and not exists (select from entry e where e.id = u.id)
-                        and not exists (select from quarantined_key k
-                            where k.digest = u.digest and k.event_id = u.event_id)
-                 ), linked as (
-                    insert into quarantined_key (notification_id, channel, queue, digest, reason, event_id)
-                    select id, $1, queue, digest, reason, event_id from new
-                 )
-                 -- The notification id takes the recipient's place as the key that orders events.
-                 insert into recipient_event (destination, event_id, type, recipient, data)
-                 select destination, event_id, $8, uuid_send(id), data::jsonb
-                 from new, subscribed_destinations('quarantine') destination",
-                channel,
-                &ids,
-                &event_ids,
-                &data,
-                &queues as &[&str],
-                &digests,
-                &reasons as &[&str],
-                QUARANTINE_EVENT,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with new as materialized (
+                select distinct on (u.event_id) u.*
+                from unnest($2::uuid[], $3::uuid[], $4::text[], $5::text[], $6::bytea[], $7::text[])
+                    as u(id, event_id, data, queue, digest, reason)
+                -- A message over the quota has no row.
+                where exists (select from quarantine q
+                        where (q.queue, q.digest, q.reason) = (u.queue, u.digest, u.reason))
+                    and not exists (select from entry e where e.id = u.id)
+                    and not exists (select from quarantined_key k
+                        where k.digest = u.digest and k.event_id = u.event_id)
+             ), linked as (
+                insert into quarantined_key (notification_id, channel, queue, digest, reason, event_id)
+                select id, $1, queue, digest, reason, event_id from new
+             )
+             -- The notification id takes the recipient's place as the key that orders events.
+             insert into recipient_event (destination, event_id, type, recipient, data)
+             select destination, event_id, $8, uuid_send(id), data::jsonb
+             from new, subscribed_destinations('quarantine') destination",
+            channel,
+            &ids,
+            &event_ids,
+            &data,
+            &queues as &[&str],
+            &digests,
+            &reasons as &[&str],
+            QUARANTINE_EVENT,
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -116,19 +112,15 @@ impl Ledger {
         &self,
         notification: Uuid,
     ) -> Result<Option<QuarantineStatus>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                QuarantineStatus,
-                "select q.id, k.channel, q.reason, q.detail, q.state
-                 from quarantined_key k join quarantine q using (queue, digest, reason)
-                 where k.notification_id = $1 and q.state <> 'released'
-                 order by q.last_at desc limit 1",
-                notification,
-            )
-            .fetch_optional(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            QuarantineStatus,
+            "select q.id, k.channel, q.reason, q.detail, q.state
+             from quarantined_key k join quarantine q using (queue, digest, reason)
+             where k.notification_id = $1 and q.state <> 'released'
+             order by q.last_at desc limit 1",
+            notification,
+        );
+        self.fetch_optional(query).await
     }
 
     /// Deletes those of these rows of quarantine events whose notification exists by now, and returns them.
@@ -137,19 +129,15 @@ impl Ledger {
         destination: Destination,
         rows: &[i64],
     ) -> Result<Vec<i64>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                "delete from recipient_event r
-                 where destination = $1 and id = any($2) and type = $3
-                    and exists (select from entry e where e.id = (r.data ->> 'id')::uuid)
-                 returning id",
-                destination.as_str(),
-                rows,
-                QUARANTINE_EVENT,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            "delete from recipient_event r
+             where destination = $1 and id = any($2) and type = $3
+                and exists (select from entry e where e.id = (r.data ->> 'id')::uuid)
+             returning id",
+            destination.as_str(),
+            rows,
+            QUARANTINE_EVENT,
+        );
+        self.fetch_all(query).await
     }
 }

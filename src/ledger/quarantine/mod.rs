@@ -196,75 +196,67 @@ impl Ledger {
         }
         let rows = QuarantineColumns::of(&deduplicate(messages));
         self.keep(&rows).await?;
-        self.run(async |connection| {
-            sqlx::query!(
-                "with noted as (
-                    insert into quarantine_history (quarantine_id, actor, event, detail)
-                    select q.id, $4, 'taken', $5
-                    from unnest($1::text[], $2::bytea[], $3::text[]) as came (queue, digest, reason)
-                    join quarantine q using (queue, digest, reason)
-                    returning id
-                 )
-                 select record_bulk_lines($6, 'quarantine_history', array(select id from noted))",
-                &rows.queues,
-                &rows.digests,
-                &rows.reasons,
-                action.actor,
-                action.reason,
-                action.param(),
-            )
-            .fetch_one(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "with logged as (
+                insert into quarantine_history (quarantine_id, actor, event, detail)
+                select q.id, $4, 'taken', $5
+                from unnest($1::text[], $2::bytea[], $3::text[]) as came (queue, digest, reason)
+                join quarantine q using (queue, digest, reason)
+                returning id
+             )
+             select record_bulk_lines($6, 'quarantine_history', array(select id from logged))",
+            &rows.queues,
+            &rows.digests,
+            &rows.reasons,
+            action.actor,
+            action.reason,
+            action.param(),
+        );
+        self.fetch_one(query).await?;
         Ok(())
     }
 
     /// Writes the rows. Returns each queue and reason that exceeded its quota for the first time.
     async fn keep(&self, rows: &QuarantineColumns) -> Result<Vec<(String, String)>, LedgerError> {
-        let others = self.run(async |connection| {
-            sqlx::query!(
-                "with kept as (
-                 insert into quarantine
-                    (queue, reason, detail, body, body_size, body_sha256, message_id,
-                     content_type, event_source, event_id, digest, occurred_at, seen)
-                 select * from unnest(
-                    $1::text[], $2::text[], $3::text[], $4::bytea[], $5::bigint[], $6::bytea[], $7::text[],
-                    $8::text[], $9::text[], $10::text[], $11::bytea[], $12::timestamptz[], $13::bigint[])
-                 on conflict (queue, digest, reason)
-                 do update set seen = quarantine.seen + excluded.seen, last_at = now(),
-                               detail = excluded.detail, body = excluded.body, state = 'held',
-                               occurred_at = excluded.occurred_at,
-                               -- These differ only in the row of those that are counted.
-                               body_size = excluded.body_size, body_sha256 = excluded.body_sha256,
-                               message_id = excluded.message_id, content_type = excluded.content_type,
-                               event_source = excluded.event_source, event_id = excluded.event_id
-                 returning queue, reason, digest, octet_length(body) + 500 as bytes, xmax = 0 as is_new
-                 ), noted as (
-                 insert into quarantine_kept as k (queue, reason, bytes)
-                 select queue, reason, sum(bytes) from kept where is_new
-                 group by queue, reason order by queue, reason
-                 on conflict (queue, reason) do update set bytes = k.bytes + excluded.bytes)
-                 select queue, reason from kept where digest = $14 and is_new",
-                &rows.queues,
-                &rows.reasons,
-                &rows.details,
-                &rows.bodies,
-                &rows.sizes,
-                &rows.hashes,
-                &rows.message_ids as &[Option<String>],
-                &rows.content_types as &[Option<String>],
-                &rows.sources as &[Option<String>],
-                &rows.event_ids as &[Option<String>],
-                &rows.digests,
-                &rows.occurred_ats as &[Option<DateTime<Utc>>],
-                &rows.seen,
-                &OVERFLOW_DIGEST[..],
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let others = others.await?.into_iter();
+        let query = sqlx::query!(
+            "with kept as (
+             insert into quarantine
+                (queue, reason, detail, body, body_size, body_sha256, message_id,
+                 content_type, event_source, event_id, digest, occurred_at, seen)
+             select * from unnest(
+                $1::text[], $2::text[], $3::text[], $4::bytea[], $5::bigint[], $6::bytea[], $7::text[],
+                $8::text[], $9::text[], $10::text[], $11::bytea[], $12::timestamptz[], $13::bigint[])
+             on conflict (queue, digest, reason)
+             do update set seen = quarantine.seen + excluded.seen, last_at = now(),
+                           detail = excluded.detail, body = excluded.body, state = 'held',
+                           occurred_at = excluded.occurred_at,
+                           -- These differ only in the row of those that are counted.
+                           body_size = excluded.body_size, body_sha256 = excluded.body_sha256,
+                           message_id = excluded.message_id, content_type = excluded.content_type,
+                           event_source = excluded.event_source, event_id = excluded.event_id
+             returning queue, reason, digest, octet_length(body) + 500 as bytes, xmax = 0 as is_new
+             ), logged as (
+             insert into quarantine_kept as k (queue, reason, bytes)
+             select queue, reason, sum(bytes) from kept where is_new
+             group by queue, reason order by queue, reason
+             on conflict (queue, reason) do update set bytes = k.bytes + excluded.bytes)
+             select queue, reason from kept where digest = $14 and is_new",
+            &rows.queues,
+            &rows.reasons,
+            &rows.details,
+            &rows.bodies,
+            &rows.sizes,
+            &rows.hashes,
+            &rows.message_ids as &[Option<String>],
+            &rows.content_types as &[Option<String>],
+            &rows.sources as &[Option<String>],
+            &rows.event_ids as &[Option<String>],
+            &rows.digests,
+            &rows.occurred_ats as &[Option<DateTime<Utc>>],
+            &rows.seen,
+            &OVERFLOW_DIGEST[..],
+        );
+        let others = self.fetch_all(query).await?.into_iter();
         Ok(others.map(|kind| (kind.queue, kind.reason)).collect())
     }
 

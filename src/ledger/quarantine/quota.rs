@@ -27,12 +27,12 @@ impl Ledger {
                     r#"select coalesce(kept.bytes < $4, true) or known.id is not null as "is_there!",
                         kept.bytes >= $4 and kept.counted_at < now() - interval '10 min' as is_old
                        from unnest($1::text[], $2::bytea[], $3::text[])
-                            with ordinality as came (queue, digest, reason, place)
+                            with ordinality as arrived (queue, digest, reason, ordinal)
                        left join quarantine_kept kept
-                            on kept.queue = came.queue and kept.reason = came.reason
-                       left join quarantine known on known.queue = came.queue
-                            and known.digest = came.digest and known.reason = came.reason
-                       order by place"#,
+                            on kept.queue = arrived.queue and kept.reason = arrived.reason
+                       left join quarantine known on known.queue = arrived.queue
+                            and known.digest = arrived.digest and known.reason = arrived.reason
+                       order by ordinal"#,
                     &queues,
                     &digests,
                     &reasons,
@@ -53,16 +53,12 @@ impl Ledger {
 
     /// Recounts the usage of full quotas. That takes seconds, so only one process does it.
     async fn recount_usage(&self) -> Result<(), LedgerError> {
-        let ours = self.run(async |connection| {
-            sqlx::query!(
-                "update quarantine_kept set counted_at = now()
-                 where bytes >= $1 and counted_at < now() - interval '10 min' returning queue, reason",
-                QUOTA_BYTES,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        for kind in ours.await? {
+        let query = sqlx::query!(
+            "update quarantine_kept set counted_at = now()
+             where bytes >= $1 and counted_at < now() - interval '10 min' returning queue, reason",
+            QUOTA_BYTES,
+        );
+        for kind in self.fetch_all(query).await? {
             let counted = self.run(async |connection| {
                 sqlx::query!(
                     "update quarantine_kept set bytes = (
@@ -84,12 +80,8 @@ impl Ledger {
 
     /// Forces a recount after a release or drop. Without it, freed space is noticed within ten minutes.
     pub async fn invalidate_quarantine_usage(&self) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!("update quarantine_kept set counted_at = '-infinity'")
-                .execute(connection)
-                .await
-        })
-        .await?;
+        let query = sqlx::query!("update quarantine_kept set counted_at = '-infinity'");
+        self.execute(query).await?;
         Ok(())
     }
 }

@@ -86,67 +86,56 @@ impl Ledger {
     ) -> Result<Vec<QuarantinedRow>, LedgerError> {
         let (since, since_ago) = moment_params(filter.since);
         let (until, until_ago) = moment_params(filter.until);
-        self.run(async |connection| {
-            sqlx::query_as!(
-                QuarantinedRow,
-                r#"select id, queue, reason, detail, body_size, body_sha256, message_id, seen,
-                    first_at, last_at, state, octet_length(body) = body_size as "kept!",
-                    now() as "now!"
-                 from quarantine
-                 where ($1::bigint[] is null or id = any($1))
-                    and (cardinality($2::text[]) = 0 or reason = any($2))
-                    and ($3::text is null or queue = $3)
-                    and (not $4::bool or state = 'held')
-                    and last_at >=
-                        coalesce($5::timestamptz, now() - make_interval(secs => $6), '-infinity')
-                    and last_at <
-                        coalesce($7::timestamptz, now() - make_interval(secs => $8), 'infinity')
-                    and ($11::bigint is null or (last_at, id) < ($10::timestamptz, $11))
-                 order by last_at desc, id desc limit $9"#,
-                ids,
-                &filter.reasons,
-                filter.queue,
-                filter.held,
-                since,
-                since_ago,
-                until,
-                until_ago,
-                limit.map(i64::from),
-                after.map(|(last_at, _)| last_at),
-                after.map(|(_, id)| id),
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            QuarantinedRow,
+            r#"select id, queue, reason, detail, body_size, body_sha256, message_id, seen,
+                first_at, last_at, state, octet_length(body) = body_size as "kept!",
+                now() as "now!"
+             from quarantine
+             where ($1::bigint[] is null or id = any($1))
+                and (cardinality($2::text[]) = 0 or reason = any($2))
+                and ($3::text is null or queue = $3)
+                and (not $4::bool or state = 'held')
+                and in_period(last_at, $5, $6, $7, $8)
+                and ($11::bigint is null or (last_at, id) < ($10::timestamptz, $11))
+             order by last_at desc, id desc limit $9"#,
+            ids,
+            &filter.reasons,
+            filter.queue,
+            filter.held,
+            since,
+            since_ago,
+            until,
+            until_ago,
+            limit.map(i64::from),
+            after.map(|(last_at, _)| last_at),
+            after.map(|(_, id)| id),
+        );
+        self.fetch_all(query).await
     }
 
     /// A held message for republishing, and its arrival count. Without a timestamp of its own it gets that of its first
     /// arrival. `None` if it is not held, or its body is not stored.
     pub async fn held_message(&self, id: i64) -> Result<Option<(StoredMessage, i64)>, LedgerError> {
-        self.run(async |connection| {
-            let row = sqlx::query!(
-                "select body, message_id, content_type, event_source, event_id, seen,
-                    coalesce(occurred_at, first_at) as occurred_at
-                 from quarantine
-                 where id = $1 and state = 'held' and octet_length(body) = body_size",
-                id,
-            )
-            .fetch_optional(connection)
-            .await?;
-            Ok(row.map(|row| {
-                let message = StoredMessage {
-                    body: row.body,
-                    message_id: row.message_id,
-                    content_type: row.content_type,
-                    cloud_event: row.event_source.zip(row.event_id),
-                    occurred_at: row.occurred_at,
-                    large: None,
-                };
-                (message, row.seen)
-            }))
-        })
-        .await
+        let query = sqlx::query!(
+            "select body, message_id, content_type, event_source, event_id, seen,
+                coalesce(occurred_at, first_at) as occurred_at
+             from quarantine
+             where id = $1 and state = 'held' and octet_length(body) = body_size",
+            id,
+        );
+        let row = self.fetch_optional(query).await?;
+        Ok(row.map(|row| {
+            let message = StoredMessage {
+                body: row.body,
+                message_id: row.message_id,
+                content_type: row.content_type,
+                cloud_event: row.event_source.zip(row.event_id),
+                occurred_at: row.occurred_at,
+                large: None,
+            };
+            (message, row.seen)
+        }))
     }
 
     /// These messages with their bodies, for filtering only: the access is not recorded.
@@ -154,28 +143,24 @@ impl Ledger {
         &self,
         ids: &[i64],
     ) -> Result<Vec<(i64, StoredMessage)>, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                "select id, body, message_id, content_type, event_source, event_id, occurred_at
-                 from quarantine where id = any($1)",
-                ids,
-            )
-            .fetch_all(connection)
-            .await?;
-            let messages = rows.into_iter().map(|row| {
-                let message = StoredMessage {
-                    body: row.body,
-                    message_id: row.message_id,
-                    content_type: row.content_type,
-                    cloud_event: row.event_source.zip(row.event_id),
-                    occurred_at: row.occurred_at,
-                    large: None,
-                };
-                (row.id, message)
-            });
-            Ok(messages.collect())
-        })
-        .await
+        let query = sqlx::query!(
+            "select id, body, message_id, content_type, event_source, event_id, occurred_at
+             from quarantine where id = any($1)",
+            ids,
+        );
+        let rows = self.fetch_all(query).await?;
+        let messages = rows.into_iter().map(|row| {
+            let message = StoredMessage {
+                body: row.body,
+                message_id: row.message_id,
+                content_type: row.content_type,
+                cloud_event: row.event_source.zip(row.event_id),
+                occurred_at: row.occurred_at,
+                large: None,
+            };
+            (row.id, message)
+        });
+        Ok(messages.collect())
     }
 
     /// The body of a quarantined message for the operator `by`, empty if it is not stored. As in [`Ledger::reveal`],
@@ -185,22 +170,18 @@ impl Ledger {
         id: i64,
         by: &str,
     ) -> Result<Option<Vec<u8>>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                "with shown as (
-                    select id, body from quarantine where id = $1
-                 ), noted as (
-                    insert into quarantine_history (quarantine_id, actor, event, detail)
-                    select id, $2, 'shown', 'content shown to ' || $2 from shown
-                 )
-                 select body from shown",
-                id,
-                by,
-            )
-            .fetch_optional(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            "with shown as (
+                select id, body from quarantine where id = $1
+             ), logged as (
+                insert into quarantine_history (quarantine_id, actor, event, detail)
+                select id, $2, 'shown', 'content shown to ' || $2 from shown
+             )
+             select body from shown",
+            id,
+            by,
+        );
+        self.fetch_optional(query).await
     }
 
     /// Marks a message as released and deletes its body, which is now in the queue. Returns `false` and changes nothing
@@ -212,30 +193,26 @@ impl Ledger {
         action: &BulkAction,
         detail: &str,
     ) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let done = sqlx::query_scalar!(
-                r#"with released as (
-                    update quarantine set state = 'released', body = ''
-                    where id = $1 and seen = $2 and state = 'held'
-                    returning id
-                 ), noted as (
-                    insert into quarantine_history (quarantine_id, actor, event, detail)
-                    select id, $3, 'released', $4 from released
-                    returning id
-                 )
-                 select count(*) as "lines!"
-                 from noted, record_bulk_lines($5, 'quarantine_history', array(select id from noted))"#,
-                id,
-                seen,
-                action.actor,
-                detail,
-                action.param(),
-            )
-            .fetch_one(connection)
-            .await?;
-            Ok(done == 1)
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"with released as (
+                update quarantine set state = 'released', body = ''
+                where id = $1 and seen = $2 and state = 'held'
+                returning id
+             ), logged as (
+                insert into quarantine_history (quarantine_id, actor, event, detail)
+                select id, $3, 'released', $4 from released
+                returning id
+             )
+             select count(*) as "lines!"
+             from logged, record_bulk_lines($5, 'quarantine_history', array(select id from logged))"#,
+            id,
+            seen,
+            action.actor,
+            detail,
+            action.param(),
+        );
+        let done = self.fetch_one(query).await?;
+        Ok(done == 1)
     }
 
     /// Deletes the bodies of those of these messages that are held, records who did it and why, and returns their
@@ -245,43 +222,35 @@ impl Ledger {
         ids: &[i64],
         action: &BulkAction,
     ) -> Result<u64, LedgerError> {
-        self.run(async |connection| {
-            let done = sqlx::query_scalar!(
-                r#"with dropped as (
-                    update quarantine set state = 'dropped', body = ''
-                    where id = any($1) and state = 'held'
-                    returning id
-                 ), noted as (
-                    insert into quarantine_history (quarantine_id, actor, event, detail)
-                    select id, $2, 'dropped', $3 from dropped
-                    returning id
-                 )
-                 select count(*) as "lines!"
-                 from noted, record_bulk_lines($4, 'quarantine_history', array(select id from noted))"#,
-                ids,
-                action.actor,
-                action.reason,
-                action.param(),
-            )
-            .fetch_one(connection)
-            .await?;
-            Ok(done.unsigned_abs())
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"with dropped as (
+                update quarantine set state = 'dropped', body = ''
+                where id = any($1) and state = 'held'
+                returning id
+             ), logged as (
+                insert into quarantine_history (quarantine_id, actor, event, detail)
+                select id, $2, 'dropped', $3 from dropped
+                returning id
+             )
+             select count(*) as "lines!"
+             from logged, record_bulk_lines($4, 'quarantine_history', array(select id from logged))"#,
+            ids,
+            action.actor,
+            action.reason,
+            action.param(),
+        );
+        let done = self.fetch_one(query).await?;
+        Ok(done.unsigned_abs())
     }
 
     /// The history of a quarantined message, oldest first.
     pub async fn quarantine_history(&self, id: i64) -> Result<Vec<QuarantineLine>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                QuarantineLine,
-                "select at, actor, event, detail from quarantine_history
-                 where quarantine_id = $1 order by id",
-                id,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            QuarantineLine,
+            "select at, actor, event, detail from quarantine_history
+             where quarantine_id = $1 order by id",
+            id,
+        );
+        self.fetch_all(query).await
     }
 }

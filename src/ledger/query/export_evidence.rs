@@ -62,42 +62,38 @@ impl Ledger {
     /// This notification, and the requested ones to its recipient that are open, or were accepted at about the time of
     /// its acceptance or its requests. Recipients have no index.
     pub async fn requested_nearby(&self, id: Uuid) -> Result<Vec<Uuid>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                with own as (
-                    select lower(recipient) as recipient, accepted_at, first_request_at, last_request_at
-                    from entry where id = $1
-                ), moments as (
-                    select min(at) as at
-                    from own, unnest(array[accepted_at, first_request_at, last_request_at]) at
-                    group by floor(extract(epoch from at - accepted_at)::float8 / ($2::float8 / 2))
-                )
-                select id as "id!" from (
-                    select near.* from moments, lateral (
-                        (select id, recipient, last_request_at from entry
-                        where accepted_at < at and accepted_at > at - make_interval(secs => $2)
-                        order by accepted_at desc limit $3)
-                        union all
-                        (select id, recipient, last_request_at from entry
-                        where accepted_at >= at and accepted_at < at + make_interval(secs => $2)
-                        order by accepted_at limit $3)) near
-                    union all
-                    select id, recipient, last_request_at from entry where due_at is not null and attempt > 0
-                    union all
-                    select id, recipient, last_request_at from entry where parked_at is not null
-                ) similar_rows
-                where last_request_at is not null and lower(recipient) = (select recipient from own)
-                union select $1
-                "#,
-                id,
-                NEARBY.as_seconds_f64(),
-                MAX_NEARBY_ROWS,
+        let query = sqlx::query_scalar!(
+            r#"
+            with own as (
+                select lower(recipient) as recipient, accepted_at, first_request_at, last_request_at
+                from entry where id = $1
+            ), moments as (
+                select min(at) as at
+                from own, unnest(array[accepted_at, first_request_at, last_request_at]) at
+                group by floor(extract(epoch from at - accepted_at)::float8 / ($2::float8 / 2))
             )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+            select id as "id!" from (
+                select near.* from moments, lateral (
+                    (select id, recipient, last_request_at from entry
+                    where accepted_at < at and accepted_at > at - make_interval(secs => $2)
+                    order by accepted_at desc limit $3)
+                    union all
+                    (select id, recipient, last_request_at from entry
+                    where accepted_at >= at and accepted_at < at + make_interval(secs => $2)
+                    order by accepted_at limit $3)) near
+                union all
+                select id, recipient, last_request_at from entry where due_at is not null and attempt > 0
+                union all
+                select id, recipient, last_request_at from entry where parked_at is not null
+            ) similar_rows
+            where last_request_at is not null and lower(recipient) = (select recipient from own)
+            union select $1
+            "#,
+            id,
+            NEARBY.as_seconds_f64(),
+            MAX_NEARBY_ROWS,
+        );
+        self.fetch_all(query).await
     }
 
     /// The notifications accepted in a period for which a request was made, to any provider.
@@ -163,12 +159,8 @@ impl Ledger {
         ids: &[Uuid],
         field: &str,
     ) -> Result<Vec<(Uuid, String)>, LedgerError> {
-        let rows = self.run(async |connection| {
-            sqlx::query!("select id, content from entry where id = any($1)", ids)
-                .fetch_all(connection)
-                .await
-        });
-        let fields = rows.await?.into_iter().filter_map(|row| {
+        let query = sqlx::query!("select id, content from entry where id = any($1)", ids);
+        let fields = self.fetch_all(query).await?.into_iter().filter_map(|row| {
             let content: serde_json::Value = serde_json::from_slice(&row.content).ok()?;
             Some((row.id, content.get(field)?.as_str()?.to_owned()))
         });

@@ -110,6 +110,64 @@ impl Filter {
     }
 }
 
+/// Builds a `$query!` from `$select`, the conditions that all lists share, and `$order`. `$select` must name its rows
+/// `n` and end in a `where` clause. Further arguments begin at `$23`.
+macro_rules! filtered {
+    ($query:ident, $filter:ident, $limit:ident, $select:literal, $order:literal, $($arguments:tt)*) => {{
+        let (since, since_ago) = moment_params($filter.since);
+        let (until, until_ago) = moment_params($filter.until);
+        let (send_from, send_from_ago) = moment_params($filter.send_from);
+        let (send_before, send_before_ago) = moment_params($filter.send_before);
+        sqlx::$query!(
+            $select + "
+                and ($1::uuid[] is null or id = any($1))
+                and (not $2::bool or phase = 'parked'
+                    or (phase = 'sending' and lease_end(due_at, last_request_at) <= now()))
+                and ($3::text is null or n.channel = $3)
+                and ($4::text is null or provider = $4)
+                and ($5::text is null or $5 = coalesce(doubt_cause,
+                    case when phase = 'sending' and lease_end(due_at, last_request_at) <= now() then 'worker_lost' end))
+                and in_period(accepted_at, $6, $7, $8, $9)
+                and (num_nonnulls($10::timestamptz, $11::float8, $12::timestamptz, $13::float8) = 0
+                    or in_period(send_at, $10, $11, $12, $13))
+                and ($14::text is null or lower(recipient) = lower($14))
+                and ($15::text is null or recipient ~ $15)
+                and ($16::text is null or stream = $16)
+                and ($17::text is null or starts_with(key, $17))
+                and content like all($18::bytea[])
+                -- The two `accepted_at` change sides, because that column is sorted in descending order.
+                and ($21::uuid is null or (
+                    case when $2 then coalesce(doubt_since, due_at, last_request_at) else $19::timestamptz end,
+                    $20::timestamptz, id) > ($19, accepted_at, $21))
+            order by case when $2 then coalesce(doubt_since, due_at, last_request_at) end, "
+                + $order + ", id limit $22",
+            $filter.ids.as_deref(),
+            $filter.stuck,
+            $filter.channel,
+            $filter.provider,
+            $filter.cause.map(Doubt::as_str),
+            since,
+            since_ago,
+            until,
+            until_ago,
+            send_from,
+            send_from_ago,
+            send_before,
+            send_before_ago,
+            $filter.to,
+            $filter.country.as_deref().map(country::pattern),
+            $filter.stream,
+            $filter.key_prefix,
+            &metadata_patterns(&$filter.metadata),
+            $filter.after.map(|last| last.doubt_since),
+            $filter.after.map(|last| last.accepted_at),
+            $filter.after.map(|last| last.id),
+            i64::from($limit),
+            $($arguments)*
+        )
+    }};
+}
+
 impl Ledger {
     /// The rows with these ids, newest first.
     pub async fn rows_by_id(&self, ids: Vec<Uuid>) -> Result<Vec<Row>, LedgerError> {
@@ -127,159 +185,102 @@ impl Ledger {
         filter: &Filter,
         limit: u32,
     ) -> Result<Vec<Row>, LedgerError> {
-        let (since, since_ago) = moment_params(filter.since);
-        let (until, until_ago) = moment_params(filter.until);
-        let (send_from, send_from_ago) = moment_params(filter.send_from);
-        let (send_before, send_before_ago) = moment_params(filter.send_before);
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                r#"
-                select id as "id!", n.channel as "channel!", key as "key!", recipient as "recipient!",
-                    stream, n.seq, send_at, expires_at, accepted_at as "accepted_at!",
-                    phase as "phase!: Phase", attempt as "attempt!", sends as "sends!",
-                    generation as "generation!", provider as "provider!",
-                    case when phase = 'sending' then coalesce(due_at, last_request_at)
-                        else due_at end as due_at,
-                    first_request_at, last_request_at, doubt_since, doubt_cause, checks as "checks!",
-                    possible_duplicates as "possible_duplicates!", provider_id, settled_by, settled_at,
-                    last_text, waits_since, delivery as "delivery: Delivery", delivery_at,
-                    case when phase in ('parked', 'unconfirmed') then doubt_cause else error.reason end as reason,
-                    error.code, coalesce(error.is_recorded or error.reason in ('failed', 'suppressed'), false)
-                        as "text_is_reason!",
-                    is_content_erased(content) as "content_erased!",
-                    turn.whose as "turn_of?", turn.stands as "turn_stands?: Phase",
-                    now() as "now!", s.seq as "newest?",
-                    coalesce(s.seq > n.seq or (s.seq = n.seq and s.taken_by <> id), false)
-                        as "behind!"
-                from notification n
-                left join stream s on s.channel = n.channel and s.name = n.stream
-                left join lateral (
-                    select key as whose, phase as stands from notification t
-                    where t.id = s.taken_by and n.waits_since is not null
-                ) turn on true
-                left join lateral notification_error(id, attempt, phase::text, settled_at, delivery::text, delivery_at)
-                    error on true
-                where ($1::uuid[] is null or id = any($1))
-                    and (not $2::bool or phase = 'parked' or (phase = 'sending'
-                        and coalesce(due_at, last_request_at) <= now()))
-                    -- Only a row that is sending in `entry` can be in another phase. Without this condition Postgres
-                    -- underestimates the matches and sorts all rows.
-                    and (cardinality($3::phase[]) = 0 or entry_phase <> 'sending' or phase = any($3))
-                    and case when cardinality($3) = 0 then true
-                        -- For one phase, the index `entry_phase` returns the newest first. A range plus a sort key forces
-                        -- that index: Postgres would otherwise prefer the one by time.
-                        when $1 is null and cardinality($3) = 1 and 'sent' <> all($3)
-                            then entry_phase >= ($3)[1] and entry_phase <= ($3)[1]
-                        else entry_phase = any($3) or (entry_phase = 'sending' and 'sent' = any($3)) end
-                    and ($4::text is null or n.channel = $4)
-                    and ($5::text is null or provider = $5)
-                    and ($6::text is null or $6 = coalesce(doubt_cause,
-                        case when phase = 'sending'
-                            and coalesce(due_at, last_request_at) <= now() then 'worker_lost' end))
-                    and accepted_at >=
-                        coalesce($7::timestamptz, now() - make_interval(secs => $8), '-infinity')
-                    and accepted_at <
-                        coalesce($9::timestamptz, now() - make_interval(secs => $10), 'infinity')
-                    and (cardinality($12::delivery[]) = 0 or delivery = any($12))
-                    and ($13::text is null or lower(recipient) = lower($13))
-                    and ($14::text is null or stream = $14)
-                    and content like all($15::bytea[])
-                    and ($16::text is null or starts_with(key, $16))
-                    and (num_nonnulls($17::timestamptz, $18::float8) = 0
-                        or send_at >= coalesce($17, now() - make_interval(secs => $18)))
-                    and (num_nonnulls($19::timestamptz, $20::float8) = 0
-                        or send_at < coalesce($19, now() - make_interval(secs => $20)))
-                    -- The two `accepted_at` change sides, because that column is sorted in descending order.
-                    and ($23::uuid is null
-                        or (case when $2 then coalesce(doubt_since, due_at, last_request_at) else $21::timestamptz end,
-                            $22::timestamptz, id) > ($21, accepted_at, $23))
-                    and ($24::text is null or recipient ~ $24)
-                    and ($25::text is null or coalesce(error.code, error.reason) = $25
-                        -- Older versions keep the code only in the provider's message.
-                        or not error.is_recorded and case when error.reason = delivery::text
-                            then exists (select from history h where h.notification_id = n.id and h.event = 'receipt'
-                                and substring(h.detail from ' reports: ' || error.reason || '(.*)') ~ $26)
-                            else error.reason <> 'expired' and last_text ~ $26 end)
-                order by case when $2 then coalesce(doubt_since, due_at, last_request_at) end,
-                    case when $1 is null and cardinality($3) = 1 and 'sent' <> all($3) then entry_phase end desc,
-                    -- Keeps Postgres from scanning the time index when ids are given.
-                    case when $1 is null then accepted_at else accepted_at + interval '0' end desc, id
-                limit $11
-                "#,
-                filter.ids.as_deref(),
-                filter.stuck,
-                &filter.phases as &[Phase],
-                filter.channel,
-                filter.provider,
-                filter.cause.map(Doubt::as_str),
-                since,
-                since_ago,
-                until,
-                until_ago,
-                i64::from(limit),
-                &filter.deliveries as &[Delivery],
-                filter.to,
-                filter.stream,
-                &metadata_patterns(&filter.metadata),
-                filter.key_prefix,
-                send_from,
-                send_from_ago,
-                send_before,
-                send_before_ago,
-                filter.after.map(|last| last.doubt_since),
-                filter.after.map(|last| last.accepted_at),
-                filter.after.map(|last| last.id),
-                filter.country.as_deref().map(country::pattern),
-                filter.error,
-                filter.error.as_deref().map(failure::code_pattern),
-            )
-            .fetch_all(connection)
-            .await?;
-            Ok(rows
-                .into_iter()
-                .map(|row| Row {
-                    id: row.id,
-                    channel: row.channel,
-                    key: row.key,
-                    content_erased: row.content_erased,
-                    reason: row.reason,
-                    error_code: row.code,
-                    reason_text: (row.last_text.as_deref())
-                        .filter(|_| row.text_is_reason)
-                        .map(|text| redact(text, &row.recipient).into_owned()),
-                    recipient: row.recipient,
-                    stream: row.stream,
-                    seq: row.seq,
-                    newest: row.newest,
-                    behind: row.behind,
-                    waits_since: row.waits_since.filter(|_| !row.phase.is_final()),
-                    turn_of: row.turn_of.zip(row.turn_stands),
-                    send_at: row.send_at,
-                    expires_at: row.expires_at,
-                    accepted_at: row.accepted_at,
-                    phase: row.phase,
-                    attempt: count(row.attempt),
-                    sends: count(row.sends),
-                    generation: count(row.generation),
-                    provider: row.provider,
-                    due_at: row.due_at,
-                    first_request_at: row.first_request_at,
-                    last_request_at: row.last_request_at,
-                    doubt_since: row.doubt_since,
-                    doubt_cause: row.doubt_cause,
-                    checks: count(row.checks),
-                    possible_duplicates: count(row.possible_duplicates),
-                    provider_id: row.provider_id,
-                    settled_by: row.settled_by,
-                    settled_at: row.settled_at,
-                    last_text: row.last_text,
-                    delivery: row.delivery,
-                    delivery_at: row.delivery_at,
-                    now: row.now,
-                })
-                .collect())
-        })
-        .await
+        let query = filtered!(
+            query,
+            filter,
+            limit,
+            r#"
+            select id as "id!", n.channel as "channel!", key as "key!", recipient as "recipient!",
+                stream, n.seq, send_at, expires_at, accepted_at as "accepted_at!",
+                phase as "phase!: Phase", attempt as "attempt!", sends as "sends!",
+                generation as "generation!", provider as "provider!",
+                case when phase = 'sending' then lease_end(due_at, last_request_at) else due_at end as due_at,
+                first_request_at, last_request_at, doubt_since, doubt_cause, checks as "checks!",
+                possible_duplicates as "possible_duplicates!", provider_id, settled_by, settled_at,
+                last_text, waits_since, delivery as "delivery: Delivery", delivery_at,
+                case when phase in ('parked', 'unconfirmed') then doubt_cause else error.reason end as reason,
+                error.code, coalesce(error.is_recorded or error.reason in ('failed', 'suppressed'), false)
+                    as "text_is_reason!",
+                is_content_erased(content) as "content_erased!",
+                turn.turn_key as "turn_of?", turn.turn_phase as "turn_phase?: Phase",
+                now() as "now!", s.seq as "newest?",
+                is_behind_stream(n.seq, id, s.seq, s.taken_by) is true as "behind!"
+            from notification n
+            left join stream s on s.channel = n.channel and s.name = n.stream
+            left join lateral (
+                select key as turn_key, phase as turn_phase from notification t
+                where t.id = s.taken_by and n.waits_since is not null
+            ) turn on true
+            left join lateral notification_error(id, attempt, phase::text, settled_at, delivery::text, delivery_at)
+                error on true
+            -- Only a row that is sending in `entry` can be in another phase. Without this condition Postgres
+            -- underestimates the matches and sorts all rows.
+            where (cardinality($23::phase[]) = 0 or entry_phase <> 'sending' or phase = any($23))
+                and case when cardinality($23) = 0 then true
+                    -- For one phase, the index `entry_phase` returns the newest first. A range plus a sort key forces
+                    -- that index: Postgres would otherwise prefer the one by time.
+                    when $1::uuid[] is null and cardinality($23) = 1 and 'sent' <> all($23)
+                        then entry_phase >= ($23)[1] and entry_phase <= ($23)[1]
+                    else entry_phase = any($23) or (entry_phase = 'sending' and 'sent' = any($23)) end
+                and (cardinality($24::delivery[]) = 0 or delivery = any($24))
+                and ($25::text is null or coalesce(error.code, error.reason) = $25
+                    -- Older versions keep the code only in the provider's message.
+                    or not error.is_recorded and case when error.reason = delivery::text
+                        then exists (select from history h where h.notification_id = n.id and h.event = 'receipt'
+                            and substring(h.detail from ' reports: ' || error.reason || '(.*)') ~ $26)
+                        else error.reason <> 'expired' and last_text ~ $26 end)"#,
+            "case when $1 is null and cardinality($23) = 1 and 'sent' <> all($23) then entry_phase end desc,
+             -- Keeps Postgres from scanning the time index when ids are given.
+             case when $1 is null then accepted_at else accepted_at + interval '0' end desc",
+            &filter.phases as &[Phase],
+            &filter.deliveries as &[Delivery],
+            filter.error,
+            filter.error.as_deref().map(failure::code_pattern),
+        );
+        let rows = self.fetch_all(query).await?;
+        Ok(rows
+            .into_iter()
+            .map(|row| Row {
+                id: row.id,
+                channel: row.channel,
+                key: row.key,
+                content_erased: row.content_erased,
+                reason: row.reason,
+                error_code: row.code,
+                reason_text: (row.last_text.as_deref())
+                    .filter(|_| row.text_is_reason)
+                    .map(|text| redact(text, &row.recipient).into_owned()),
+                recipient: row.recipient,
+                stream: row.stream,
+                seq: row.seq,
+                newest: row.newest,
+                behind: row.behind,
+                waits_since: row.waits_since.filter(|_| !row.phase.is_final()),
+                turn_of: row.turn_of.zip(row.turn_phase),
+                send_at: row.send_at,
+                expires_at: row.expires_at,
+                accepted_at: row.accepted_at,
+                phase: row.phase,
+                attempt: count(row.attempt),
+                sends: count(row.sends),
+                generation: count(row.generation),
+                provider: row.provider,
+                due_at: row.due_at,
+                first_request_at: row.first_request_at,
+                last_request_at: row.last_request_at,
+                doubt_since: row.doubt_since,
+                doubt_cause: row.doubt_cause,
+                checks: count(row.checks),
+                possible_duplicates: count(row.possible_duplicates),
+                provider_id: row.provider_id,
+                settled_by: row.settled_by,
+                settled_at: row.settled_at,
+                last_text: row.last_text,
+                delivery: row.delivery,
+                delivery_at: row.delivery_at,
+                now: row.now,
+            })
+            .collect())
     }
 
     /// Up to `limit` open notifications that match the filter, ignoring its deliveries, in the order of
@@ -289,126 +290,70 @@ impl Ledger {
         filter: &Filter,
         limit: u32,
     ) -> Result<Vec<Uuid>, LedgerError> {
-        let (since, since_ago) = moment_params(filter.since);
-        let (until, until_ago) = moment_params(filter.until);
-        let (send_from, send_from_ago) = moment_params(filter.send_from);
-        let (send_before, send_before_ago) = moment_params(filter.send_before);
         let phases = match filter.stuck {
             true => &[Phase::Parked, Phase::Sending],
             false => &*filter.phases,
         };
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                select id as "id!" from (
-                    select id, channel, provider, phase, attempt, accepted_at, doubt_since, doubt_cause,
-                        due_at as look_at, key, recipient, stream, send_at, content
-                    from entry where due_at is not null and (not $3 or due_at <= now())
-                    union all
-                    select id, channel, provider, phase, attempt, accepted_at, doubt_since, doubt_cause, null,
-                        key, recipient, stream, send_at, content
-                    from entry where parked_at is not null
-                    union all
-                    select id, channel, provider, phase, attempt, accepted_at, null, null, null,
-                        key, recipient, stream, send_at, content
-                    from entry where waits_since is not null
-                    union all
-                    select id, channel, provider, phase, attempt, accepted_at, null, null, last_request_at,
-                        key, recipient, stream, send_at, content
-                    from notification
-                    -- All, but through its index: any other way would look dearer to Postgres than all else here.
-                    where id = any(array(
-                            select unnest(ids) from claim_batch where lease_ends >= '-infinity'))
-                        and phase = 'sending' and due_at is null
-                ) n
-                where phase = any($1::phase[]) and ($2::bool or attempt > 0)
-                    and (not $3::bool or phase = 'parked' or look_at <= now())
-                    and ($4::text is null or channel = $4)
-                    and ($5::text is null or provider = $5)
-                    and ($6::text is null or $6 = coalesce(doubt_cause,
-                        case when phase = 'sending' and look_at <= now() then 'worker_lost' end))
-                    and accepted_at >=
-                        coalesce($7::timestamptz, now() - make_interval(secs => $8), '-infinity')
-                    and accepted_at <
-                        coalesce($9::timestamptz, now() - make_interval(secs => $10), 'infinity')
-                    and ($12::uuid[] is null or id = any($12))
-                    and ($13::text is null or lower(recipient) = lower($13))
-                    and ($14::text is null or stream = $14)
-                    and content like all($15::bytea[])
-                    and ($16::text is null or starts_with(key, $16))
-                    and (num_nonnulls($17::timestamptz, $18::float8) = 0
-                        or send_at >= coalesce($17, now() - make_interval(secs => $18)))
-                    and (num_nonnulls($19::timestamptz, $20::float8) = 0
-                        or send_at < coalesce($19, now() - make_interval(secs => $20)))
-                    and ($23::uuid is null
-                        or (case when $3 then coalesce(doubt_since, look_at) else $21::timestamptz end,
-                            $22::timestamptz, id) > ($21, accepted_at, $23))
-                    and ($24::text is null or recipient ~ $24)
-                    -- Only final notifications have errors.
-                    and not $25::bool
-                order by case when $3 then coalesce(doubt_since, look_at) end, accepted_at desc, id
-                limit $11
-                "#,
-                phases as &[Phase],
-                // Rows in doubt have always been attempted.
-                phases.contains(&Phase::Queued) && filter.cause.is_none(),
-                filter.stuck,
-                filter.channel,
-                filter.provider,
-                filter.cause.map(Doubt::as_str),
-                since,
-                since_ago,
-                until,
-                until_ago,
-                i64::from(limit),
-                filter.ids.as_deref(),
-                filter.to,
-                filter.stream,
-                &metadata_patterns(&filter.metadata),
-                filter.key_prefix,
-                send_from,
-                send_from_ago,
-                send_before,
-                send_before_ago,
-                filter.after.map(|last| last.doubt_since),
-                filter.after.map(|last| last.accepted_at),
-                filter.after.map(|last| last.id),
-                filter.country.as_deref().map(country::pattern),
-                filter.error.is_some(),
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = filtered!(
+            query_scalar,
+            filter,
+            limit,
+            r#"
+            select id as "id!" from (
+                select id, channel, provider, phase, attempt, accepted_at, doubt_since, doubt_cause,
+                    due_at, null::timestamptz as last_request_at, key, recipient, stream, send_at, content
+                from entry where due_at is not null and (not $2 or due_at <= now())
+                union all
+                select id, channel, provider, phase, attempt, accepted_at, doubt_since, doubt_cause,
+                    null, null, key, recipient, stream, send_at, content
+                from entry where parked_at is not null
+                union all
+                select id, channel, provider, phase, attempt, accepted_at, null, null,
+                    null, null, key, recipient, stream, send_at, content
+                from entry where waits_since is not null
+                union all
+                select id, channel, provider, phase, attempt, accepted_at, null, null,
+                    null, last_request_at, key, recipient, stream, send_at, content
+                from notification
+                -- Every batch, but by index: a disabled scan would outweigh all other costs of the plan.
+                where id = any(array(select unnest(ids) from claim_batch where lease_ends >= '-infinity'))
+                    and is_batch_claim(phase, due_at)
+            ) n
+            where phase = any($23::phase[]) and ($24::bool or attempt > 0)
+                -- Only final notifications have errors.
+                and not $25::bool"#,
+            "accepted_at desc",
+            phases as &[Phase],
+            // Rows in doubt have always been attempted.
+            phases.contains(&Phase::Queued) && filter.cause.is_none(),
+            filter.error.is_some(),
+        );
+        self.fetch_all(query).await
     }
 
     /// The history of one notification, oldest line first.
     pub async fn history(&self, id: Uuid) -> Result<Vec<HistoryEntry>, LedgerError> {
-        self.run(async |connection| {
-            let lines = sqlx::query!(
-                r#"select at, attempt, actor, event, detail, coalesce(r.times, 1) as "times!",
-                    r.last_at as "last_at?"
-                 from history h left join history_repeat r
-                    on r.notification_id = h.notification_id and r.history_id = h.id
-                 where h.notification_id = $1 order by h.id"#,
-                id,
-            )
-            .fetch_all(connection)
-            .await?;
-            Ok(lines
-                .into_iter()
-                .map(|line| HistoryEntry {
-                    at: line.at,
-                    attempt: count(line.attempt),
-                    actor: line.actor,
-                    event: line.event,
-                    detail: line.detail,
-                    times: count(line.times),
-                    last_at: line.last_at,
-                })
-                .collect())
-        })
-        .await
+        let query = sqlx::query!(
+            r#"select at, attempt, actor, event, detail, coalesce(r.times, 1) as "times!",
+                r.last_at as "last_at?"
+             from history h left join history_repeat r
+                on r.notification_id = h.notification_id and r.history_id = h.id
+             where h.notification_id = $1 order by h.id"#,
+            id,
+        );
+        let lines = self.fetch_all(query).await?;
+        Ok(lines
+            .into_iter()
+            .map(|line| HistoryEntry {
+                at: line.at,
+                attempt: count(line.attempt),
+                actor: line.actor,
+                event: line.event,
+                detail: line.detail,
+                times: count(line.times),
+                last_at: line.last_at,
+            })
+            .collect())
     }
 
     /// The content of a notification, for the operator `by`. The same statement records the access in the history, so
@@ -418,7 +363,7 @@ impl Ledger {
             let bytes = sqlx::query_scalar!(
                 "with shown as (
                     select id, attempt, content from entry where id = $1
-                 ), noted as (
+                 ), logged as (
                     insert into history (notification_id, attempt, actor, event, detail)
                     select id, attempt, $2, 'person', 'content shown to ' || $2 from shown
                  )

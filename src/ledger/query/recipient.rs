@@ -84,37 +84,29 @@ impl Ledger {
         &self,
         ids: &[Uuid],
     ) -> Result<BTreeMap<(String, Phase), i64>, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                r#"select channel as "channel!", phase as "phase!: Phase", count(*) as "rows!"
-                   from notification where id = any($1) group by 1, 2"#,
-                ids,
-            )
-            .fetch_all(connection)
-            .await?;
-            let counts = rows.into_iter();
-            Ok(counts
-                .map(|row| ((row.channel, row.phase), row.rows))
-                .collect())
-        })
-        .await
+        let query = sqlx::query!(
+            r#"select channel as "channel!", phase as "phase!: Phase", count(*) as "rows!"
+               from notification where id = any($1) group by 1, 2"#,
+            ids,
+        );
+        let rows = self.fetch_all(query).await?;
+        let counts = rows.into_iter();
+        Ok(counts
+            .map(|row| ((row.channel, row.phase), row.rows))
+            .collect())
     }
 
     /// The earlier erasures of a recipient, newest first.
     pub async fn erasures_of(&self, recipient: &str) -> Result<Vec<Erasure>, LedgerError> {
         let key = self.list_key().await?;
-        self.run(async |connection| {
-            sqlx::query_as!(
-                Erasure,
-                "select at, actor, reason, notifications from erasure
-                 where kind = $1 and recipient = $2 order by at desc",
-                Kind::of(recipient).as_str(),
-                key.hash(recipient),
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            Erasure,
+            "select at, actor, reason, notifications from erasure
+             where kind = $1 and recipient = $2 order by at desc",
+            Kind::of(recipient).as_str(),
+            key.hash(recipient),
+        );
+        self.fetch_all(query).await
     }
 }
 

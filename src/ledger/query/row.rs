@@ -7,6 +7,7 @@ use crate::domain::identity;
 use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
+use crate::ledger::claim::submission::NO_RECIPIENT;
 
 /// A notification's current state, without content. The recipient must be masked before it is printed.
 #[derive(Clone, Debug)]
@@ -93,7 +94,7 @@ impl Row {
 
     /// A worker has claimed it and may be making its request; the resolver's turn comes after that.
     ///
-    /// Claims, and only they, put the last possible request at the end of the lease.
+    /// In SQL, see `is_request_lease`.
     #[must_use]
     pub fn is_claimed_by_a_worker(&self) -> bool {
         self.phase == Phase::Sending && !self.past_lease() && self.due_at == self.last_request_at
@@ -123,7 +124,7 @@ impl Row {
     /// The recipient was erased on request, or it was cancelled before its message came.
     #[must_use]
     pub fn has_no_recipient(&self) -> bool {
-        self.recipient.is_empty()
+        self.recipient == NO_RECIPIENT
     }
 
     /// Sent, and the provider reports that it did not arrive, so that it can be sent again.

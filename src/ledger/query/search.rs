@@ -185,35 +185,28 @@ impl Ledger {
     ) -> Result<Vec<Uuid>, LedgerError> {
         let (since, since_ago) = moment_params(since);
         let (until, until_ago) = moment_params(until);
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                -- Materialized, or Postgres scans the time index until it has found enough.
-                with found as materialized (
-                    select id, accepted_at from entry
-                    where ($1::text is null or lower(recipient) = lower($1))
-                        and ($7::text is null or stream = $7)
-                        and ($8::text is null or starts_with(key, $8))
-                        and accepted_at >=
-                            coalesce($2::timestamptz, now() - make_interval(secs => $3), '-infinity')
-                        and accepted_at <
-                            coalesce($4::timestamptz, now() - make_interval(secs => $5), 'infinity')
-                )
-                select id as "id!" from found order by accepted_at desc, id limit $6
-                "#,
-                details.to,
-                since,
-                since_ago,
-                until,
-                until_ago,
-                i64::from(limit),
-                details.stream,
-                details.key_prefix,
+        let query = sqlx::query_scalar!(
+            r#"
+            -- Materialized, or Postgres scans the time index until it has found enough.
+            with found as materialized (
+                select id, accepted_at from entry
+                where ($1::text is null or lower(recipient) = lower($1))
+                    and ($7::text is null or stream = $7)
+                    and ($8::text is null or starts_with(key, $8))
+                    and in_period(accepted_at, $2, $3, $4, $5)
             )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+            select id as "id!" from found order by accepted_at desc, id limit $6
+            "#,
+            details.to,
+            since,
+            since_ago,
+            until,
+            until_ago,
+            i64::from(limit),
+            details.stream,
+            details.key_prefix,
+        );
+        self.fetch_all(query).await
     }
 
     /// Up to `limit` candidates for this metadata. They are unordered, to avoid sorting a million rows only to find
@@ -226,30 +219,23 @@ impl Ledger {
     ) -> Result<Vec<Uuid>, LedgerError> {
         let (since, since_ago) = moment_params(since);
         let (until, until_ago) = moment_params(until);
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                select id as "id!" from entry
-                where metadata_hashes(content) @> array(
-                        select unnest(metadata_hashes(note)) from unnest($1::bytea[]) note)
-                    -- Keeps Postgres from scanning the time index instead.
-                    and accepted_at + interval '0' >=
-                        coalesce($2::timestamptz, now() - make_interval(secs => $3), '-infinity')
-                    and accepted_at + interval '0' <
-                        coalesce($4::timestamptz, now() - make_interval(secs => $5), 'infinity')
-                limit $6
-                "#,
-                &metadata_probes(metadata),
-                since,
-                since_ago,
-                until,
-                until_ago,
-                i64::from(limit),
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"
+            select id as "id!" from entry
+            where metadata_hashes(content) @> array(
+                    select unnest(metadata_hashes(note)) from unnest($1::bytea[]) note)
+                -- Keeps Postgres from scanning the time index instead.
+                and in_period(accepted_at + interval '0', $2, $3, $4, $5)
+            limit $6
+            "#,
+            &metadata_probes(metadata),
+            since,
+            since_ago,
+            until,
+            until_ago,
+            i64::from(limit),
+        );
+        self.fetch_all(query).await
     }
 
     /// Candidates from the receipt index, if the filter asks only for failed deliveries and there are few.
@@ -266,31 +252,28 @@ impl Ledger {
             return Ok(None);
         }
         let (since, since_ago) = moment_params(filter.since);
-        // The line contains the delivery code, in every release, unless it was erased. This only narrows the
+        // Earlier releases write only a line, which names the status unless it was erased. Both only narrow the
         // candidates, because reading each notification takes ten times as long: `entry.delivery` decides.
-        let codes = filter.deliveries.iter();
-        let codes = codes.map(|delivery| format!("%{delivery}%"));
-        let codes: Vec<String> = codes.chain([ERASED_DETAIL.into()]).collect();
-        let found = self.run(async |connection| {
-            sqlx::query!(
-                r#"select count(*) as "lines!", array_agg(e.id) filter (where e.delivery = any($4)) as ids
-                 from (
-                    select notification_id from history
-                    where event = 'receipt'
-                        and at >= coalesce($1::timestamptz, now() - make_interval(secs => $2), '-infinity')
-                        and detail like any($5)
-                    limit $3
-                 ) said join entry e on e.id = said.notification_id"#,
-                since,
-                since_ago,
-                i64::from(MAX_INDEX_MATCHES),
-                &filter.deliveries as &[Delivery],
-                &codes,
-            )
-            .fetch_one(connection)
-            .await
-        });
-        let found = found.await?;
+        let patterns = filter.deliveries.iter().map(|status| format!("%{status}%"));
+        let patterns: Vec<String> = patterns.chain([ERASED_DETAIL.into()]).collect();
+        let query = sqlx::query!(
+            r#"with coded as (
+                select notification_id from receipt_code
+                where delivery = any($4::delivery[]::text[]) and in_period(at, $1, $2, null, null) limit $3
+             ), described as (
+                select notification_id from history
+                where event = 'receipt' and in_period(at, $1, $2, null, null) and detail like any($5) limit $3
+             )
+             select greatest((select count(*) from coded), (select count(*) from described)) as "lines!",
+                array_agg(e.id) filter (where e.delivery = any($4)) as ids
+             from (table coded union table described) found join entry e on e.id = found.notification_id"#,
+            since,
+            since_ago,
+            i64::from(MAX_INDEX_MATCHES),
+            &filter.deliveries as &[Delivery],
+            &patterns,
+        );
+        let found = self.fetch_one(query).await?;
         let are_all = found.lines < i64::from(MAX_INDEX_MATCHES);
         Ok(are_all.then(|| found.ids.unwrap_or_default()))
     }

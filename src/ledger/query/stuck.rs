@@ -38,51 +38,44 @@ impl Ledger {
         let (since, since_ago) = moment_params(filter.since);
         let (until, until_ago) = moment_params(filter.until);
         let ids = self.matching_ids(filter, true).await?;
-        self.run(async |connection| {
-            sqlx::query_as!(
-                StuckGroup,
-                r#"
-                select channel as "channel!", provider as "provider!",
-                    coalesce(doubt_cause, 'worker_lost') as "cause!",
-                    count(*) filter (where phase = 'parked') as "parked!",
-                    count(*) filter (where phase = 'sending') as "past_lease!",
-                    min(coalesce(doubt_since, look_at)) as "oldest!", now() as "now!"
-                from (
-                    select id, channel, provider, phase, accepted_at, doubt_since, doubt_cause, due_at as look_at
-                    from entry where due_at <= now() and attempt > 0 and phase = 'sending'
-                    union all
-                    select id, channel, provider, phase, accepted_at, doubt_since, doubt_cause, null
-                    from entry where parked_at is not null
-                    union all
-                    select id, channel, provider, phase, accepted_at, null, null, last_request_at
-                    from notification
-                    where id = any(array(
-                            select unnest(ids) from claim_batch where lease_ends <= now()))
-                        and phase = 'sending' and due_at is null
-                ) stuck
-                where ($1::text is null or channel = $1)
-                    and ($2::text is null or provider = $2)
-                    and ($3::text is null or $3 = coalesce(doubt_cause, 'worker_lost'))
-                    and accepted_at >=
-                        coalesce($4::timestamptz, now() - make_interval(secs => $5), '-infinity')
-                    and accepted_at <
-                        coalesce($6::timestamptz, now() - make_interval(secs => $7), 'infinity')
-                    and ($8::uuid[] is null or id = any($8))
-                group by 1, 2, 3 order by 6, 1, 2, 3
-                "#,
-                filter.channel,
-                filter.provider,
-                filter.cause.map(Doubt::as_str),
-                since,
-                since_ago,
-                until,
-                until_ago,
-                ids.as_deref(),
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            StuckGroup,
+            r#"
+            select channel as "channel!", provider as "provider!",
+                coalesce(doubt_cause, 'worker_lost') as "cause!",
+                count(*) filter (where phase = 'parked') as "parked!",
+                count(*) filter (where phase = 'sending') as "past_lease!",
+                min(coalesce(doubt_since, look_at)) as "oldest!", now() as "now!"
+            from (
+                select id, channel, provider, phase, accepted_at, doubt_since, doubt_cause, due_at as look_at
+                from entry where due_at <= now() and attempt > 0 and phase = 'sending'
+                union all
+                select id, channel, provider, phase, accepted_at, doubt_since, doubt_cause, null
+                from entry where parked_at is not null
+                union all
+                select id, channel, provider, phase, accepted_at, null, null, last_request_at
+                from notification
+                where id = any(array(
+                        select unnest(ids) from claim_batch where lease_ends <= now()))
+                    and is_batch_claim(phase, due_at)
+            ) stuck
+            where ($1::text is null or channel = $1)
+                and ($2::text is null or provider = $2)
+                and ($3::text is null or $3 = coalesce(doubt_cause, 'worker_lost'))
+                and in_period(accepted_at, $4, $5, $6, $7)
+                and ($8::uuid[] is null or id = any($8))
+            group by 1, 2, 3 order by 6, 1, 2, 3
+            "#,
+            filter.channel,
+            filter.provider,
+            filter.cause.map(Doubt::as_str),
+            since,
+            since_ago,
+            until,
+            until_ago,
+            ids.as_deref(),
+        );
+        self.fetch_all(query).await
     }
 
     /// Resolves a filter's ids and details to the ids of open (or only `stuck`) notifications, for queries that apply only

@@ -42,24 +42,19 @@ impl Ledger {
         };
         let (since, since_ago) = moment_params(left.since);
         let (until, until_ago) = moment_params(left.until);
-        let start = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                select accepted_at from entry
-                where accepted_at >= coalesce($1::timestamptz, now() - make_interval(secs => $2), '-infinity')
-                    and accepted_at < coalesce($3::timestamptz, now() - make_interval(secs => $4), 'infinity')
-                order by accepted_at desc offset $5 limit 1
-                "#,
-                since,
-                since_ago,
-                until,
-                until_ago,
-                size,
-            )
-            .fetch_optional(connection)
-            .await
-        });
-        let start = start.await?.map(Moment::At);
+        let query = sqlx::query_scalar!(
+            r#"
+            select accepted_at from entry
+            where in_period(accepted_at, $1, $2, $3, $4)
+            order by accepted_at desc offset $5 limit 1
+            "#,
+            since,
+            since_ago,
+            until,
+            until_ago,
+            size,
+        );
+        let start = self.fetch_optional(query).await?.map(Moment::At);
         let page = (start.or(left.since), left.until);
         left.until = start;
         left.next = start.map(|_| MAX_PAGE_ROWS.min(size * 3));

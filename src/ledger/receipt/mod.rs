@@ -8,6 +8,7 @@ use std::sync::Arc;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
+use super::retention::erase::ERASED_DETAIL;
 use super::{Ledger, LedgerError, count};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::{Delivery, Receipt};
@@ -56,12 +57,18 @@ pub struct ReceiptTarget {
     pub provider_id: Option<String>,
 }
 
+/// A receipt that belongs in a row's history.
 #[derive(Clone, Debug)]
-pub struct ReceiptHistoryEntry {
+pub struct ReceiptHistoryEntry<'r> {
     /// The row.
     pub id: Uuid,
-    /// Identical for a repeated receipt.
-    pub detail: String,
+    pub incoming: &'r IncomingReceipt,
+    /// Its effect, as a metric label.
+    pub result: &'static str,
+    /// The provider's message id, if the row has another.
+    pub second_id: Option<&'r str>,
+    /// The line. `None` if a [`Move`](super::transition::Move) writes it.
+    pub detail: Option<String>,
 }
 
 impl Ledger {
@@ -70,21 +77,17 @@ impl Ledger {
         &self,
         provider_ids: &[&str],
     ) -> Result<HashMap<(String, String), Uuid>, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                "select e.id, e.provider, m.provider_id
-                 from provider_message m join entry e on e.id = m.notification_id
-                 where m.provider_id = any((select $1::text[])::text[])",
-                provider_ids as &[&str],
-            )
-            .fetch_all(connection)
-            .await?;
-            let known = rows.into_iter();
-            Ok(known
-                .map(|row| ((row.provider, row.provider_id), row.id))
-                .collect())
-        })
-        .await
+        let query = sqlx::query!(
+            "select e.id, e.provider, m.provider_id
+             from provider_message m join entry e on e.id = m.notification_id
+             where m.provider_id = any((select $1::text[])::text[])",
+            provider_ids as &[&str],
+        );
+        let rows = self.fetch_all(query).await?;
+        let known = rows.into_iter();
+        Ok(known
+            .map(|row| ((row.provider, row.provider_id), row.id))
+            .collect())
     }
 
     /// Applies at most one update per row in one idempotent statement, without changing phases. Returns the state of
@@ -95,7 +98,7 @@ impl Ledger {
     ) -> Result<HashMap<Uuid, ReceiptTarget>, LedgerError> {
         // Every batch locks rows in id order.
         let mut sorted: Vec<&DeliveryUpdate<'_>> = updates.iter().collect();
-        sorted.sort_by_key(|updates| updates.id);
+        sorted.sort_by_key(|update| update.id);
         let each = || sorted.iter();
         let ids: Vec<Uuid> = each().map(|t| t.id).collect();
         let providers: Vec<&str> = each().map(|t| t.provider).collect();
@@ -105,127 +108,142 @@ impl Ledger {
         let codes: Vec<Option<&str>> = each().map(|t| t.error_code).collect();
         let texts = each().map(|t| t.delivery.is_failure().then_some(t.text));
         let failures: Vec<Option<&str>> = texts.collect();
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                r#"
-                with u as (
-                    -- Subqueries keep the plan cached: see `schema::session`.
-                    select * from unnest(
-                        (select $1::uuid[]), (select $2::text[]), (select $3::text[]), (select $4::delivery[]),
-                        (select $5::timestamptz[]), (select $7::text[]), (select $8::text[]))
-                        as u(id, provider, provider_id, delivery, at, code, failure)
-                ), named as (
-                    -- Should no answer come that says it: the record in the provider's log is taken.
-                    insert into provider_message (provider_id, notification_id, at)
-                    select u.provider_id, u.id, now() from u join notification n on n.id = u.id
-                    where u.provider_id is not null
-                        and n.provider_id is null and n.provider = u.provider
-                ), updated as (
-                    update entry n set
-                        -- The type has another order.
-                        delivery = case when array_position($6, u.delivery)
-                                <= array_position($6, n.delivery) then n.delivery
-                            else u.delivery end,
-                        delivery_at = case when array_position($6, u.delivery)
-                                <= array_position($6, n.delivery) then n.delivery_at
-                            else coalesce(u.at, now()) end,
-                        last_text = case
-                            when array_position($6, u.delivery) <= array_position($6, n.delivery)
-                                or n.recipient = '' then n.last_text
-                            when u.failure is not null or n.delivery = 'undelivered' then nullif(u.failure, '')
-                            else n.last_text end,
-                        provider_id = coalesce(o.provider_id, n.provider_id,
-                            case when n.provider = u.provider then u.provider_id end)
-                    from u join notification o on o.id = u.id
-                    where n.id = u.id
-                    returning n.id, n.attempt, n.provider, n.provider_id, n.delivery, n.delivery_at, u.code,
-                        u.failure is not null and n.delivery = u.delivery and n.delivery_at = coalesce(u.at, now())
-                            and o.delivery is distinct from u.delivery as has_failed,
-                        case when n.phase = 'sending' and n.due_at is null and exists (
-                                select from acceptance a where a.token = n.owner and n.id = any(a.ids))
-                            then 'sent' else n.phase end as phase,
-                        n.doubt_since is not null as in_doubt,
-                        -- Claims put the last possible request at the end of the lease.
-                        coalesce(n.phase = 'sending' and n.last_request_at > now()
-                            and coalesce(n.due_at, n.last_request_at) = n.last_request_at, false) as held
-                ), explained as (
-                    insert into error_detail (notification_id, attempt, status, at, reason, code)
-                    select id, attempt, delivery, delivery_at, delivery, code from updated where has_failed
-                )
-                select id as "id!", attempt as "attempt!", provider as "provider!", provider_id,
-                    phase as "phase!: Phase", in_doubt as "in_doubt!", held as "held!"
-                from updated
-                "#,
-                &ids,
-                &providers as &[&str],
-                &provider_ids as &[Option<&str>],
-                &deliveries as &[Delivery],
-                &ats as &[Option<DateTime<Utc>>],
-                &Delivery::ALL as &[Delivery],
-                &codes as &[Option<&str>],
-                &failures as &[Option<&str>],
+        let query = sqlx::query!(
+            r#"
+            with u as (
+                -- Subqueries keep the plan cached: see `schema::session`.
+                select * from unnest(
+                    (select $1::uuid[]), (select $2::text[]), (select $3::text[]), (select $4::delivery[]),
+                    (select $5::timestamptz[]), (select $7::text[]), (select $8::text[]))
+                    as u(id, provider, provider_id, delivery, at, code, failure)
+            ), named as (
+                -- Claims the record in the provider's log, in case no response names it.
+                insert into provider_message (provider_id, notification_id, at)
+                select u.provider_id, u.id, now() from u join notification n on n.id = u.id
+                where u.provider_id is not null
+                    and n.provider_id is null and n.provider = u.provider
+            ), updated as (
+                update entry n set
+                    -- The type has another order.
+                    delivery = case when array_position($6, u.delivery)
+                            <= array_position($6, n.delivery) then n.delivery
+                        else u.delivery end,
+                    delivery_at = case when array_position($6, u.delivery)
+                            <= array_position($6, n.delivery) then n.delivery_at
+                        else coalesce(u.at, now()) end,
+                    last_text = case
+                        when array_position($6, u.delivery) <= array_position($6, n.delivery)
+                            or n.recipient = no_recipient() then n.last_text
+                        when u.failure is not null or n.delivery = 'undelivered' then nullif(u.failure, '')
+                        else n.last_text end,
+                    provider_id = coalesce(o.provider_id, n.provider_id,
+                        case when n.provider = u.provider then u.provider_id end)
+                from u join notification o on o.id = u.id
+                where n.id = u.id
+                returning n.id, n.attempt, n.provider, n.provider_id, n.delivery, n.delivery_at, u.code,
+                    u.failure is not null and n.delivery = u.delivery and n.delivery_at = coalesce(u.at, now())
+                        and o.delivery is distinct from u.delivery as has_failed,
+                    case when is_batch_claim(n.phase, n.due_at) and exists (
+                            select from acceptance a where a.token = n.owner and n.id = any(a.ids))
+                        then 'sent' else n.phase end as phase,
+                    n.doubt_since is not null as in_doubt,
+                    coalesce(n.phase = 'sending' and n.last_request_at > now()
+                        and is_request_lease(n.due_at, n.last_request_at), false) as held
+            ), explained as (
+                insert into error_detail (notification_id, attempt, status, at, reason, code)
+                select id, attempt, delivery, delivery_at, delivery, code from updated where has_failed
             )
-            .fetch_all(connection)
-            .await?;
-            let subjects = rows.into_iter().map(|row| {
-                let subject = ReceiptTarget {
-                    attempt: count(row.attempt),
-                    phase: row.phase,
-                    in_doubt: row.in_doubt,
-                    held: row.held,
-                    provider: row.provider,
-                    provider_id: row.provider_id,
-                };
-                (row.id, subject)
-            });
-            Ok(subjects.collect())
-        })
-        .await
+            select id as "id!", attempt as "attempt!", provider as "provider!", provider_id,
+                phase as "phase!: Phase", in_doubt as "in_doubt!", held as "held!"
+            from updated
+            "#,
+            &ids,
+            &providers as &[&str],
+            &provider_ids as &[Option<&str>],
+            &deliveries as &[Delivery],
+            &ats as &[Option<DateTime<Utc>>],
+            &Delivery::ALL as &[Delivery],
+            &codes as &[Option<&str>],
+            &failures as &[Option<&str>],
+        );
+        let rows = self.fetch_all(query).await?;
+        let targets = rows.into_iter().map(|row| {
+            let target = ReceiptTarget {
+                attempt: count(row.attempt),
+                phase: row.phase,
+                in_doubt: row.in_doubt,
+                held: row.held,
+                provider: row.provider,
+                provider_id: row.provider_id,
+            };
+            (row.id, target)
+        });
+        Ok(targets.collect())
     }
 
     /// Up to `limit` parked notifications that a receipt proves sent, with their attempts for fencing.
     pub async fn parked_with_receipts(&self, limit: u32) -> Result<Vec<(Uuid, u32)>, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                "select id, attempt from entry
-                 where parked_at is not null and delivery is not null limit $1",
-                i64::from(limit),
-            )
-            .fetch_all(connection)
-            .await?;
-            let rows = rows.into_iter();
-            Ok(rows.map(|row| (row.id, count(row.attempt))).collect())
-        })
-        .await
+        let query = sqlx::query!(
+            "select id, attempt from entry
+             where parked_at is not null and delivery is not null limit $1",
+            i64::from(limit),
+        );
+        let rows = self.fetch_all(query).await?;
+        let rows = rows.into_iter();
+        Ok(rows.map(|row| (row.id, count(row.attempt))).collect())
     }
 
-    /// Adds history entries, skipping those that exist with the same text.
+    /// Records the entries' codes, and adds the lines of those that are not repeats. A repeat has the same codes, and
+    /// the history already quotes its provider's text and id. Earlier releases wrote no codes, so a line with the same
+    /// text counts too.
     pub async fn add_receipt_history(
         &self,
-        remarks: &[ReceiptHistoryEntry],
+        entries: &[ReceiptHistoryEntry<'_>],
     ) -> Result<(), LedgerError> {
-        let ids: Vec<Uuid> = remarks.iter().map(|remark| remark.id).collect();
-        let details: Vec<&str> = remarks.iter().map(|remark| &*remark.detail).collect();
-        self.run(async |connection| {
-            sqlx::query!(
-                "insert into history (notification_id, attempt, actor, event, detail)
-                 select n.id, n.attempt, 'receipts', 'receipt', said.words
-                 from (select distinct * from unnest($1::uuid[], $2::text[])) as u(id, detail)
-                 join entry n on n.id = u.id
-                 -- Providers like to repeat recipients, and of one that was erased nobody could take it out.
-                 cross join lateral (
-                    select case when n.recipient = '' then 'erased'
+        let receipts = || entries.iter().map(|entry| &entry.incoming.receipt);
+        let ids: Vec<Uuid> = entries.iter().map(|entry| entry.id).collect();
+        let providers: Vec<&str> = entries.iter().map(|e| &*e.incoming.provider).collect();
+        let deliveries: Vec<Delivery> = receipts().map(|receipt| receipt.delivery).collect();
+        let opted_out: Vec<bool> = receipts().map(|receipt| receipt.opted_out).collect();
+        let results: Vec<&str> = entries.iter().map(|entry| entry.result).collect();
+        let texts: Vec<&str> = receipts().map(|receipt| &*receipt.text).collect();
+        let second_ids: Vec<Option<&str>> = entries.iter().map(|e| e.second_id).collect();
+        let details: Vec<Option<&str>> = entries.iter().map(|e| e.detail.as_deref()).collect();
+        let query = sqlx::query!(
+            "with received as (
+                select distinct u.*, n.attempt,
+                    -- A provider's text may name the recipient, or quote the content.
+                    case when n.recipient = no_recipient() then $9
                         when is_content_erased(n.content) then without_provider_text('receipt', u.detail)
-                        else u.detail end as words) said
-                 where not exists (select from history h
-                    where h.notification_id = u.id and h.event = 'receipt' and h.detail = said.words)",
-                &ids,
-                &details as &[&str],
-            )
-            .execute(connection)
-            .await?;
-            Ok(())
-        })
-        .await
+                        else u.detail end as line,
+                    exists (select from receipt_code c where c.notification_id = u.id
+                        and (c.provider, c.delivery, c.opted_out, c.result)
+                            = (u.provider, u.delivery::text, u.opted_out, u.result)) as is_known
+                from unnest($1::uuid[], $2::text[], $3::delivery[], $4::bool[], $5::text[], $6::text[],
+                            $7::text[], $8::text[])
+                    as u(id, provider, delivery, opted_out, result, text, second_id, detail)
+                join entry n on n.id = u.id
+             ), coded as (
+                insert into receipt_code (notification_id, provider, delivery, opted_out, result)
+                select distinct id, provider, delivery::text, opted_out, result from received where not is_known
+             )
+             insert into history (notification_id, attempt, actor, event, detail)
+             select distinct id, attempt, 'receipts', 'receipt', line from received r
+             where r.detail is not null and not exists (
+                select from history h where h.notification_id = r.id and h.event = 'receipt' and (h.detail = line
+                    or is_known and (text = '' or strpos(h.detail, '(' || text || ')') > 0)
+                        and strpos(h.detail, coalesce(second_id, '')) > 0))",
+            &ids,
+            &providers as &[&str],
+            &deliveries as &[Delivery],
+            &opted_out,
+            &results as &[&str],
+            &texts as &[&str],
+            &second_ids as &[Option<&str>],
+            &details as &[Option<&str>],
+            ERASED_DETAIL,
+        );
+        self.execute(query).await?;
+        Ok(())
     }
 }

@@ -33,33 +33,29 @@ impl Ledger {
         let ats: Vec<Option<DateTime<Utc>>> = each().map(|of| of.receipt.at).collect();
         let texts: Vec<&str> = each().map(|of| &*of.receipt.text).collect();
         let codes: Vec<Option<&str>> = each().map(|of| of.receipt.error_code.as_deref()).collect();
-        self.run(async |connection| {
-            sqlx::query!(
-                "with explained as (
-                    insert into receipt_error (provider, message, delivery, code)
-                    select provider, coalesce(id::text, provider_id), delivery, code
-                    from unnest($1::uuid[], $2::text[], $3::text[], $4::delivery[], $8::text[])
-                        as u(id, provider, provider_id, delivery, code)
-                    where code is not null
-                 )
-                 insert into receipt
-                    (notification_id, provider, provider_id, delivery, opted_out, at, said)
-                 select * from unnest($1::uuid[], $2::text[], $3::text[], $4::delivery[],
-                    $5::bool[], $6::timestamptz[], $7::text[])",
-                &ids as &[Option<Uuid>],
-                &providers as &[&str],
-                &provider_ids as &[Option<&str>],
-                &deliveries as &[Delivery],
-                &opted_out,
-                &ats as &[Option<DateTime<Utc>>],
-                &texts as &[&str],
-                &codes as &[Option<&str>],
-            )
-            .execute(connection)
-            .await?;
-            Ok(())
-        })
-        .await
+        let query = sqlx::query!(
+            "with explained as (
+                insert into receipt_error (provider, message, delivery, code)
+                select provider, coalesce(id::text, provider_id), delivery, code
+                from unnest($1::uuid[], $2::text[], $3::text[], $4::delivery[], $8::text[])
+                    as u(id, provider, provider_id, delivery, code)
+                where code is not null
+             )
+             insert into receipt
+                (notification_id, provider, provider_id, delivery, opted_out, at, said)
+             select * from unnest($1::uuid[], $2::text[], $3::text[], $4::delivery[],
+                $5::bool[], $6::timestamptz[], $7::text[])",
+            &ids as &[Option<Uuid>],
+            &providers as &[&str],
+            &provider_ids as &[Option<&str>],
+            &deliveries as &[Delivery],
+            &opted_out,
+            &ats as &[Option<DateTime<Utc>>],
+            &texts as &[&str],
+            &codes as &[Option<&str>],
+        );
+        self.execute(query).await?;
+        Ok(())
     }
 
     /// Takes up to `limit` unmatched receipts that are due for a retry, with their ids. The next retry is scheduled after
@@ -70,46 +66,42 @@ impl Ledger {
         limit: u32,
         max_age: Duration,
     ) -> Result<Vec<(i64, IncomingReceipt)>, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                r#"
-                with ready as (
-                    select id, said from receipt where look_at <= now() order by look_at limit $1
-                    for update skip locked
-                )
-                update receipt r set look_at = case
-                    when r.received_at > now() - make_interval(secs => $2)
-                    then now() + greatest(now() - r.received_at, interval '1 second') end,
-                    said = case when r.received_at > now() - make_interval(secs => $2) then r.said else '' end
-                from ready where r.id = ready.id
-                returning r.id, r.notification_id, r.provider, r.provider_id,
-                    r.delivery as "delivery: Delivery", r.opted_out, r.at, ready.said as "said!", (
-                        select min(code) from receipt_error e
-                        where message = coalesce(r.notification_id::text, r.provider_id)
-                            and e.provider = r.provider and e.delivery = r.delivery::text) as code
-                "#,
-                i64::from(limit),
-                seconds(max_age),
+        let query = sqlx::query!(
+            r#"
+            with ready as (
+                select id, said from receipt where look_at <= now() order by look_at limit $1
+                for update skip locked
             )
-            .fetch_all(connection)
-            .await?;
-            let receipts = rows.into_iter().map(|row| {
-                let receipt = Receipt {
-                    reference: row.notification_id,
-                    provider_id: row.provider_id,
-                    delivery: row.delivery,
-                    opted_out: row.opted_out,
-                    at: row.at,
-                    text: row.said,
-                    error_code: row.code,
-                    beyond: ReceiptScope::Nothing,
-                };
-                let provider = Arc::from(row.provider);
-                (row.id, IncomingReceipt { provider, receipt })
-            });
-            Ok(receipts.collect())
-        })
-        .await
+            update receipt r set look_at = case
+                when r.received_at > now() - make_interval(secs => $2)
+                then now() + greatest(now() - r.received_at, interval '1 second') end,
+                said = case when r.received_at > now() - make_interval(secs => $2) then r.said else '' end
+            from ready where r.id = ready.id
+            returning r.id, r.notification_id, r.provider, r.provider_id,
+                r.delivery as "delivery: Delivery", r.opted_out, r.at, ready.said as "said!", (
+                    select min(code) from receipt_error e
+                    where message = coalesce(r.notification_id::text, r.provider_id)
+                        and e.provider = r.provider and e.delivery = r.delivery::text) as code
+            "#,
+            i64::from(limit),
+            seconds(max_age),
+        );
+        let rows = self.fetch_all(query).await?;
+        let receipts = rows.into_iter().map(|row| {
+            let receipt = Receipt {
+                reference: row.notification_id,
+                provider_id: row.provider_id,
+                delivery: row.delivery,
+                opted_out: row.opted_out,
+                at: row.at,
+                text: row.said,
+                error_code: row.code,
+                beyond: ReceiptScope::Nothing,
+            };
+            let provider = Arc::from(row.provider);
+            (row.id, IncomingReceipt { provider, receipt })
+        });
+        Ok(receipts.collect())
     }
 
     /// The highest status among a provider's unmatched receipts that have this notification id or provider id, and
@@ -121,31 +113,23 @@ impl Ledger {
         provider_id: Option<&str>,
         age: Duration,
     ) -> Result<Option<Delivery>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select max(delivery) as "delivery: Delivery" from receipt
-                   where provider = $1 and (notification_id = $2 or provider_id = $3)
-                       and received_at > now() - make_interval(secs => $4)"#,
-                provider,
-                id,
-                provider_id,
-                seconds(age),
-            )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"select max(delivery) as "delivery: Delivery" from receipt
+               where provider = $1 and (notification_id = $2 or provider_id = $3)
+                   and received_at > now() - make_interval(secs => $4)"#,
+            provider,
+            id,
+            provider_id,
+            seconds(age),
+        );
+        self.fetch_one(query).await
     }
 
     /// Deletes receipts that have now been matched.
     pub async fn delete_unmatched_receipts(&self, numbers: &[i64]) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!("delete from receipt where id = any($1)", numbers)
-                .execute(connection)
-                .await?;
-            Ok(())
-        })
-        .await
+        let query = sqlx::query!("delete from receipt where id = any($1)", numbers);
+        self.execute(query).await?;
+        Ok(())
     }
 
     /// Deletes up to `limit` unmatched receipts older than `age`.
@@ -154,36 +138,27 @@ impl Ledger {
         age: Duration,
         limit: u32,
     ) -> Result<u64, LedgerError> {
-        self.run(async |connection| {
-            let done = sqlx::query!(
-                "with codes as (
-                    delete from receipt_error where received_at < now() - make_interval(secs => $1)
-                 )
-                 delete from receipt where id in (
-                    select id from receipt where received_at < now() - make_interval(secs => $1)
-                    limit $2 for update skip locked)",
-                seconds(age),
-                i64::from(limit),
-            )
-            .execute(connection)
-            .await?;
-            Ok(done.rows_affected())
-        })
-        .await
+        let query = sqlx::query!(
+            "with codes as (
+                delete from receipt_error where received_at < now() - make_interval(secs => $1)
+             )
+             delete from receipt where id in (
+                select id from receipt where received_at < now() - make_interval(secs => $1)
+                limit $2 for update skip locked)",
+            seconds(age),
+            i64::from(limit),
+        );
+        self.execute(query).await
     }
 
     /// Counts the unmatched receipts older than `age`.
     pub async fn count_unmatched_receipts(&self, age: Duration) -> Result<u64, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query_scalar!(
-                r#"select count(*) as "rows!" from receipt
-                   where received_at < now() - make_interval(secs => $1)"#,
-                seconds(age),
-            )
-            .fetch_one(connection)
-            .await?;
-            Ok(u64::try_from(rows).unwrap_or(0))
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"select count(*) as "rows!" from receipt
+               where received_at < now() - make_interval(secs => $1)"#,
+            seconds(age),
+        );
+        let rows = self.fetch_one(query).await?;
+        Ok(u64::try_from(rows).unwrap_or(0))
     }
 }

@@ -129,21 +129,17 @@ impl Ledger {
         claim: RunClaim,
         start: i64,
     ) -> Result<StagedPage, LedgerError> {
-        let limit = self.run(async |connection| {
-            sqlx::query_scalar!(
-                "select least(
-                    (select position from reconcile_row where run = $1 and position >= $2
-                        order by position offset $3 limit 1),
-                    (select position from reconcile_record where run = $1 and position >= $2
-                        order by position offset $3 limit 1))",
-                claim.id,
-                start,
-                PAGE,
-            )
-            .fetch_one(connection)
-            .await
-        });
-        let end = page_end(start, limit.await?.unwrap_or(END_POSITION));
+        let query = sqlx::query_scalar!(
+            "select least(
+                (select position from reconcile_row where run = $1 and position >= $2
+                    order by position offset $3 limit 1),
+                (select position from reconcile_record where run = $1 and position >= $2
+                    order by position offset $3 limit 1))",
+            claim.id,
+            start,
+            PAGE,
+        );
+        let end = page_end(start, self.fetch_one(query).await?.unwrap_or(END_POSITION));
         let is_split = (start | end) & WITHIN_RECIPIENT != 0;
         Ok(StagedPage {
             records: self.staged_records(claim, start..end).await?,
@@ -160,17 +156,13 @@ impl Ledger {
 
     /// Whether the recipient at this position has any notification.
     async fn has_staged_rows(&self, claim: RunClaim, position: i64) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select exists (select from reconcile_row where run = $1 and position between $2 and $3) as "has!""#,
-                claim.id,
-                position & !WITHIN_RECIPIENT,
-                position | WITHIN_RECIPIENT,
-            )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"select exists (select from reconcile_row where run = $1 and position between $2 and $3) as "has!""#,
+            claim.id,
+            position & !WITHIN_RECIPIENT,
+            position | WITHIN_RECIPIENT,
+        );
+        self.fetch_one(query).await
     }
 
     async fn staged_records(
@@ -178,22 +170,18 @@ impl Ledger {
         claim: RunClaim,
         positions: Range<i64>,
     ) -> Result<Vec<StagedRecord>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                StagedRecord,
-                r#"select case when has_id then split_part(identity, chr(10), 1) end as "provider_id?",
-                    is_rejected, reference, owner, recipient,
-                    content, sender, at, delivery::delivery as "delivery?: Delivery", delivery_at, error_code,
-                    opted_out_at, segments, cost_micros, currency
-                   from reconcile_record where run = $1 and position >= $2 and position < $3 order by at"#,
-                claim.id,
-                positions.start,
-                positions.end,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            StagedRecord,
+            r#"select case when has_id then split_part(identity, chr(10), 1) end as "provider_id?",
+                is_rejected, reference, owner, recipient,
+                content, sender, at, delivery::delivery as "delivery?: Delivery", delivery_at, error_code,
+                opted_out_at, segments, cost_micros, currency
+               from reconcile_record where run = $1 and position >= $2 and position < $3 order by at"#,
+            claim.id,
+            positions.start,
+            positions.end,
+        );
+        self.fetch_all(query).await
     }
 
     /// The notifications at these positions of a run, and those with these ids.
@@ -207,7 +195,7 @@ impl Ledger {
             sqlx::query!(
                 r#"
                 select n.id as "id!", n.channel as "channel!", n.key as "key!", n.recipient as "recipient!",
-                    case when n.recipient <> '' and n.recipient not like '%@%' then n.content end as "content?",
+                    case when is_sms_recipient(n.recipient) then n.content end as "content?",
                     is_content_erased(n.content) as "content_erased!",
                     n.phase as "phase!: Phase", n.attempt as "attempt!", n.sends as "sends!",
                     n.generation as "generation!", n.possible_duplicates as "possible_duplicates!",
@@ -217,11 +205,11 @@ impl Ledger {
                     n.send_at as "send_at?",
                     (select last_request_at from gap_row where notification_id = n.id and scheduled) as "after_gap?",
                     n.doubt_since is not null as "is_in_doubt!",
-                    -- Claims put the last possible request at the end of the lease.
                     coalesce(n.phase = 'sending' and n.last_request_at > now()
-                        and coalesce(n.due_at, n.last_request_at) = n.last_request_at, false) as "is_held!",
+                        and is_request_lease(n.due_at, n.last_request_at), false) as "is_held!",
                     coalesce(n.settled_by = 'answer', false) as "is_answered!",
-                    (n.recipient = '' and r.position <> reconcile_position('', n.id::text)) is true as "is_displaced!",
+                    (n.recipient = no_recipient() and r.position <> reconcile_position(n.recipient, n.id::text)) is true
+                        as "is_displaced!",
                     n.accepted_at as "accepted_at!", n.first_request_at as "first_request_at?",
                     case when n.last_request_at is not null
                         then least(n.last_request_at, n.settled_at, now()) end as "last_request_at?"

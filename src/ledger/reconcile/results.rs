@@ -18,47 +18,35 @@ pub struct PreviousRun {
 impl Ledger {
     /// The last result of each provider, sorted by provider. Dry runs are not stored.
     pub async fn last_reconciliations(&self) -> Result<Vec<Reconciliation>, LedgerError> {
-        self.run(async |connection| {
-            let reports = sqlx::query_scalar!(
-                r#"select distinct on (provider) report::text as "report!" from reconciliation
-                   order by provider, finished_at desc"#
-            )
-            .fetch_all(connection)
-            .await?;
-            reports.iter().map(|report| decode(report)).collect()
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"select distinct on (provider) report::text as "report!" from reconciliation
+               order by provider, finished_at desc"#
+        );
+        let reports = self.fetch_all(query).await?;
+        reports.iter().map(|report| Ok(decode(report)?)).collect()
     }
 
     /// Each provider's last result with a broken guarantee, if it is less than a day old. Later runs may cover other
     /// periods, and must not hide it.
     pub async fn recent_contradictions(&self) -> Result<Vec<Reconciliation>, LedgerError> {
-        self.run(async |connection| {
-            let reports = sqlx::query_scalar!(
-                r#"select distinct on (provider) report::text as "report!" from reconciliation
-                   where finished_at > now() - interval '1 day' and (report->'counts'->>'contradicted')::bigint > 0
-                   order by provider, finished_at desc"#
-            )
-            .fetch_all(connection)
-            .await?;
-            reports.iter().map(|report| decode(report)).collect()
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"select distinct on (provider) report::text as "report!" from reconciliation
+               where finished_at > now() - interval '1 day' and (report->'counts'->>'contradicted')::bigint > 0
+               order by provider, finished_at desc"#
+        );
+        let reports = self.fetch_all(query).await?;
+        reports.iter().map(|report| Ok(decode(report)?)).collect()
     }
 
     /// Each provider's last result with other discrepancies that no later run has covered, if it is less than a day old.
     pub async fn unresolved_reconciliations(&self) -> Result<Vec<Reconciliation>, LedgerError> {
-        self.run(async |connection| {
-            let reports = sqlx::query_scalar!(
-                r#"select distinct on (provider) report::text as "report!" from reconciliation
-                   where finished_at > now() - interval '1 day' and discrepancies_from is not null
-                   order by provider, finished_at desc"#
-            )
-            .fetch_all(connection)
-            .await?;
-            reports.iter().map(|report| decode(report)).collect()
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"select distinct on (provider) report::text as "report!" from reconciliation
+               where finished_at > now() - interval '1 day' and discrepancies_from is not null
+               order by provider, finished_at desc"#
+        );
+        let reports = self.fetch_all(query).await?;
+        reports.iter().map(|report| Ok(decode(report)?)).collect()
     }
 
     /// A page of the findings of a provider's last result, sorted by kind and time.
@@ -69,33 +57,29 @@ impl Ledger {
         offset: u32,
         limit: u32,
     ) -> Result<Vec<Finding>, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                r#"select finding::text as "finding!", (select key from entry where id = page.notification_id) as key
-                   from (
-                        select * from reconciliation_finding
-                        where reconciliation_id = (
-                            select id from reconciliation where provider = $1 order by finished_at desc limit 1)
-                            and ($2::text is null or kind = $2)
-                        order by number offset $3 limit $4
-                   ) page order by number"#,
-                provider,
-                kind.map(FindingKind::as_str),
-                i64::from(offset),
-                i64::from(limit),
-            )
-            .fetch_all(connection)
-            .await?;
-            let mut findings = Vec::new();
-            for row in rows {
-                findings.push(Finding {
-                    key: row.key,
-                    ..decode(&row.finding)?
-                });
-            }
-            Ok(findings)
-        })
-        .await
+        let query = sqlx::query!(
+            r#"select finding::text as "finding!", (select key from entry where id = page.notification_id) as key
+               from (
+                    select * from reconciliation_finding
+                    where reconciliation_id = (
+                        select id from reconciliation where provider = $1 order by finished_at desc limit 1)
+                        and ($2::text is null or kind = $2)
+                    order by number offset $3 limit $4
+               ) page order by number"#,
+            provider,
+            kind.map(FindingKind::as_str),
+            i64::from(offset),
+            i64::from(limit),
+        );
+        let rows = self.fetch_all(query).await?;
+        let mut findings = Vec::new();
+        for row in rows {
+            findings.push(Finding {
+                key: row.key,
+                ..decode(&row.finding)?
+            });
+        }
+        Ok(findings)
     }
 
     /// The provider's last continuous run.
@@ -103,17 +87,13 @@ impl Ledger {
         &self,
         provider: &str,
     ) -> Result<Option<PreviousRun>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                PreviousRun,
-                r#"select (report->>'until')::timestamptz as "until!", scan_from from reconciliation
-                   where provider = $1 and is_continuous order by finished_at desc limit 1"#,
-                provider,
-            )
-            .fetch_optional(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            PreviousRun,
+            r#"select (report->>'until')::timestamptz as "until!", scan_from from reconciliation
+               where provider = $1 and is_continuous order by finished_at desc limit 1"#,
+            provider,
+        );
+        self.fetch_optional(query).await
     }
 }
 

@@ -117,21 +117,16 @@ impl Ledger {
         claim: RunClaim,
         checkpoint: Option<&str>,
     ) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let renewed = sqlx::query!(
-                "update reconcile_run set lease_ends = now() + make_interval(secs => $3),
-                    checkpoint = coalesce($4::text::json, checkpoint)
-                 where id = $1 and owner = $2",
-                claim.id,
-                claim.owner,
-                seconds(RUN_LEASE),
-                checkpoint,
-            )
-            .execute(connection)
-            .await?;
-            Ok(renewed.rows_affected() > 0)
-        })
-        .await
+        let query = sqlx::query!(
+            "update reconcile_run set lease_ends = now() + make_interval(secs => $3),
+                checkpoint = coalesce($4::text::json, checkpoint)
+             where id = $1 and owner = $2",
+            claim.id,
+            claim.owner,
+            seconds(RUN_LEASE),
+            checkpoint,
+        );
+        Ok(self.execute(query).await? > 0)
     }
 
     /// Ends a run, and stores its result if one is given. Returns whether the claim was still valid.
@@ -145,104 +140,92 @@ impl Ledger {
         let findings = result.map(|it| serde_json::to_string(it.findings).unwrap_or_default());
         let discrepancies = result.and_then(|it| discrepancy_period(it.report, it.findings));
         let complete = result.filter(|it| limitation(it.report).is_none());
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                with ended as (
-                    update reconcile_run set name = '' where id = $1 and owner = $2 returning provider
-                ), stored as (
-                    insert into reconciliation (
-                        id, provider, is_continuous, scan_from, report, discrepancies_from, discrepancies_until)
-                    select $1, provider, $5, $6, $3::text::json, $7, $8 from ended where $3 is not null
-                    returning provider
-                ), listed as (
-                    insert into reconciliation_finding (reconciliation_id, number, kind, notification_id, finding)
-                    select $1, number, finding->>'kind', (finding->>'notification_id')::uuid, (finding - 'key')::json
-                    from stored, jsonb_array_elements($4::text::jsonb) with ordinality as f(finding, number)
-                ), earlier as (
-                    select r.*, (report->'counts'->>'contradicted')::bigint > 0 as is_contradicted,
-                        -- A continuous run continues the previous one, although its window has moved on.
-                        discrepancies_from is not null and finished_at > now() - interval '1 day'
-                            and not (is_continuous and $5)
-                            and (discrepancies_from >= $9 and discrepancies_until <= $10) is not true as is_unresolved
-                    from reconciliation r join stored using (provider)
-                ), outdated as (
-                    delete from reconciliation_finding where reconciliation_id = any(array(select id from earlier))
-                ), replaced as (
-                    delete from reconciliation where id = any(array(
-                        select id from earlier where is_continuous = $5 and not is_unresolved and id is distinct from (
-                            select id from earlier where is_contradicted order by finished_at desc limit 1)))
-                    returning id
-                ), resolved as (
-                    update reconciliation set discrepancies_from = null, discrepancies_until = null
-                    where id = any(array(select id from earlier where not is_unresolved except select id from replaced))
-                )
-                select exists (select from ended) as "is_valid!"
-                "#,
-                claim.id,
-                claim.owner,
-                report.as_deref(),
-                findings.as_deref(),
-                result.is_some_and(|it| it.is_continuous),
-                result.and_then(|it| it.scan_from),
-                discrepancies.map(|(from, _)| from),
-                discrepancies.map(|(_, until)| until),
-                complete.map(|it| it.report.since),
-                complete.map(|it| it.report.until),
+        let query = sqlx::query_scalar!(
+            r#"
+            with ended as (
+                update reconcile_run set name = '' where id = $1 and owner = $2 returning provider
+            ), stored as (
+                insert into reconciliation (
+                    id, provider, is_continuous, scan_from, report, discrepancies_from, discrepancies_until)
+                select $1, provider, $5, $6, $3::text::json, $7, $8 from ended where $3 is not null
+                returning provider
+            ), listed as (
+                insert into reconciliation_finding (reconciliation_id, number, kind, notification_id, finding)
+                select $1, number, finding->>'kind', (finding->>'notification_id')::uuid, (finding - 'key')::json
+                from stored, jsonb_array_elements($4::text::jsonb) with ordinality as f(finding, number)
+            ), earlier as (
+                select r.*, (report->'counts'->>'contradicted')::bigint > 0 as is_contradicted,
+                    -- A continuous run continues the previous one, although its window has moved on.
+                    discrepancies_from is not null and finished_at > now() - interval '1 day'
+                        and not (is_continuous and $5)
+                        and (discrepancies_from >= $9 and discrepancies_until <= $10) is not true as is_unresolved
+                from reconciliation r join stored using (provider)
+            ), outdated as (
+                delete from reconciliation_finding where reconciliation_id = any(array(select id from earlier))
+            ), replaced as (
+                delete from reconciliation where id = any(array(
+                    select id from earlier where is_continuous = $5 and not is_unresolved and id is distinct from (
+                        select id from earlier where is_contradicted order by finished_at desc limit 1)))
+                returning id
+            ), resolved as (
+                update reconciliation set discrepancies_from = null, discrepancies_until = null
+                where id = any(array(select id from earlier where not is_unresolved except select id from replaced))
             )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+            select exists (select from ended) as "is_valid!"
+            "#,
+            claim.id,
+            claim.owner,
+            report.as_deref(),
+            findings.as_deref(),
+            result.is_some_and(|it| it.is_continuous),
+            result.and_then(|it| it.scan_from),
+            discrepancies.map(|(from, _)| from),
+            discrepancies.map(|(_, until)| until),
+            complete.map(|it| it.report.since),
+            complete.map(|it| it.report.until),
+        );
+        self.fetch_one(query).await
     }
 
     /// Deletes some of the working state of runs that are over, or too old to resume. Returns whether there may be
     /// more.
     pub async fn prune_runs(&self) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                with over as (
-                    select id from reconcile_run where name = '' or lease_ends < now() - make_interval(secs => $1)
-                    limit 1 for update skip locked
-                ), of_ledger as (
-                    delete from reconcile_row where ctid = any(array(
-                        select ctid from reconcile_row where run = (select id from over) order by position limit $2))
-                    returning 1
-                ), of_log as (
-                    delete from reconcile_record where ctid = any(array(
-                        select ctid from reconcile_record where run = (select id from over) order by position limit $2))
-                    returning 1
-                ), emptied as (
-                    delete from reconcile_run where id = (select id from over)
-                        and (select count(*) from of_ledger) < $2 and (select count(*) from of_log) < $2
-                )
-                select exists (select from over) as "more!"
-                "#,
-                seconds(RESUMABLE_FOR),
-                DELETE_BATCH,
+        let query = sqlx::query_scalar!(
+            r#"
+            with over as (
+                select id from reconcile_run where name = '' or lease_ends < now() - make_interval(secs => $1)
+                limit 1 for update skip locked
+            ), of_ledger as (
+                delete from reconcile_row where ctid = any(array(
+                    select ctid from reconcile_row where run = (select id from over) order by position limit $2))
+                returning 1
+            ), of_log as (
+                delete from reconcile_record where ctid = any(array(
+                    select ctid from reconcile_record where run = (select id from over) order by position limit $2))
+                returning 1
+            ), emptied as (
+                delete from reconcile_run where id = (select id from over)
+                    and (select count(*) from of_ledger) < $2 and (select count(*) from of_log) < $2
             )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+            select exists (select from over) as "more!"
+            "#,
+            seconds(RESUMABLE_FOR),
+            DELETE_BATCH,
+        );
+        self.fetch_one(query).await
     }
 
     /// Deletes results that are older than `age`, and the working state of runs that are over.
     pub async fn prune_reconciliations(&self, age: Duration) -> Result<(), LedgerError> {
         while self.prune_runs().await? {}
-        self.run(async |connection| {
-            sqlx::query!(
-                "with old as (
-                    delete from reconciliation where finished_at < now() - make_interval(secs => $1) returning id
-                 )
-                 delete from reconciliation_finding where reconciliation_id = any(array(select id from old))",
-                seconds(age),
-            )
-            .execute(connection)
-            .await?;
-            Ok(())
-        })
-        .await
+        let query = sqlx::query!(
+            "with old as (
+                delete from reconciliation where finished_at < now() - make_interval(secs => $1) returning id
+             )
+             delete from reconciliation_finding where reconciliation_id = any(array(select id from old))",
+            seconds(age),
+        );
+        self.execute(query).await?;
+        Ok(())
     }
 }

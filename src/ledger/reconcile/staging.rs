@@ -74,43 +74,39 @@ impl Ledger {
         selection: RowSelection<'_>,
         after: DateTime<Utc>,
     ) -> Result<ScannedPage, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                ScannedPage,
-                r#"
-                with bound as (
-                    select (select accepted_at from entry where accepted_at > $7 and accepted_at <= $6
-                        order by accepted_at offset $8 limit 1) as at
-                ), page as (
-                    select id, recipient, channel, provider, provider_id, accepted_at,
-                        -- One that is due may be sent while the log is listed.
-                        last_request_at >= $5 or due_at <= $6 as is_requested
-                    from notification
-                    where accepted_at > $7 and accepted_at <= coalesce((select at from bound), $6)
-                        and (last_request_at >= $5 or due_at is not null or waits_since is not null)
-                ), staged as (
-                    insert into reconcile_row (run, notification_id, position, provider_id)
-                    select $1, id, reconcile_position(recipient, id::text), case when provider = $3 then provider_id end
-                    from page
-                    where is_requested and (provider = $3 or channel = any($4))
-                        and exists (select from reconcile_run where id = $1 and owner = $2)
-                    on conflict do nothing
-                )
-                select (select at from bound) as "next?", (select min(accepted_at) from page) as "earliest?"
-                "#,
-                claim.id,
-                claim.owner,
-                selection.provider,
-                selection.channels,
-                selection.period.start,
-                selection.period.end,
-                after,
-                SCAN_PAGE,
+        let query = sqlx::query_as!(
+            ScannedPage,
+            r#"
+            with bound as (
+                select (select accepted_at from entry where accepted_at > $7 and accepted_at <= $6
+                    order by accepted_at offset $8 limit 1) as at
+            ), page as (
+                select id, recipient, channel, provider, provider_id, accepted_at,
+                    -- One that is due may be sent while the log is listed.
+                    last_request_at >= $5 or due_at <= $6 as is_requested
+                from notification
+                where accepted_at > $7 and accepted_at <= coalesce((select at from bound), $6)
+                    and (last_request_at >= $5 or due_at is not null or waits_since is not null)
+            ), staged as (
+                insert into reconcile_row (run, notification_id, position, provider_id)
+                select $1, id, reconcile_position(recipient, id::text), case when provider = $3 then provider_id end
+                from page
+                where is_requested and (provider = $3 or channel = any($4))
+                    and exists (select from reconcile_run where id = $1 and owner = $2)
+                on conflict do nothing
             )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+            select (select at from bound) as "next?", (select min(accepted_at) from page) as "earliest?"
+            "#,
+            claim.id,
+            claim.owner,
+            selection.provider,
+            selection.channels,
+            selection.period.start,
+            selection.period.end,
+            after,
+            SCAN_PAGE,
+        );
+        self.fetch_one(query).await
     }
 
     /// Stages records with distinct identities, and the notifications that they name. A record is merged with an
@@ -123,75 +119,71 @@ impl Ledger {
     ) -> Result<(), LedgerError> {
         // Serializing strings and numbers cannot fail.
         let records = serde_json::to_string(records).unwrap_or_default();
-        self.run(async |connection| {
-            sqlx::query!(
-                r#"
-                with linked as (
-                    select u.*, o.id as owner,
-                        coalesce(o.position, reconcile_position(u.recipient, u.identity)) as position
-                    from json_to_recordset($4::text::json) as u(
-                        identity text, has_id bool, is_rejected bool, reference uuid, named uuid, recipient text,
-                        content text, sender text, at timestamptz, delivery text, error_code text, opted_out bool,
-                        segments int, cost_micros bigint, currency text)
-                    left join lateral (
-                        select id, reconcile_position(recipient, id::text) as position from entry where id = u.named
-                        union all
-                        -- "is true" keeps the planner from using the primary key, which would read the whole run.
-                        select notification_id, position from reconcile_row
-                        where u.has_id and provider_id = split_part(u.identity, chr(10), 1) and (run = $1) is true
-                        union all
-                        select e.id, reconcile_position(e.recipient, e.id::text)
-                        from record_owners($3, split_part(u.identity, chr(10), 1), u.recipient) e where u.has_id
-                        limit 1
-                    ) o on true
-                    where exists (select from reconcile_run where id = $1 and owner = $2)
-                ), named as (
-                    insert into reconcile_row (run, notification_id, position)
-                    select $1, owner, position from linked where owner is not null
-                    on conflict do nothing
-                )
-                insert into reconcile_record as r (run, identity, position, has_id, is_rejected, reference, owner,
-                    recipient, content, sender, at, delivery, delivery_at, error_code, opted_out_at, segments,
-                    cost_micros, currency)
-                select $1, identity, position, has_id, is_rejected, reference, owner,
-                    case when owner is null then recipient end,
-                    case when owner is null and recipient is not null then content end,
-                    sender, at, delivery, at, error_code, case when opted_out then at end, segments, cost_micros, currency
-                from linked
-                on conflict (identity, run) do update set
-                    position = case when r.owner is null and (excluded.owner is not null or r.recipient is null)
-                        then excluded.position else r.position end,
-                    is_rejected = r.is_rejected and excluded.is_rejected,
-                    reference = coalesce(r.reference, excluded.reference),
-                    owner = coalesce(r.owner, excluded.owner),
-                    recipient = case when coalesce(r.owner, excluded.owner) is null
-                        then coalesce(r.recipient, excluded.recipient) end,
-                    content = case when coalesce(r.owner, excluded.owner) is null
-                        then coalesce(r.content, excluded.content) end,
-                    sender = coalesce(r.sender, excluded.sender),
-                    at = least(r.at, excluded.at),
-                    -- The highest status, and its latest event. The type has another order.
-                    (delivery, delivery_at, error_code) = (
-                        select * from (values
-                            (r.delivery, r.delivery_at, r.error_code),
-                            (excluded.delivery, excluded.delivery_at, excluded.error_code)) as v(delivery, at, code)
-                        order by array_position($5, v.delivery::delivery) desc nulls last, v.at desc limit 1),
-                    opted_out_at = greatest(r.opted_out_at, excluded.opted_out_at),
-                    segments = coalesce(excluded.segments, r.segments),
-                    cost_micros = coalesce(excluded.cost_micros, r.cost_micros),
-                    currency = coalesce(excluded.currency, r.currency)
-                "#,
-                claim.id,
-                claim.owner,
-                provider,
-                records,
-                &Delivery::ALL as &[Delivery],
+        let query = sqlx::query!(
+            r#"
+            with linked as (
+                select u.*, o.id as owner,
+                    coalesce(o.position, reconcile_position(u.recipient, u.identity)) as position
+                from json_to_recordset($4::text::json) as u(
+                    identity text, has_id bool, is_rejected bool, reference uuid, named uuid, recipient text,
+                    content text, sender text, at timestamptz, delivery text, error_code text, opted_out bool,
+                    segments int, cost_micros bigint, currency text)
+                left join lateral (
+                    select id, reconcile_position(recipient, id::text) as position from entry where id = u.named
+                    union all
+                    -- "is true" keeps the planner from using the primary key, which would read the whole run.
+                    select notification_id, position from reconcile_row
+                    where u.has_id and provider_id = split_part(u.identity, chr(10), 1) and (run = $1) is true
+                    union all
+                    select e.id, reconcile_position(e.recipient, e.id::text)
+                    from record_owners($3, split_part(u.identity, chr(10), 1), u.recipient) e where u.has_id
+                    limit 1
+                ) o on true
+                where exists (select from reconcile_run where id = $1 and owner = $2)
+            ), named as (
+                insert into reconcile_row (run, notification_id, position)
+                select $1, owner, position from linked where owner is not null
+                on conflict do nothing
             )
-            .execute(connection)
-            .await?;
-            Ok(())
-        })
-        .await
+            insert into reconcile_record as r (run, identity, position, has_id, is_rejected, reference, owner,
+                recipient, content, sender, at, delivery, delivery_at, error_code, opted_out_at, segments,
+                cost_micros, currency)
+            select $1, identity, position, has_id, is_rejected, reference, owner,
+                case when owner is null then recipient end,
+                case when owner is null and recipient is not null then content end,
+                sender, at, delivery, at, error_code, case when opted_out then at end, segments, cost_micros, currency
+            from linked
+            on conflict (identity, run) do update set
+                position = case when r.owner is null and (excluded.owner is not null or r.recipient is null)
+                    then excluded.position else r.position end,
+                is_rejected = r.is_rejected and excluded.is_rejected,
+                reference = coalesce(r.reference, excluded.reference),
+                owner = coalesce(r.owner, excluded.owner),
+                recipient = case when coalesce(r.owner, excluded.owner) is null
+                    then coalesce(r.recipient, excluded.recipient) end,
+                content = case when coalesce(r.owner, excluded.owner) is null
+                    then coalesce(r.content, excluded.content) end,
+                sender = coalesce(r.sender, excluded.sender),
+                at = least(r.at, excluded.at),
+                -- The highest status, and its latest event. The type has another order.
+                (delivery, delivery_at, error_code) = (
+                    select * from (values
+                        (r.delivery, r.delivery_at, r.error_code),
+                        (excluded.delivery, excluded.delivery_at, excluded.error_code)) as v(delivery, at, code)
+                    order by array_position($5, v.delivery::delivery) desc nulls last, v.at desc limit 1),
+                opted_out_at = greatest(r.opted_out_at, excluded.opted_out_at),
+                segments = coalesce(excluded.segments, r.segments),
+                cost_micros = coalesce(excluded.cost_micros, r.cost_micros),
+                currency = coalesce(excluded.currency, r.currency)
+            "#,
+            claim.id,
+            claim.owner,
+            provider,
+            records,
+            &Delivery::ALL as &[Delivery],
+        );
+        self.execute(query).await?;
+        Ok(())
     }
 
     /// Counts a recipient's records in the working state of all runs, and optionally erases their recipient and text.
@@ -200,31 +192,27 @@ impl Ledger {
         recipient: &str,
         erase: bool,
     ) -> Result<i64, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                with found as (
-                    select identity, run from reconcile_record
-                    where run = any(array(select id from reconcile_run))
-                        and position between reconcile_position($1, '') & ~4294967295
-                            and reconcile_position($1, '') | 4294967295
-                        and recipient = lower($1 collate "C")
-                ), erased as (
-                    update reconcile_record r set recipient = null, content = null,
-                        -- Without an id or a reference, it is a hash of recipient and text.
-                        identity = case when r.has_id or r.reference is not null or r.identity like 'line %'
-                            then r.identity else gen_random_uuid()::text end
-                    from found where $2 and r.identity = found.identity and r.run = found.run
-                )
-                select count(*) as "count!" from found
-                "#,
-                recipient,
-                erase,
+        let query = sqlx::query_scalar!(
+            r#"
+            with found as (
+                select identity, run from reconcile_record
+                where run = any(array(select id from reconcile_run))
+                    and position between reconcile_position($1, '') & ~4294967295
+                        and reconcile_position($1, '') | 4294967295
+                    and recipient = lower($1 collate "C")
+            ), erased as (
+                update reconcile_record r set recipient = null, content = null,
+                    -- Without an id or a reference, it is a hash of recipient and text.
+                    identity = case when r.has_id or r.reference is not null or r.identity like 'line %'
+                        then r.identity else gen_random_uuid()::text end
+                from found where $2 and r.identity = found.identity and r.run = found.run
             )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+            select count(*) as "count!" from found
+            "#,
+            recipient,
+            erase,
+        );
+        self.fetch_one(query).await
     }
 
     /// The earliest acceptance of an open notification that was requested since this time.
@@ -232,24 +220,16 @@ impl Ledger {
         &self,
         since: DateTime<Utc>,
     ) -> Result<Option<DateTime<Utc>>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                "select min(accepted_at) from open_notification where attempt > 0 and last_request_at >= $1",
-                since,
-            )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            "select min(accepted_at) from open_notification where attempt > 0 and last_request_at >= $1",
+            since,
+        );
+        self.fetch_one(query).await
     }
 
     /// The time before which notifications may have been pruned.
     pub async fn pruned_before(&self) -> Result<Option<DateTime<Utc>>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!("select max(before) from forgotten")
-                .fetch_one(connection)
-                .await
-        })
-        .await
+        let query = sqlx::query_scalar!("select max(before) from forgotten");
+        self.fetch_one(query).await
     }
 }

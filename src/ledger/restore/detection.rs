@@ -58,7 +58,7 @@ struct DetectorState {
 struct Beat {
     /// `None` if the ledger was replaced.
     at: Option<DateTime<Utc>>,
-    told: Option<String>,
+    gap_digest: Option<String>,
     marker: Option<String>,
 }
 
@@ -146,9 +146,13 @@ impl Ledger {
         let known = self.detector.seen().known.clone();
         if let Some(known) = known {
             let began = Instant::now();
-            let Beat { at, told, marker } = self.write_heartbeat(&known.heartbeat).await?;
+            let Beat {
+                at,
+                gap_digest,
+                marker,
+            } = self.write_heartbeat(&known.heartbeat).await?;
             if let Some(at) = at
-                && told == known.gap_digest
+                && gap_digest == known.gap_digest
             {
                 let heartbeat = Heartbeat {
                     at,
@@ -206,31 +210,27 @@ impl Ledger {
     async fn write_heartbeat(&self, known: &Heartbeat) -> Result<Beat, LedgerError> {
         let last = self.detector.seen().last.clone();
         let at = last.map_or(known.at, |last| last.at);
-        self.run(async |connection| {
-            sqlx::query_as!(
-Beat,
-                r#"with beat as (
-                    update heartbeat set
-                        at = greatest(at, now()),
-                        written_by = default,
-                        lease = greatest(lease, make_interval(secs => $3))
-                    where identity = $1 and ledger_identity() = $1 and at >= $2 and xmin::text = written_by
-                        and (select count(*) from heartbeat) = 1
-                    returning at
-                 )
-                 select (select at from beat) as at,
-                    (select relname::text from pg_class
-                        where relname ^@ 'nuncio_session_' and relnamespace = pg_my_temp_schema()) as marker,
-                    (select string_agg(concat_ws(' ', since, until, sends_end, done, released), ','
-                        order by noticed_at, until) from gap) as told"#,
-                known.identity,
-                at,
-                seconds(self.longest_lease),
-            )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            Beat,
+            r#"with beat as (
+                update heartbeat set
+                    at = greatest(at, now()),
+                    written_by = default,
+                    lease = greatest(lease, make_interval(secs => $3))
+                where identity = $1 and ledger_identity() = $1 and at >= $2 and xmin::text = written_by
+                    and (select count(*) from heartbeat) = 1
+                returning at
+             )
+             select (select at from beat) as at,
+                (select relname::text from pg_class
+                    where relname ^@ 'nuncio_session_' and relnamespace = pg_my_temp_schema()) as marker,
+                (select string_agg(concat_ws(' ', since, until, sends_end, done, released), ','
+                    order by noticed_at, until) from gap) as gap_digest"#,
+            known.identity,
+            at,
+            seconds(self.longest_lease),
+        );
+        self.fetch_one(query).await
     }
 
     /// Verifies the ledger, records any gap, and marks what may have been sent in it as in doubt.

@@ -61,12 +61,8 @@ impl Ledger {
 
     /// The gaps whose rows are not all marked yet.
     pub(crate) async fn open_gaps(&self) -> Result<Vec<RecordedGap>, LedgerError> {
-        let done = self.run(async |connection| {
-            sqlx::query_scalar!("select noticed_at from gap where not done")
-                .fetch_all(connection)
-                .await
-        });
-        let open = done.await?;
+        let query = sqlx::query_scalar!("select noticed_at from gap where not done");
+        let open = self.fetch_all(query).await?;
         if open.is_empty() {
             return Ok(Vec::new());
         }
@@ -90,13 +86,15 @@ impl Ledger {
     async fn end_first_claims(&self) -> Result<bool, LedgerError> {
         self.run(async |connection| {
             sqlx::query!(
-                "update claim_batch set lease_ends = '-infinity'
+                "update claim_batch set lease_ends = closed_batch_lease()
                  where token in (select token from claim_batch order by token for update)"
             )
             .execute(&mut *connection)
             .await?;
             end_overdue(connection).await?;
-            sqlx::query_scalar!(r#"select exists (select from claim_batch where lease_ends = '-infinity') as "left!""#)
+            sqlx::query_scalar!(
+                r#"select exists (select from claim_batch where lease_ends = closed_batch_lease()) as "left!""#
+            )
                 .fetch_one(connection)
                 .await
         })
@@ -134,69 +132,65 @@ impl Ledger {
     /// Claimed rows and due retries go to the resolver. The others stay queued, so that they can be rescheduled and keep
     /// their order, until their [time](Ledger::divert_gap_rows) or their [turn](Ledger::advance_streams) comes.
     async fn mark_page(&self, ids: &[Uuid], gap: Gap) -> Result<Vec<String>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                with page as (
-                    select id, last_request_at,
-                        phase = 'queued' and doubt_since is null as was_idle,
-                        (phase = 'queued' and due_at <= $2
-                            -- An unread `reschedule` may still move it.
-                            and not (attempt = 0 and send_at is not null and coalesce(expires_at > now(), true))
-                        ) is true as was_due,
-                        (phase = 'queued' and coalesce(due_at, send_at) > $2) is true as scheduled
-                    from entry
-                    where id = any($1) and settled_at is null and (phase <> 'sending' or due_at is not null)
-                        and (doubt_generation = 0 and last_request_at >= $4) is not true
-                        -- Once another process has finished, claims are new ones.
-                        and exists (select from gap where not done)
-                    order by id for update
-                ), doubted as (
-                    update entry n set
-                        phase = case when was_due then $6 else n.phase end,
-                        attempt = n.attempt + case when was_due or n.attempt > 0 then $5 else 0 end,
-                        sends = n.sends + was_due::int,
-                        owner = case when was_due or n.attempt > 0 then gen_random_uuid() end,
-                        request_hash = coalesce(n.request_hash, ''),
-                        empty_reads = 0,
-                        first_request_at = least(n.first_request_at, $3),
-                        last_request_at = greatest(n.last_request_at, $4),
-                        doubt_since = coalesce(n.doubt_since, now()),
-                        doubt_cause = coalesce(n.doubt_cause, 'ledger_restored'),
-                        doubt_generation = 0
-                    from page where n.id = page.id
-                    returning n.id, n.attempt, n.channel, n.last_request_at,
-                        page.last_request_at as before, was_idle, scheduled
-                ), releasable as (
-                    insert into gap_row (notification_id, since, scheduled, last_request_at)
-                    select id, $3, scheduled, last_request_at from doubted where was_idle
-                    on conflict (notification_id) do update set
-                        since = $3, scheduled = excluded.scheduled, last_request_at = excluded.last_request_at
-                ), still_releasable as (
-                    update gap_row r set
-                        since = least(r.since, $3),
-                        scheduled = r.scheduled and d.scheduled,
-                        last_request_at = d.last_request_at
-                    from doubted d where r.notification_id = d.id and not d.was_idle and r.last_request_at = d.before
-                ), noted as (
-                    insert into history (notification_id, attempt, actor, event, detail)
-                    select id, attempt, 'ledger', 'decision', 'the ledger has a gap in which it may have been '
-                        || case when scheduled then 'rescheduled and ' else '' end || 'sent: in doubt'
-                    from doubted
-                )
-                select channel from doubted
-                "#,
-                ids,
-                gap.until,
-                gap.since,
-                gap.sends_end,
-                FENCE,
-                transition!(Queued => Sending) as Phase,
+        let query = sqlx::query_scalar!(
+            r#"
+            with page as (
+                select id, last_request_at,
+                    phase = 'queued' and doubt_since is null as was_idle,
+                    (phase = 'queued' and due_at <= $2
+                        -- An unread `reschedule` may still move it.
+                        and not (attempt = 0 and send_at is not null and coalesce(expires_at > now(), true))
+                    ) is true as was_due,
+                    (phase = 'queued' and coalesce(due_at, send_at) > $2) is true as scheduled
+                from entry
+                where id = any($1) and settled_at is null and not is_batch_claim(phase, due_at)
+                    and (doubt_generation = gap_generation() and last_request_at >= $4) is not true
+                    -- Once another process has finished, claims are new ones.
+                    and exists (select from gap where not done)
+                order by id for update
+            ), doubted as (
+                update entry n set
+                    phase = case when was_due then $6 else n.phase end,
+                    attempt = n.attempt + case when was_due or n.attempt > 0 then $5 else 0 end,
+                    sends = n.sends + was_due::int,
+                    owner = case when was_due or n.attempt > 0 then gen_random_uuid() end,
+                    request_hash = coalesce(n.request_hash, unknown_request_hash()),
+                    empty_reads = 0,
+                    first_request_at = least(n.first_request_at, $3),
+                    last_request_at = greatest(n.last_request_at, $4),
+                    doubt_since = coalesce(n.doubt_since, now()),
+                    doubt_cause = coalesce(n.doubt_cause, 'ledger_restored'),
+                    doubt_generation = gap_generation()
+                from page where n.id = page.id
+                returning n.id, n.attempt, n.channel, n.last_request_at,
+                    page.last_request_at as before, was_idle, scheduled
+            ), releasable as (
+                insert into gap_row (notification_id, since, scheduled, last_request_at)
+                select id, $3, scheduled, last_request_at from doubted where was_idle
+                on conflict (notification_id) do update set
+                    since = $3, scheduled = excluded.scheduled, last_request_at = excluded.last_request_at
+            ), still_releasable as (
+                update gap_row r set
+                    since = least(r.since, $3),
+                    scheduled = r.scheduled and d.scheduled,
+                    last_request_at = d.last_request_at
+                from doubted d where r.notification_id = d.id and not d.was_idle and r.last_request_at = d.before
+            ), logged as (
+                insert into history (notification_id, attempt, actor, event, detail)
+                select id, attempt, 'ledger', 'decision', 'the ledger has a gap in which it may have been '
+                    || case when scheduled then 'rescheduled and ' else '' end || 'sent: in doubt'
+                from doubted
             )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+            select channel from doubted
+            "#,
+            ids,
+            gap.until,
+            gap.since,
+            gap.sends_end,
+            FENCE,
+            transition!(Queued => Sending) as Phase,
+        );
+        self.fetch_all(query).await
     }
 
     /// Hands claimed rows that a gap left queued to the resolver, because no resend has been decided for them.
@@ -210,23 +204,20 @@ impl Ledger {
         if ids.is_empty() {
             return Ok(page);
         }
-        let diverted = self.run(async |connection| {
-            sqlx::query_scalar!(
-                "with diverted as (
-                    update entry e set due_at = now(), last_request_at = coalesce(
-                        (select last_request_at from gap_row where notification_id = e.id), now())
-                    from unnest($1::uuid[], $2::bigint[]) as u(id, attempt)
-                    where e.id = u.id and e.attempt = u.attempt and e.phase = 'sending' and e.doubt_generation = 0
-                 )
-                 -- Also those that were settled in between.
-                 select id from entry where id = any($1) and coalesce(doubt_generation, 0) = 0",
-                &ids,
-                &attempts,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let diverted = diverted.await?;
+        let query = sqlx::query_scalar!(
+            "with diverted as (
+                update entry e set due_at = now(), last_request_at = coalesce(
+                    (select last_request_at from gap_row where notification_id = e.id), now())
+                from unnest($1::uuid[], $2::bigint[]) as u(id, attempt)
+                where e.id = u.id and e.attempt = u.attempt and e.phase = 'sending'
+                    and e.doubt_generation = gap_generation()
+             )
+             -- Also those that were settled in between.
+             select id from entry where id = any($1) and (doubt_generation <> gap_generation()) is not true",
+            &ids,
+            &attempts,
+        );
+        let diverted = self.fetch_all(query).await?;
         page.claimed.retain(|row| !diverted.contains(&row.claim.id));
         Ok(page)
     }
@@ -239,7 +230,7 @@ impl Ledger {
                 // A consumer may hold a message for half an hour before the broker delivers it again.
                 r#"select identity, at,
                     (select string_agg(concat_ws(' ', since, until, sends_end, done, released), ','
-                        order by noticed_at, until) from gap) as told,
+                        order by noticed_at, until) from gap) as gap_digest,
                     not exists (select from gap where not done) as "is_done!",
                     (select extract(epoch from max(until) + interval '1 hour' - now()) from gap)::float8 as again_for
                    from heartbeat"#
@@ -257,7 +248,7 @@ impl Ledger {
                 },
                 gaps,
                 redelivery_until: to_deadline(started, state.again_for),
-                gap_digest: state.told,
+                gap_digest: state.gap_digest,
             };
             Ok(state.is_done.then_some(known))
         })

@@ -180,7 +180,7 @@ pub(crate) async fn reset_heartbeat(
     lease: f64,
 ) -> Result<(), sqlx::Error> {
     sqlx::query!(
-        "with gone as (delete from heartbeat)
+        "with deleted as (delete from heartbeat)
          insert into heartbeat (identity, at, lease) values ($1, $2, make_interval(secs => $3))",
         identity,
         now,

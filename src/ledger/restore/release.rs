@@ -53,18 +53,14 @@ impl Ledger {
         release: GapRelease,
         progress: impl Fn(usize),
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "update gap set released = case when $3 then coalesce(released, 'scheduled') else 'all' end
-                 where noticed_at between $1 and $2",
-                release.noticed.0,
-                release.noticed.1,
-                release.only_scheduled,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "update gap set released = case when $3 then coalesce(released, 'scheduled') else 'all' end
+             where noticed_at between $1 and $2",
+            release.noticed.0,
+            release.noticed.1,
+            release.only_scheduled,
+        );
+        self.execute(query).await?;
         self.release_rows(progress).await
     }
 
@@ -93,39 +89,35 @@ impl Ledger {
         after: &mut Uuid,
     ) -> Result<Option<Vec<ReleaseCandidate>>, LedgerError> {
         let start = *after;
-        let page = self.run(async |connection| {
-            sqlx::query_as!(
-                ReleaseCandidate,
-                r#"with g as materialized (
-                    select until,
-                        (released = 'all' or noticed_at between $3 and $4 and not $5) is true as frees_all,
-                        (released is not null or noticed_at between $3 and $4) is true as frees_scheduled
-                    from gap
-                 )
-                 select e.id, e.channel, e.attempt, e.phase as "phase: Phase",
-                    (e.phase in ('queued', 'sending', 'parked') and e.doubt_since is not null
-                        and e.last_request_at = r.last_request_at and e.delivery is null and e.recipient <> ''
-                        -- A resend that is already decided takes its course.
-                        and e.possible_duplicates = 0
-                        -- Once its stream has moved on, it would be superseded. It stays on the stuck list.
-                        and not (e.phase = 'parked' and exists (
-                            select from stream s
-                            where s.channel = e.channel and s.name = e.stream collate "C" and s.seq > e.seq))
-                        and (select bool_and(frees_all or frees_scheduled and r.scheduled)
-                            from g where g.until >= r.since)) is true as "releasable!"
-                 from gap_row r join entry e on e.id = r.notification_id
-                 where r.notification_id > $1 and exists (select from g where frees_scheduled)
-                 order by r.notification_id limit $2"#,
-                start,
-                PAGE,
-                assumed.map(|release| release.noticed.0),
-                assumed.map(|release| release.noticed.1),
-                assumed.map(|release| release.only_scheduled),
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let mut page = page.await?;
+        let query = sqlx::query_as!(
+            ReleaseCandidate,
+            r#"with g as materialized (
+                select until,
+                    (released = 'all' or noticed_at between $3 and $4 and not $5) is true as frees_all,
+                    (released is not null or noticed_at between $3 and $4) is true as frees_scheduled
+                from gap
+             )
+             select e.id, e.channel, e.attempt, e.phase as "phase: Phase",
+                (e.phase in ('queued', 'sending', 'parked') and e.doubt_since is not null
+                    and e.last_request_at = r.last_request_at and e.delivery is null and e.recipient <> no_recipient()
+                    -- A resend that is already decided takes its course.
+                    and e.possible_duplicates = 0
+                    -- Once its stream has moved on, it would be superseded. It stays on the stuck list.
+                    and not (e.phase = 'parked' and exists (
+                        select from stream s
+                        where s.channel = e.channel and s.name = e.stream collate "C" and s.seq > e.seq))
+                    and (select bool_and(frees_all or frees_scheduled and r.scheduled)
+                        from g where g.until >= r.since)) is true as "releasable!"
+             from gap_row r join entry e on e.id = r.notification_id
+             where r.notification_id > $1 and exists (select from g where frees_scheduled)
+             order by r.notification_id limit $2"#,
+            start,
+            PAGE,
+            assumed.map(|release| release.noticed.0),
+            assumed.map(|release| release.noticed.1),
+            assumed.map(|release| release.only_scheduled),
+        );
+        let mut page = self.fetch_all(query).await?;
         let Some(last) = page.last() else {
             return Ok(None);
         };
@@ -151,45 +143,36 @@ impl Ledger {
             }
         }
         let moved: Vec<Uuid> = self.apply(&moves).await?.into_iter().collect();
-        let cleared = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"with cleared as (
-                    update entry e set doubt_since = null, doubt_cause = null, doubt_generation = null,
-                        first_request_at = null, last_request_at = null
-                    from unnest($1::uuid[], $2::int[]) as u(id, attempt)
-                    where e.id = u.id and e.attempt = u.attempt and e.phase = 'queued' and e.doubt_since is not null
-                    returning e.id, e.attempt
-                 ), noted as (
-                    insert into history (notification_id, attempt, actor, event, detail)
-                    select id, attempt, 'ledger', 'decision', $4 from cleared
-                 ), forgotten as (
-                    delete from gap_row where notification_id = any($3::uuid[] || array(select id from cleared))
-                 )
-                 select count(*) as "rows!" from cleared"#,
-                &queued,
-                &attempts,
-                &moved,
-                RELEASED,
-            )
-            .fetch_one(connection)
-            .await
-        });
-        Ok(to_usize(cleared.await?) + moved.len())
+        let query = sqlx::query_scalar!(
+            r#"with cleared as (
+                update entry e set doubt_since = null, doubt_cause = null, doubt_generation = null,
+                    first_request_at = null, last_request_at = null
+                from unnest($1::uuid[], $2::int[]) as u(id, attempt)
+                where e.id = u.id and e.attempt = u.attempt and e.phase = 'queued' and e.doubt_since is not null
+                returning e.id, e.attempt
+             ), logged as (
+                insert into history (notification_id, attempt, actor, event, detail)
+                select id, attempt, 'ledger', 'decision', $4 from cleared
+             ), deleted as (
+                delete from gap_row where notification_id = any($3::uuid[] || array(select id from cleared))
+             )
+             select count(*) as "rows!" from cleared"#,
+            &queued,
+            &attempts,
+            &moved,
+            RELEASED,
+        );
+        Ok(to_usize(self.fetch_one(query).await?) + moved.len())
     }
 
     /// Deletes up to `limit` records of pruned notifications. Returns whether there may be more.
     pub async fn prune_gap_rows(&self, limit: u32) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let deleted = sqlx::query!(
-                "delete from gap_row where notification_id = any(array(
-                    select notification_id from gap_row r
-                    where not exists (select from entry where id = r.notification_id) limit $1))",
-                i64::from(limit),
-            )
-            .execute(connection)
-            .await?;
-            Ok(deleted.rows_affected() >= u64::from(limit))
-        })
-        .await
+        let query = sqlx::query!(
+            "delete from gap_row where notification_id = any(array(
+                select notification_id from gap_row r
+                where not exists (select from entry where id = r.notification_id) limit $1))",
+            i64::from(limit),
+        );
+        Ok(self.execute(query).await? >= u64::from(limit))
     }
 }

@@ -51,28 +51,24 @@ pub struct RecordedGap {
 impl Ledger {
     /// The recorded gaps, most recently noticed first.
     pub async fn gaps(&self) -> Result<Vec<RecordedGap>, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                "select since, until, sends_end, sign, noticed_at, doubted, released from gap
-                 order by noticed_at desc, until desc"
-            )
-            .fetch_all(connection)
-            .await?;
-            let recorded = rows.into_iter().map(|row| RecordedGap {
-                gap: Gap {
-                    since: row.since,
-                    until: row.until,
-                    sends_end: row.sends_end,
-                    covers_scheduled: row.released.is_none(),
-                },
-                sign: GapSignal::from_name(&row.sign).unwrap_or(GapSignal::Manual),
-                noticed_at: row.noticed_at,
-                doubted: row.doubted,
-                nothing_lost: row.released.as_deref() == Some("all"),
-            });
-            Ok(recorded.collect())
-        })
-        .await
+        let query = sqlx::query!(
+            "select since, until, sends_end, sign, noticed_at, doubted, released from gap
+             order by noticed_at desc, until desc"
+        );
+        let rows = self.fetch_all(query).await?;
+        let recorded = rows.into_iter().map(|row| RecordedGap {
+            gap: Gap {
+                since: row.since,
+                until: row.until,
+                sends_end: row.sends_end,
+                covers_scheduled: row.released.is_none(),
+            },
+            sign: GapSignal::from_name(&row.sign).unwrap_or(GapSignal::Manual),
+            noticed_at: row.noticed_at,
+            doubted: row.doubted,
+            nothing_lost: row.released.as_deref() == Some("all"),
+        });
+        Ok(recorded.collect())
     }
 
     /// Counts, by channel, the rows that may have been sent in a gap ending at `until`.
@@ -80,30 +76,24 @@ impl Ledger {
         &self,
         until: DateTime<Utc>,
     ) -> Result<ByChannel, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                r#"select channel as "channel!", count(*) as "rows!" from gap_candidates($1) group by channel"#,
-                until,
-            )
-            .fetch_all(connection)
-            .await?;
-            let counts = rows.into_iter().map(|row| (row.channel, to_usize(row.rows)));
-            Ok(counts.collect())
-        })
-        .await
+        let query = sqlx::query!(
+            r#"select channel as "channel!", count(*) as "rows!" from gap_candidates($1) group by channel"#,
+            until,
+        );
+        let rows = self.fetch_all(query).await?;
+        let counts = rows
+            .into_iter()
+            .map(|row| (row.channel, to_usize(row.rows)));
+        Ok(counts.collect())
     }
 
     /// Which of these notifications may have been sent in a gap, whatever their cause of doubt.
     pub(crate) async fn in_gap(&self, ids: &[Uuid]) -> Result<HashSet<Uuid>, LedgerError> {
-        let found = self.run(async |connection| {
-            sqlx::query_scalar!(
-                "select id from entry where id = any($1) and doubt_generation = 0",
-                ids
-            )
-            .fetch_all(connection)
-            .await
-        });
-        Ok(found.await?.into_iter().collect())
+        let query = sqlx::query_scalar!(
+            "select id from entry where id = any($1) and doubt_generation = gap_generation()",
+            ids
+        );
+        Ok(self.fetch_all(query).await?.into_iter().collect())
     }
 
     /// Inspects the heartbeats without writing one.

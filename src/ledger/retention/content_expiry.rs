@@ -31,28 +31,24 @@ impl Ledger {
     ) -> Result<Vec<bool>, LedgerError> {
         let names: Vec<&str> = channels.iter().map(|(name, _)| *name).collect();
         let keeps: Vec<f64> = channels.iter().map(|(_, keep)| seconds(*keep)).collect();
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select coalesce(
-                    (select min(check_from) from content_expiry where channel = c.name) <= now() - make_interval(secs => c.keep)
-                    or (select min(accepted_at) from entry where accepted_at > coalesce(
-                            (select position from content_cursor where channel = c.name and not is_sweep),
-                            now() - make_interval(secs => c.keep + $4)))
-                        < now() - make_interval(secs => c.keep + $3)
-                    or (select min(accepted_at) from entry where accepted_at > coalesce(
-                            (select position from content_cursor where channel = c.name and is_sweep), '-infinity'))
-                        < now() - make_interval(secs => c.keep + $4), false) as "has_work!"
-                 from unnest($1::text[], $2::float8[]) with ordinality c(name, keep, number)
-                 order by c.number"#,
-                &names as &[&str],
-                &keeps,
-                seconds(SCAN_LAG),
-                seconds(SWEEP_LAG),
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"select coalesce(
+                (select min(check_from) from content_expiry where channel = c.name) <= now() - make_interval(secs => c.keep)
+                or (select min(accepted_at) from entry where accepted_at > coalesce(
+                        (select position from content_cursor where channel = c.name and not is_sweep),
+                        now() - make_interval(secs => c.keep + $4)))
+                    < now() - make_interval(secs => c.keep + $3)
+                or (select min(accepted_at) from entry where accepted_at > coalesce(
+                        (select position from content_cursor where channel = c.name and is_sweep), '-infinity'))
+                    < now() - make_interval(secs => c.keep + $4), false) as "has_work!"
+             from unnest($1::text[], $2::float8[]) with ordinality c(name, keep, number)
+             order by c.number"#,
+            &names as &[&str],
+            &keeps,
+            seconds(SCAN_LAG),
+            seconds(SWEEP_LAG),
+        );
+        self.fetch_all(query).await
     }
 
     /// Erases a page of a channel's notifications that have been final for `keep`. Returns whether there may be more.
@@ -79,81 +75,73 @@ impl Ledger {
         is_sweep: bool,
     ) -> Result<bool, LedgerError> {
         let lag = keep + if is_sweep { SWEEP_LAG } else { SCAN_LAG };
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                with start as (
-                    select coalesce(
-                        (select position from content_cursor where channel = $1 and is_sweep = $2),
-                        case when $2 then '-infinity' else now() - make_interval(secs => $4) end) as position
-                    where pg_try_advisory_xact_lock(4850195, hashtext($1))
-                ), page as (
-                    -- The cursor stops at a row, so that it stays put while a backup is restored into an empty ledger.
-                    select max(accepted_at) as last, count(*) as rows from (
-                        select accepted_at from entry
-                        where accepted_at > (select position from start)
-                            and accepted_at < now() - make_interval(secs => $3)
-                        order by accepted_at limit $5) next
-                ), added as (
-                    insert into content_expiry (notification_id, channel, check_from)
-                    select id, channel, accepted_at from entry
-                    where accepted_at > (select position from start) and accepted_at <= (select last from page)
-                        and channel = $1 and recipient <> '' and not is_content_erased(content)
-                    on conflict do nothing
-                    returning 1
-                ), advanced as (
-                    insert into content_cursor as c (channel, is_sweep, position)
-                    select $1, $2, last from page where last is not null
-                    on conflict (channel, is_sweep) do update set position = greatest(c.position, excluded.position)
-                )
-                select rows = $5 or exists (select from added) as "has_more!" from page"#,
-                channel,
-                is_sweep,
-                seconds(lag),
-                seconds(keep + SWEEP_LAG),
-                SCAN,
+        let query = sqlx::query_scalar!(
+            r#"
+            with start as (
+                select coalesce(
+                    (select position from content_cursor where channel = $1 and is_sweep = $2),
+                    case when $2 then '-infinity' else now() - make_interval(secs => $4) end) as position
+                where pg_try_advisory_xact_lock(4850195, hashtext($1))
+            ), page as (
+                -- The cursor stops at a row, so that it stays put while a backup is restored into an empty ledger.
+                select max(accepted_at) as last, count(*) as rows from (
+                    select accepted_at from entry
+                    where accepted_at > (select position from start)
+                        and accepted_at < now() - make_interval(secs => $3)
+                    order by accepted_at limit $5) next
+            ), added as (
+                insert into content_expiry (notification_id, channel, check_from)
+                select id, channel, accepted_at from entry
+                where accepted_at > (select position from start) and accepted_at <= (select last from page)
+                    and channel = $1 and recipient <> no_recipient() and not is_content_erased(content)
+                on conflict do nothing
+                returning 1
+            ), advanced as (
+                insert into content_cursor as c (channel, is_sweep, position)
+                select $1, $2, last from page where last is not null
+                on conflict (channel, is_sweep) do update set position = greatest(c.position, excluded.position)
             )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+            select rows = $5 or exists (select from added) as "has_more!" from page"#,
+            channel,
+            is_sweep,
+            seconds(lag),
+            seconds(keep + SWEEP_LAG),
+            SCAN,
+        );
+        self.fetch_one(query).await
     }
 
     async fn erase_page(&self, channel: &str, keep: Duration) -> Result<bool, LedgerError> {
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"
-                with page as (
-                    select notification_id from content_expiry
-                    where channel = $1 and check_from <= now() - make_interval(secs => $2)
-                    order by check_from limit $3 for update skip locked
-                ), checked as (
-                    select notification_id as id, n.attempt, n.recipient, n.content, n.accepted_at, n.settled_at,
-                        coalesce(n.recipient = '' or is_content_erased(n.content), true) as is_done,
-                        n.settled_at <= now() - make_interval(secs => $2) as is_due
-                    from page left join lateral (select * from notification where id = notification_id offset 0) n on true
-                ), done as (
-                    delete from content_expiry x using checked c where x.notification_id = c.id and c.is_done
-                ), postponed as (
-                    update content_expiry x set check_from = case
-                        -- A lease, in case this process dies.
-                        when c.is_due then now() - make_interval(secs => $2) + interval '30 seconds'
-                        -- An open one is checked less often the longer it waits.
-                        else coalesce(c.settled_at, greatest(now(), now() - make_interval(secs => $2)
-                            + least(greatest((now() - c.accepted_at) / 10, interval '1 second'), interval '1 hour'))) end
-                    from checked c where x.notification_id = c.id and not c.is_done
-                )
-                select id as "id!", attempt as "attempt?", recipient as "recipient?",
-                    case when is_due and not is_done then content end as "content?"
-                from checked"#,
-                channel,
-                seconds(keep),
-                PAGE,
+        let query = sqlx::query!(
+            r#"
+            with page as (
+                select notification_id from content_expiry
+                where channel = $1 and check_from <= now() - make_interval(secs => $2)
+                order by check_from limit $3 for update skip locked
+            ), checked as (
+                select notification_id as id, n.attempt, n.recipient, n.content, n.accepted_at, n.settled_at,
+                    coalesce(n.recipient = no_recipient() or is_content_erased(n.content), true) as is_done,
+                    n.settled_at <= now() - make_interval(secs => $2) as is_due
+                from page left join lateral (select * from notification where id = notification_id offset 0) n on true
+            ), done as (
+                delete from content_expiry x using checked c where x.notification_id = c.id and c.is_done
+            ), postponed as (
+                update content_expiry x set check_from = case
+                    -- A lease, in case this process dies.
+                    when c.is_due then now() - make_interval(secs => $2) + interval '30 seconds'
+                    -- An open one is checked less often the longer it waits.
+                    else coalesce(c.settled_at, greatest(now(), now() - make_interval(secs => $2)
+                        + least(greatest((now() - c.accepted_at) / 10, interval '1 second'), interval '1 hour'))) end
+                from checked c where x.notification_id = c.id and not c.is_done
             )
-            .fetch_all(connection)
-            .await
-        });
-        let rows = rows.await?;
+            select id as "id!", attempt as "attempt?", recipient as "recipient?",
+                case when is_due and not is_done then content end as "content?"
+            from checked"#,
+            channel,
+            seconds(keep),
+            PAGE,
+        );
+        let rows = self.fetch_all(query).await?;
         let is_full = i64::try_from(rows.len()) == Ok(PAGE);
         let due = rows.into_iter();
         let due = due.filter_map(|row| Some((row.id, row.attempt?, row.recipient?, row.content?)));
@@ -177,10 +165,10 @@ impl Ledger {
                 .await?;
             sqlx::query!(
                 "with erased as (
-                    update entry e set content = u.content, request_hash = 'erased', last_text = null
+                    update entry e set content = u.content, request_hash = erased_request_hash(), last_text = null
                     from unnest($1::uuid[], $2::int[], $3::bytea[]) as u(id, attempt, content)
                     -- An operator may have resent it since it was read.
-                    where e.id = any($1) and e.id = u.id and e.attempt = u.attempt and e.recipient <> ''
+                    where e.id = any($1) and e.id = u.id and e.attempt = u.attempt and e.recipient <> no_recipient()
                         and e.due_at is null and e.phase not in ('queued', 'parked')
                     returning e.id
                  ), done as (

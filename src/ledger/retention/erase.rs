@@ -40,18 +40,14 @@ impl Ledger {
     /// When the database fails; the call may be repeated. Nothing changes if one of them is being resent concurrently.
     pub async fn erase(&self, ids: &[Uuid], action: &BulkAction) -> Result<u64, LedgerError> {
         let key = self.list_key().await?;
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                "select id, key, recipient, content, stream from entry
-                 where id = any($1) and recipient <> '' order by id",
-                ids,
-            )
-            .fetch_all(connection)
-            .await
-        });
+        let query = sqlx::query!(
+            "select id, key, recipient, content, stream from entry
+             where id = any($1) and recipient <> no_recipient() order by id",
+            ids,
+        );
         let (mut ids, mut keys, mut marks) = (Vec::new(), Vec::new(), Vec::new());
         let (mut streams, mut renamed_streams) = (Vec::new(), Vec::new());
-        for row in rows.await? {
+        for row in self.fetch_all(query).await? {
             let stream = row
                 .stream
                 .map(|name| (redact_key(&name, &row.recipient), name));
@@ -87,12 +83,12 @@ impl Ledger {
                 with u as (
                     select * from unnest($1::uuid[], $2::text[], $3::bytea[], $7::text[]) as u(id, key, mark, stream)
                 ), erased as (
-                    update entry e set recipient = '', content = u.mark, key = u.key, last_text = null,
-                        stream = u.stream, request_hash = 'erased',
+                    update entry e set recipient = no_recipient(), content = u.mark, key = u.key, last_text = null,
+                        stream = u.stream, request_hash = erased_request_hash(),
                         -- A cancelled row may still be in line. Under another name, its turn would never come.
                         waits_since = case when u.stream = e.stream then e.waits_since end
                     from u join notification n on n.id = u.id
-                    where e.id = u.id and e.recipient <> ''
+                    where e.id = u.id and e.recipient <> no_recipient()
                         and n.phase not in ('queued', 'sending', 'parked')
                     returning e.id, e.attempt, e.key, e.stream
                 ), redacted as (
@@ -121,13 +117,13 @@ impl Ledger {
                     from deleted where seq is not null
                     on conflict (name, channel) do update set
                         seq = excluded.seq, taken_by = excluded.taken_by, taken_at = excluded.taken_at
-                ), noted as (
+                ), logged as (
                     insert into history (notification_id, attempt, actor, event, detail)
                     select id, attempt, $5, 'person', 'recipient and content erased on request. Reason: ' || $6
                     from erased
                     returning id
                 )
-                select count(*) as "done!" from noted, record_bulk_lines($9, 'history', array(select id from noted))
+                select count(*) as "done!" from logged, record_bulk_lines($9, 'history', array(select id from logged))
                 having release_attachments(array(select id from erased)) >= 0
                 "#,
                 &ids,
@@ -163,23 +159,19 @@ impl Ledger {
         pattern: &str,
         after: i64,
     ) -> Result<(Vec<i64>, Option<i64>), LedgerError> {
-        let page = self.run(async |connection| {
-            sqlx::query!(
-                r#"select id, concat_ws(' ', encode(body, 'escape'), message_id, event_source, event_id)
-                        ~* $1 as "has!"
-                   from (
-                        select *, sum(octet_length(body)) over (order by id) - octet_length(body) as before
-                        from (select * from quarantine where id > $2 order by id limit $3) page
-                   ) sized where before < $4 order by id"#,
-                pattern,
-                after,
-                PAGE,
-                PAGE_BYTES,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let page = page.await?;
+        let query = sqlx::query!(
+            r#"select id, concat_ws(' ', encode(body, 'escape'), message_id, event_source, event_id)
+                    ~* $1 as "has!"
+               from (
+                    select *, sum(octet_length(body)) over (order by id) - octet_length(body) as before
+                    from (select * from quarantine where id > $2 order by id limit $3) page
+               ) sized where before < $4 order by id"#,
+            pattern,
+            after,
+            PAGE,
+            PAGE_BYTES,
+        );
+        let page = self.fetch_all(query).await?;
         let last = page.last().map(|row| row.id);
         let found = page.iter().filter(|row| row.has).map(|row| row.id);
         Ok((found.collect(), last))
@@ -192,51 +184,43 @@ impl Ledger {
         ids: &[i64],
         action: &BulkAction,
     ) -> Result<u64, LedgerError> {
-        let done = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"with erased as (
-                    update quarantine set state = case when state = 'held' then 'dropped' else state end,
-                        body = '', message_id = null, event_source = null, event_id = null
-                    where id = any($1) returning id, queue, digest, reason
-                 ), unlinked as (
-                    delete from quarantined_key k using erased e
-                    where (k.queue, k.digest, k.reason) = (e.queue, e.digest, e.reason)
-                    returning k.notification_id, k.event_id
-                 ), pending as (
-                    delete from recipient_event where event_id = any(array(select event_id from unlinked))
-                 ), queued as (
-                    delete from webhook_event w using unlinked u
-                    where w.notification_id = u.notification_id and w.event_id = u.event_id::text
-                 ), refused as (
-                    delete from refused_event r using unlinked u
-                    where r.notification_id = u.notification_id and r.event_id = u.event_id::text
-                 ), noted as (
-                    insert into quarantine_history (quarantine_id, actor, event, detail)
-                    select id, $2, 'dropped', 'erased on request. Reason: ' || $3 from erased
-                    returning id
-                 )
-                 select count(*) as "lines!"
-                 from noted, record_bulk_lines($4, 'quarantine_history', array(select id from noted))"#,
-                ids,
-                action.actor,
-                action.reason,
-                action.param(),
-            )
-            .fetch_one(connection)
-            .await
-        });
-        Ok(done.await?.unsigned_abs())
+        let query = sqlx::query_scalar!(
+            r#"with erased as (
+                update quarantine set state = case when state = 'held' then 'dropped' else state end,
+                    body = '', message_id = null, event_source = null, event_id = null
+                where id = any($1) returning id, queue, digest, reason
+             ), unlinked as (
+                delete from quarantined_key k using erased e
+                where (k.queue, k.digest, k.reason) = (e.queue, e.digest, e.reason)
+                returning k.notification_id, k.event_id
+             ), pending as (
+                delete from recipient_event where event_id = any(array(select event_id from unlinked))
+             ), queued as (
+                delete from webhook_event w using unlinked u
+                where w.notification_id = u.notification_id and w.event_id = u.event_id::text
+             ), refused as (
+                delete from refused_event r using unlinked u
+                where r.notification_id = u.notification_id and r.event_id = u.event_id::text
+             ), logged as (
+                insert into quarantine_history (quarantine_id, actor, event, detail)
+                select id, $2, 'dropped', 'erased on request. Reason: ' || $3 from erased
+                returning id
+             )
+             select count(*) as "lines!"
+             from logged, record_bulk_lines($4, 'quarantine_history', array(select id from logged))"#,
+            ids,
+            action.actor,
+            action.reason,
+            action.param(),
+        );
+        Ok(self.fetch_one(query).await?.unsigned_abs())
     }
 
     /// Erases the text of every pending receipt that matches the pattern.
     /// Safe to retry after an error.
     pub async fn erase_receipts(&self, pattern: &str) -> Result<u64, LedgerError> {
-        let done = self.run(async |connection| {
-            sqlx::query!("update receipt set said = '' where said ~* $1", pattern)
-                .execute(connection)
-                .await
-        });
-        Ok(done.await?.rows_affected())
+        let query = sqlx::query!("update receipt set said = '' where said ~* $1", pattern);
+        self.execute(query).await
     }
 
     /// Records an erasure under the recipient's keyed hash.
@@ -248,23 +232,19 @@ impl Ledger {
         quarantined: u64,
     ) -> Result<DateTime<Utc>, LedgerError> {
         let key = self.list_key().await?;
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                "insert into erasure (kind, recipient, actor, reason, notifications, quarantined)
-                 select $1, $2, $3, $4, $5, $6 from record_bulk_action($7, 0, null, null)
-                 returning at",
-                Kind::of(request.recipient).as_str(),
-                key.hash(request.recipient),
-                request.by,
-                request.reason,
-                i64::try_from(notifications).unwrap_or(i64::MAX),
-                i64::try_from(quarantined).unwrap_or(i64::MAX),
-                action.param(),
-            )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            "insert into erasure (kind, recipient, actor, reason, notifications, quarantined)
+             select $1, $2, $3, $4, $5, $6 from record_bulk_action($7, 0, null, null)
+             returning at",
+            Kind::of(request.recipient).as_str(),
+            key.hash(request.recipient),
+            request.by,
+            request.reason,
+            i64::try_from(notifications).unwrap_or(i64::MAX),
+            i64::try_from(quarantined).unwrap_or(i64::MAX),
+            action.param(),
+        );
+        self.fetch_one(query).await
     }
 }
 

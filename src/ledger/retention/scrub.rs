@@ -30,67 +30,58 @@ impl Ledger {
     /// Scrubs a page of the notifications that earlier releases erased. Returns whether there may be more. Any number
     /// of processes may call it at once.
     pub async fn scrub_backlog(&self) -> Result<bool, LedgerError> {
-        let ids = self.run(async |connection| {
-            sqlx::query_scalar!("select notification_id from erasure_backlog limit $1", PAGE)
-                .fetch_all(connection)
-                .await
-        });
-        let ids = ids.await?;
+        let query =
+            sqlx::query_scalar!("select notification_id from erasure_backlog limit $1", PAGE);
+        let ids = self.fetch_all(query).await?;
         if ids.is_empty() {
             self.track_erasures().await?;
             return self.scan_for_unscrubbed().await;
         }
         self.guard_erased_text().await?;
         let key = self.list_key().await?;
-        self.run(async |connection| {
-            sqlx::query!(
-                "select scrub_erased($1, null, $2, $3)::text",
-                &ids,
-                key.inner(),
-                key.outer(),
-            )
-            .fetch_one(connection)
-            .await
-        })
-        .await?;
+        let statement = sqlx::query!(
+            "select scrub_erased($1, null, $2, $3)::text",
+            &ids,
+            key.inner(),
+            key.outer(),
+        );
+        self.fetch_one(statement).await?;
         Ok(true)
     }
 
     /// Advances the scan, which ends at the last row. Returns whether it passed any rows.
     async fn scan_for_unscrubbed(&self) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                with start as (
-                    select coalesce((select position from content_cursor where channel = ''), '-infinity') as position
-                    where pg_try_advisory_xact_lock(4850195, hashtext(''))
-                ), page as (
-                    select max(accepted_at) as last, count(*) as rows from (
-                        select accepted_at from entry where accepted_at > (select position from start)
-                        order by accepted_at limit $1) next
-                ), added as (
-                    insert into erasure_backlog
-                    select id from entry
-                    where accepted_at > (select position from start) and accepted_at <= (select last from page)
-                        and request_hash is distinct from 'erased'
-                        -- Spares reading all content where `keep_content` was never used.
-                        and case when recipient = '' or exists (select from pg_trigger
-                                where tgrelid = 'entry'::regclass and tgname = 'guard_erased_content')
-                            then is_erased(content) end
-                    on conflict do nothing
-                ), advanced as (
-                    -- Not in an empty ledger, into which a backup may be restored.
-                    insert into content_cursor as c (channel, is_sweep, position)
-                    select '', true, case when rows < $1 then 'infinity' else last end from page where rows > 0
-                    on conflict (channel, is_sweep) do update set position = greatest(c.position, excluded.position)
-                )
-                select rows > 0 as "has_more!" from page"#,
-                SCAN,
+        let query = sqlx::query_scalar!(
+            r#"
+            with start as (
+                select coalesce((select position from content_cursor where channel = scrub_cursor()), '-infinity')
+                    as position
+                where pg_try_advisory_xact_lock(4850195, hashtext(''))
+            ), page as (
+                select max(accepted_at) as last, count(*) as rows from (
+                    select accepted_at from entry where accepted_at > (select position from start)
+                    order by accepted_at limit $1) next
+            ), added as (
+                insert into erasure_backlog
+                select id from entry
+                where accepted_at > (select position from start) and accepted_at <= (select last from page)
+                    and request_hash is distinct from erased_request_hash()
+                    -- Spares reading all content where `keep_content` was never used.
+                    and case when recipient = no_recipient() or exists (select from pg_trigger
+                            where tgrelid = 'entry'::regclass and tgname = 'guard_erased_content')
+                        then is_erased(content) end
+                on conflict do nothing
+            ), advanced as (
+                -- Not in an empty ledger, into which a backup may be restored.
+                insert into content_cursor as c (channel, is_sweep, position)
+                select scrub_cursor(), true, case when rows < $1 then 'infinity' else last end
+                from page where rows > 0
+                on conflict (channel, is_sweep) do update set position = greatest(c.position, excluded.position)
             )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+            select rows > 0 as "has_more!" from page"#,
+            SCAN,
+        );
+        self.fetch_one(query).await
     }
 
     async fn install_erasure_triggers(&self, with_guards: bool) -> Result<(), LedgerError> {

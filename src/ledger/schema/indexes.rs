@@ -93,16 +93,12 @@ impl Ledger {
 
     /// Which of these indexes exist and are valid.
     pub(crate) async fn valid_indexes(&self, names: &[&str]) -> Result<Vec<String>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select name as "name!" from unnest($1::text[]) as name
-                   where exists (select from pg_index where indexrelid = to_regclass(name) and indisvalid)"#,
-                names as &[&str],
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"select name as "name!" from unnest($1::text[]) as name
+               where exists (select from pg_index where indexrelid = to_regclass(name) and indisvalid)"#,
+            names as &[&str],
+        );
+        self.fetch_all(query).await
     }
 
     /// Builds all missing indexes concurrently, without a timeout, and returns their names. With several callers, one
@@ -144,21 +140,17 @@ impl Ledger {
 
     /// Reports the progress of the current build, if any.
     async fn poll_build(&self, on_progress: &mut impl FnMut(&IndexProgress)) {
-        let building = self.run(async |connection| {
-            sqlx::query_as!(
-                IndexProgress,
-                r#"select phase as "doing!",
-                    case when blocks_total > 0 then blocks_done else tuples_done end as "done!",
-                    case when blocks_total > 0 then blocks_total else tuples_total end as "all!",
-                    nullif(current_locker_pid, 0)::int as waits_for
-                   from pg_stat_progress_create_index
-                   where relid in (to_regclass('entry'), to_regclass('history')) limit 1"#
-            )
-            .fetch_optional(connection)
-            .await
-        });
+        let query = sqlx::query_as!(
+            IndexProgress,
+            r#"select phase as "doing!",
+                case when blocks_total > 0 then blocks_done else tuples_done end as "done!",
+                case when blocks_total > 0 then blocks_total else tuples_total end as "all!",
+                nullif(current_locker_pid, 0)::int as waits_for
+               from pg_stat_progress_create_index
+               where relid in (to_regclass('entry'), to_regclass('history')) limit 1"#
+        );
         // A failed poll does not affect the build.
-        if let Ok(Some(building)) = building.await {
+        if let Ok(Some(building)) = self.fetch_optional(query).await {
             on_progress(&building);
         }
     }

@@ -80,19 +80,15 @@ impl Ledger {
     /// A time before which no more notifications can appear. `accepted_at` is the start of the inserting transaction,
     /// which may commit much later.
     async fn committed_before(&self) -> Result<DateTime<Utc>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                // Another user's sessions hide their state, so the statement timeout has to bound them. Transactions
-                // that take over a minute and have written nothing are reads or index builds.
-                r#"select least(now(), min(case when state is null then now() - interval '15 seconds'
-                        when backend_xid is not null or xact_start > now() - interval '1 minute' then xact_start end))
-                    - interval '1 second' as "before!"
-                   from pg_stat_activity where datname = current_database() and application_name = 'nuncio'"#
-            )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            // Another user's sessions hide their state, so the statement timeout has to bound them. Transactions
+            // that take over a minute and have written nothing are reads or index builds.
+            r#"select least(now(), min(case when state is null then now() - interval '15 seconds'
+                    when backend_xid is not null or xact_start > now() - interval '1 minute' then xact_start end))
+                - interval '1 second' as "before!"
+               from pg_stat_activity where datname = current_database() and application_name = 'nuncio'"#
+        );
+        self.fetch_one(query).await
     }
 
     /// Consumes the logged changes. Like the other steps, returns `false` if another process has taken over.
@@ -165,17 +161,13 @@ impl Ledger {
             return Ok(true);
         }
         let until = cursor.counted_from;
-        let start = self.run(async |connection| {
-            sqlx::query_scalar!(
-                "select min(accepted_at) from (
-                    select accepted_at from entry where accepted_at < $1 order by accepted_at desc limit $2) batch",
-                until,
-                COUNT_BATCH,
-            )
-            .fetch_one(connection)
-            .await
-        });
-        cursor.counted_from = start.await?.unwrap_or(until);
+        let query = sqlx::query_scalar!(
+            "select min(accepted_at) from (
+                select accepted_at from entry where accepted_at < $1 order by accepted_at desc limit $2) batch",
+            until,
+            COUNT_BATCH,
+        );
+        cursor.counted_from = self.fetch_one(query).await?.unwrap_or(until);
         let range = Some((cursor.counted_from, until));
         let rows = self.current_states(range, &[]).await?;
         self.count(cursor, &[], &rows, now).await

@@ -200,42 +200,38 @@ impl Ledger {
         let seconds: Vec<i32> = spans.iter().map(|span| span.resolution.seconds).collect();
         let (since, until): (Vec<_>, Vec<_>) =
             spans.iter().map(|span| (span.since, span.until)).unzip();
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"
-                select case when $5 then channel end as channel, case when $6 then provider end as provider,
-                    case when $7 then nullif(country, '') end as country,
-                    case when $8 then nullif(error, '') end as error,
-                    date_part('epoch', at)::bigint / $9::int * $9 as step, status as "status!",
-                    sum(count)::bigint as "count!", sum(segments)::bigint as "segments!",
-                    string_agg(time_to_send, '') as "time_to_send!"
-                from unnest($1::int[], $2::timestamptz[], $3::timestamptz[]) as s(seconds, since, until)
-                cross join lateral (
-                    select * from stats_rollup
-                    where seconds = s.seconds and detail = $4 and at >= s.since and at < s.until offset 0) r
-                where ($10::text is null or channel = $10) and ($11::text is null or provider = $11)
-                    and ($12::text is null or country = $12) and ($13::text is null or error = $13)
-                group by 1, 2, 3, 4, 5, 6
-                "#,
-                &seconds,
-                &since,
-                &until,
-                detail,
-                channel,
-                provider,
-                country,
-                error,
-                step,
-                query.channel,
-                query.provider,
-                query.country,
-                query.error,
-            )
-            .fetch_all(connection)
-            .await
-        });
+        let statement = sqlx::query!(
+            r#"
+            select case when $5 then channel end as channel, case when $6 then provider end as provider,
+                case when $7 then nullif(country, '') end as country,
+                case when $8 then nullif(error, '') end as error,
+                date_part('epoch', at)::bigint / $9::int * $9 as step, status as "status!",
+                sum(count)::bigint as "count!", sum(segments)::bigint as "segments!",
+                string_agg(time_to_send, '') as "time_to_send!"
+            from unnest($1::int[], $2::timestamptz[], $3::timestamptz[]) as s(seconds, since, until)
+            cross join lateral (
+                select * from stats_rollup
+                where seconds = s.seconds and detail = $4 and at >= s.since and at < s.until offset 0) r
+            where ($10::text is null or channel = $10) and ($11::text is null or provider = $11)
+                and ($12::text is null or country = $12) and ($13::text is null or error = $13)
+            group by 1, 2, 3, 4, 5, 6
+            "#,
+            &seconds,
+            &since,
+            &until,
+            detail,
+            channel,
+            provider,
+            country,
+            error,
+            step,
+            query.channel,
+            query.provider,
+            query.country,
+            query.error,
+        );
         let mut sums = Sums::new();
-        for row in rows.await? {
+        for row in self.fetch_all(statement).await? {
             let key = GroupKey {
                 channel: row.channel,
                 provider: row.provider,

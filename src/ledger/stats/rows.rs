@@ -73,40 +73,36 @@ impl Ledger {
         ids: &[Uuid],
     ) -> Result<Vec<RowState>, LedgerError> {
         let (since, until) = range.unzip();
-        self.run(async |connection| {
-            sqlx::query_as!(
-                RowState,
-                r#"
-                select id as "id!", accepted_at as "accepted_at!", channel as "channel!", provider as "provider!",
-                    phone_prefix(recipient), phase as "phase!: Phase", delivery as "delivery: Delivery",
-                    case when phase = 'sending' and due_at is null then owner end as claim,
-                    error.reason, error.code, send_at, last_request_at, settled_at,
-                    -- Up to 70 bytes of text are one segment.
-                    case when starts_with(recipient, '+') and strpos(recipient, '@') = 0
-                        and octet_length(content) > 70 + length('{"text":""}') then content end as content,
-                    -- `exists` runs once, and usually avoids a lookup per row.
-                    case when exists (select from stats_change)
-                        then array(select position from stats_change where notification_id = e.id)
-                        else '{}' end as "changes!"
-                from (
-                    select * from entry where accepted_at >= $1 and accepted_at < $2
-                    union all
-                    select * from entry where id = any($3)
-                ) e
-                left join lateral (
-                    select * from notification_error(id, attempt, phase::text, settled_at, delivery::text, delivery_at)
-                    -- Skips the function's sort for accepted first claims, which are most rows.
-                    where phase <> 'sending' or delivery is not null offset 0
-                ) error on true
-                "#,
-                since,
-                until,
-                ids,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            RowState,
+            r#"
+            select id as "id!", accepted_at as "accepted_at!", channel as "channel!", provider as "provider!",
+                phone_prefix(recipient), phase as "phase!: Phase", delivery as "delivery: Delivery",
+                case when is_batch_claim(phase, due_at) then owner end as claim,
+                error.reason, error.code, send_at, last_request_at, settled_at,
+                -- Up to 70 bytes of text are one segment.
+                case when starts_with(recipient, '+') and strpos(recipient, '@') = 0
+                    and octet_length(content) > 70 + length('{"text":""}') then content end as content,
+                -- `exists` runs once, and usually avoids a lookup per row.
+                case when exists (select from stats_change)
+                    then array(select position from stats_change where notification_id = e.id)
+                    else '{}' end as "changes!"
+            from (
+                select * from entry where accepted_at >= $1 and accepted_at < $2
+                union all
+                select * from entry where id = any($3)
+            ) e
+            left join lateral (
+                select * from notification_error(id, attempt, phase::text, settled_at, delivery::text, delivery_at)
+                -- Skips the function's sort for accepted first claims, which are most rows.
+                where phase <> 'sending' or delivery is not null offset 0
+            ) error on true
+            "#,
+            since,
+            until,
+            ids,
+        );
+        self.fetch_all(query).await
     }
 
     /// For up to `limit` changed notifications with ids above `after`, in order: the state before their first logged
@@ -116,32 +112,28 @@ impl Ledger {
         after: Uuid,
         limit: i64,
     ) -> Result<Vec<RowState>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                RowState,
-                r#"
-                select notification_id as "id!", accepted_at as "accepted_at!", '' as "channel!",
-                    provider as "provider!", phone_prefix, phase::phase as "phase!: Phase",
-                    delivery::delivery as "delivery: Delivery", claim,
-                    error.reason, error.code, send_at, last_request_at, settled_at, null::bytea as content,
-                    changes as "changes!"
-                from (
-                    select notification_id as id, array_agg(position) as changes from stats_change
-                    where notification_id > $1 group by 1 order by 1 limit $2
-                ) changed
-                cross join lateral (
-                    select * from stats_change where notification_id = changed.id order by position limit 1) first
-                left join lateral notification_error(notification_id, attempt, phase, settled_at, delivery, delivery_at)
-                    error on true
-                order by changed.id
-                "#,
-                after,
-                limit,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            RowState,
+            r#"
+            select notification_id as "id!", accepted_at as "accepted_at!", '' as "channel!",
+                provider as "provider!", phone_prefix, phase::phase as "phase!: Phase",
+                delivery::delivery as "delivery: Delivery", claim,
+                error.reason, error.code, send_at, last_request_at, settled_at, null::bytea as content,
+                changes as "changes!"
+            from (
+                select notification_id as id, array_agg(position) as changes from stats_change
+                where notification_id > $1 group by 1 order by 1 limit $2
+            ) changed
+            cross join lateral (
+                select * from stats_change where notification_id = changed.id order by position limit 1) first
+            left join lateral notification_error(notification_id, attempt, phase, settled_at, delivery, delivery_at)
+                error on true
+            order by changed.id
+            "#,
+            after,
+            limit,
+        );
+        self.fetch_all(query).await
     }
 
     /// The acceptances of the first claims among these states. Reading whole batches costs Postgres far less than the
@@ -155,16 +147,12 @@ impl Ledger {
         if tokens.is_empty() {
             return Ok(Acceptances::new());
         }
-        let batches = self.run(async |connection| {
-            sqlx::query!(
-                // If an outcome was written twice, the first comes last and wins.
-                "select at, ids from acceptance where token = any($1) order by at + interval '0' desc",
-                &tokens,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let batches = batches.await?.into_iter();
+        let query = sqlx::query!(
+            // If an outcome was written twice, the first comes last and wins.
+            "select at, ids from acceptance where token = any($1) order by at + interval '0' desc",
+            &tokens,
+        );
+        let batches = self.fetch_all(query).await?.into_iter();
         let each = batches.flat_map(|batch| batch.ids.into_iter().map(move |id| (id, batch.at)));
         Ok(each.collect())
     }

@@ -92,23 +92,19 @@ impl Ledger {
     }
 
     pub(super) async fn stats_state(&self) -> Result<StatsState, LedgerError> {
-        let row = self.run(async |connection| {
-            sqlx::query!(
-                r#"
-                select now() as "now!", t.oid is not null as "has_trigger!", s.version as "version?",
-                    s.counted_from as "counted_from?", s.counted_until as "counted_until?", s.frozen_before,
-                    s.missing_before, s.updated_at as "updated_at?",
-                    coalesce((select min(accepted_at) from entry) < s.counted_from, false) as "backfilling!"
-                from (select) one
-                left join pg_trigger t on tgrelid = 'entry'::regclass and tgname = 'stats_change'
-                -- There are two rows if a backup was restored into a ledger that had one.
-                left join stats_state s on s.trigger_oid = t.oid and (select count(*) from stats_state) = 1
-                "#
-            )
-            .fetch_one(connection)
-            .await
-        });
-        let row = row.await?;
+        let query = sqlx::query!(
+            r#"
+            select now() as "now!", t.oid is not null as "has_trigger!", s.version as "version?",
+                s.counted_from as "counted_from?", s.counted_until as "counted_until?", s.frozen_before,
+                s.missing_before, s.updated_at as "updated_at?",
+                coalesce((select min(accepted_at) from entry) < s.counted_from, false) as "backfilling!"
+            from (select) one
+            left join pg_trigger t on tgrelid = 'entry'::regclass and tgname = 'stats_change'
+            -- There are two rows if a backup was restored into a ledger that had one.
+            left join stats_state s on s.trigger_oid = t.oid and (select count(*) from stats_state) = 1
+            "#
+        );
+        let row = self.fetch_one(query).await?;
         let cursor = || {
             Some(Cursor {
                 version: row.version?,
@@ -130,40 +126,32 @@ impl Ledger {
     /// Discards the rollups that can be counted again, and starts counting. Those of pruned notifications are kept.
     /// If two processes both succeed, the next pass starts over again.
     pub(super) async fn restart_stats(&self, now: DateTime<Utc>) -> Result<(), LedgerError> {
-        let pruned_before = self.run(async |connection| {
-            sqlx::query_scalar!(
-                "with discarded as (delete from stats_state where updated_at < $1)
-                 select max(before) from forgotten",
-                now,
-            )
-            .fetch_one(connection)
-            .await
-        });
+        let query = sqlx::query_scalar!(
+            "with discarded as (delete from stats_state where updated_at < $1)
+             select max(before) from forgotten",
+            now,
+        );
         let today = period::floor(now, DAY.seconds);
-        let frozen_before =
-            (pruned_before.await?).map(|before| period::ceil(before, DAY.seconds).min(today));
+        let frozen_before = (self.fetch_one(query).await?)
+            .map(|before| period::ceil(before, DAY.seconds).min(today));
         for resolution in RESOLUTIONS {
             self.delete_rollups(resolution.seconds, (frozen_before, None), true)
                 .await?;
         }
-        self.run(async |connection| {
-            sqlx::query!(
-                "insert into stats_state (trigger_oid, frozen_before, missing_before)
-                 select t.oid, $1, coalesce((
-                    -- The kept rollups count if they reach up to the new ones.
-                    select min(at) from stats_rollup where seconds = $2 and detail = 0
-                    having max(at) >= $1::timestamptz - interval '24 hours'), $1)
-                 from pg_trigger t
-                 where tgrelid = 'entry'::regclass and tgname = 'stats_change'
-                    and not exists (select from stats_state)
-                    and pg_try_advisory_xact_lock(4850195)",
-                frozen_before,
-                DAY.seconds,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let statement = sqlx::query!(
+            "insert into stats_state (trigger_oid, frozen_before, missing_before)
+             select t.oid, $1, coalesce((
+                -- The kept rollups count if they reach up to the new ones.
+                select min(at) from stats_rollup where seconds = $2 and detail = 0
+                having max(at) >= $1::timestamptz - interval '24 hours'), $1)
+             from pg_trigger t
+             where tgrelid = 'entry'::regclass and tgname = 'stats_change'
+                and not exists (select from stats_state)
+                and pg_try_advisory_xact_lock(4850195)",
+            frozen_before,
+            DAY.seconds,
+        );
+        self.execute(statement).await?;
         Ok(())
     }
 

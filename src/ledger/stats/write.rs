@@ -58,75 +58,71 @@ impl Ledger {
         let accepted: Vec<_> = in_flight().map(|row| row.accepted_at).collect();
         let providers: Vec<&str> = in_flight().map(|row| &*row.provider).collect();
         let prefixes: Vec<_> = in_flight().map(|row| row.phone_prefix.as_deref()).collect();
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                with fence as (
-                    update stats_state set
-                        version = gen_random_uuid(), updated_at = now(), counted_from = $2, counted_until = $3,
-                        -- Notifications may have been pruned before the backfill reached them.
-                        missing_before = coalesce((
-                            select max(before) from forgotten
-                            where $2 < counted_from and before > coalesce(frozen_before, '-infinity')), missing_before)
-                    where version = $1
-                    returning version
-                ), u as (
-                    select * from json_to_recordset($4::text::json) as u(
-                        seconds int, detail int2, at timestamptz, channel text, provider text, country text,
-                        error text, status text, count bigint, segments bigint, time_to_send text,
-                        is_stored bool, is_zero bool)
-                    where exists (select from fence)
-                ), inserted as (
-                    insert into stats_rollup (
-                        seconds, detail, at, channel, provider, country, error, status, count, segments, time_to_send)
-                    select seconds, detail, at, channel, provider, country, error, status, count, segments,
-                        decode(time_to_send, 'hex')
-                    from u where not is_stored
-                    -- Rows that are read together are stored together.
-                    order by seconds, detail, at
-                ), stored as materialized (
-                    -- Subqueries, because a join that was planned on an empty table would compare all pairs.
-                    select count, segments, time_to_send, is_zero, (
-                        select ctid from stats_rollup
-                        where (seconds, detail, at, channel, provider, country, error, status)
-                            = (u.seconds, u.detail, u.at, u.channel, u.provider, u.country, u.error, u.status)
-                        limit 1) as location
-                    from u where is_stored
-                ), updated as (
-                    update stats_rollup r set
-                        count = s.count, segments = s.segments, time_to_send = decode(s.time_to_send, 'hex')
-                    from stored s where r.ctid = s.location and not s.is_zero
-                ), emptied as (
-                    delete from stats_rollup where ctid = any(array(select location from stored where is_zero))
-                ), consumed as (
-                    delete from stats_change where ctid = any(array(
-                        select found.ctid from unnest($5::uuid[], $6::bigint[]) as c(id, number)
-                        cross join lateral (
-                            select ctid from stats_change where notification_id = c.id and position = c.number
-                            offset 0) found
-                        where exists (select from fence)))
-                ), marked as (
-                    insert into stats_change (position, notification_id, accepted_at, provider, phone_prefix)
-                    select 0, * from unnest($7::uuid[], $8::timestamptz[], $9::text[], $10::text[])
-                    where exists (select from fence)
-                )
-                select version as "version!" from fence
-                "#,
-                cursor.version,
-                cursor.counted_from,
-                cursor.counted_until,
-                rows,
-                &changed,
-                &positions,
-                &ids,
-                &accepted,
-                &providers as &[&str],
-                &prefixes as &[Option<&str>],
+        let query = sqlx::query_scalar!(
+            r#"
+            with fence as (
+                update stats_state set
+                    version = gen_random_uuid(), updated_at = now(), counted_from = $2, counted_until = $3,
+                    -- Notifications may have been pruned before the backfill reached them.
+                    missing_before = coalesce((
+                        select max(before) from forgotten
+                        where $2 < counted_from and before > coalesce(frozen_before, '-infinity')), missing_before)
+                where version = $1
+                returning version
+            ), u as (
+                select * from json_to_recordset($4::text::json) as u(
+                    seconds int, detail int2, at timestamptz, channel text, provider text, country text,
+                    error text, status text, count bigint, segments bigint, time_to_send text,
+                    is_stored bool, is_zero bool)
+                where exists (select from fence)
+            ), inserted as (
+                insert into stats_rollup (
+                    seconds, detail, at, channel, provider, country, error, status, count, segments, time_to_send)
+                select seconds, detail, at, channel, provider, country, error, status, count, segments,
+                    decode(time_to_send, 'hex')
+                from u where not is_stored
+                -- Rows that are read together are stored together.
+                order by seconds, detail, at
+            ), stored as materialized (
+                -- Subqueries, because a join that was planned on an empty table would compare all pairs.
+                select count, segments, time_to_send, is_zero, (
+                    select ctid from stats_rollup
+                    where (seconds, detail, at, channel, provider, country, error, status)
+                        = (u.seconds, u.detail, u.at, u.channel, u.provider, u.country, u.error, u.status)
+                    limit 1) as location
+                from u where is_stored
+            ), updated as (
+                update stats_rollup r set
+                    count = s.count, segments = s.segments, time_to_send = decode(s.time_to_send, 'hex')
+                from stored s where r.ctid = s.location and not s.is_zero
+            ), emptied as (
+                delete from stats_rollup where ctid = any(array(select location from stored where is_zero))
+            ), consumed as (
+                delete from stats_change where ctid = any(array(
+                    select found.ctid from unnest($5::uuid[], $6::bigint[]) as c(id, number)
+                    cross join lateral (
+                        select ctid from stats_change where notification_id = c.id and position = c.number
+                        offset 0) found
+                    where exists (select from fence)))
+            ), marked as (
+                insert into stats_change (position, notification_id, accepted_at, provider, phone_prefix)
+                select 0, * from unnest($7::uuid[], $8::timestamptz[], $9::text[], $10::text[])
+                where exists (select from fence)
             )
-            .fetch_optional(connection)
-            .await
-        })
-        .await
+            select version as "version!" from fence
+            "#,
+            cursor.version,
+            cursor.counted_from,
+            cursor.counted_until,
+            rows,
+            &changed,
+            &positions,
+            &ids,
+            &accepted,
+            &providers as &[&str],
+            &prefixes as &[Option<&str>],
+        );
+        self.fetch_optional(query).await
     }
 
     /// Adds the stored values of `keys` to `values`, and returns for each whether it is stored.
@@ -140,26 +136,22 @@ impl Ledger {
             return Ok(is_stored);
         }
         let keys = serde_json::to_string(keys).unwrap_or_default();
-        let stored = self.run(async |connection| {
-            sqlx::query!(
-                r#"
-                select u.ordinality - 1 as "index!", r.count as "count!", r.segments as "segments!",
-                    r.time_to_send as "time_to_send!"
-                from rows from (json_to_recordset($1::text::json) as (
-                    seconds int, detail int2, at timestamptz, channel text, provider text, country text,
-                    error text, status text)) with ordinality u
-                cross join lateral (
-                    select * from stats_rollup
-                    where (seconds, detail, at, channel, provider, country, error, status)
-                        = (u.seconds, u.detail, u.at, u.channel, u.provider, u.country, u.error, u.status)
-                    limit 1) r
-                "#,
-                keys,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        for row in stored.await? {
+        let query = sqlx::query!(
+            r#"
+            select u.ordinality - 1 as "index!", r.count as "count!", r.segments as "segments!",
+                r.time_to_send as "time_to_send!"
+            from rows from (json_to_recordset($1::text::json) as (
+                seconds int, detail int2, at timestamptz, channel text, provider text, country text,
+                error text, status text)) with ordinality u
+            cross join lateral (
+                select * from stats_rollup
+                where (seconds, detail, at, channel, provider, country, error, status)
+                    = (u.seconds, u.detail, u.at, u.channel, u.provider, u.country, u.error, u.status)
+                limit 1) r
+            "#,
+            keys,
+        );
+        for row in self.fetch_all(query).await? {
             let index = to_usize(row.index);
             is_stored[index] = true;
             values[index].merge(&RollupValues {

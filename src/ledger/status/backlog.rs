@@ -120,27 +120,23 @@ pub struct SelectedChannel<'a> {
 impl Ledger {
     /// The backlog of these channels, by provider.
     pub async fn backlog(&self, channels: &[String]) -> Result<Vec<Backlog>, LedgerError> {
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"select provider as "provider!", array_agg(channel order by channel) as "channels!",
-                    sum(due)::bigint as "rows!",
-                    (select checked / nullif(seconds, 0) from resolver_progress
-                        where provider = b.provider and updated_at > now() - interval '1 minute') as rate,
-                    (select failing_for from lookup_failure
-                        where provider = b.provider and notification_id = $2) as failing_for
-                 from (
-                    select provider, channel, count(*) as due from entry
-                    where channel = any($1) and due_at <= now() and attempt > 0
-                        and (phase = 'sending' or delivery is not null)
-                    group by 1, 2) b
-                 group by provider order by provider"#,
-                channels,
-                crate::ledger::control::lookup_failures::WHOLE_LOG,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let backlog = rows.await?.into_iter().map(|row| Backlog {
+        let query = sqlx::query!(
+            r#"select provider as "provider!", array_agg(channel order by channel) as "channels!",
+                sum(due)::bigint as "rows!",
+                (select checked / nullif(seconds, 0) from resolver_progress
+                    where provider = b.provider and updated_at > now() - interval '1 minute') as rate,
+                (select failing_for from lookup_failure
+                    where provider = b.provider and notification_id = $2) as failing_for
+             from (
+                select provider, channel, count(*) as due from entry
+                where channel = any($1) and due_at <= now() and attempt > 0
+                    and (phase = 'sending' or delivery is not null)
+                group by 1, 2) b
+             group by provider order by provider"#,
+            channels,
+            crate::ledger::control::lookup_failures::WHOLE_LOG,
+        );
+        let backlog = self.fetch_all(query).await?.into_iter().map(|row| Backlog {
             provider: row.provider,
             channels: row.channels,
             rows: to_usize(row.rows),
@@ -169,62 +165,58 @@ impl Ledger {
             ResolverStep::Lookup => "lookup",
             ResolverStep::Policy => "policy",
         };
-        let ids = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"with candidate as not materialized (
-                    select id, channel, due_at, doubt_since, least(
-                        case when delivery is not null then now() end,
-                        case when expires_at > now() then expires_at end,
-                        case when replay_until > now() then replay_until end,
-                        case when logged_until > now() then logged_until end) as deadline
-                    from entry cross join lateral (select
-                        array_position($1::text[], channel) as c,
-                        coalesce(first_request_at, accepted_at) + make_interval(secs => $6) as replay_until,
-                        coalesce(first_request_at, accepted_at) + make_interval(secs => $7) as logged_until) t
-                    where due_at <= least(now(), $9) and attempt > 0 and provider = $4
-                        and case phase when 'sending' then due_at is distinct from last_request_at
-                            else delivery is not null end
-                        and case
-                            when delivery is not null then $5 = 'policy'
-                            when replay_until > now() and not ($2::bool[])[c] and (expires_at <= now()) is not true
-                                and doubt_cause is distinct from 'replayed_failure' then $5 = 'replay'
-                            when $7 is null or empty_reads >= $10 then $5 = 'policy'
-                            -- The log has failed for too long. Look-ups continue, in case it recovers.
-                            when ($3::float8[])[c] <= $8 and doubt_since <= now() - make_interval(secs => $3[c])
-                                then $5 <> 'replay'
-                            else $5 = 'lookup' end
-                 ), urgent as (
-                    select id, row_number() over (order by deadline, due_at) as position from (
-                        select * from candidate where channel = any($1) order by deadline, due_at limit $11) u
-                 ), fresh as (
-                    select id, row_number() over (order by turn) as position
-                    from unnest($1) as watched(name) cross join lateral (
-                        select id, row_number() over (order by doubt_since desc) as turn from (
-                            select id, doubt_since from candidate
-                            where channel = watched.name and due_at > now() - interval '15 minutes'
-                                and doubt_since > now() - interval '15 minutes'
-                            order by doubt_since desc limit $11) newest) f
-                 )
-                 select id as "id!" from (
-                    select id, 2 * position as position from urgent
-                    union all select id, 2 * position + 1 from fresh) merged
-                 order by position limit 2 * $11"#,
-                &names as &[&str],
-                &paused,
-                &within,
-                selection.provider,
-                step,
-                selection.replay_window.map(seconds),
-                selection.retention.map(seconds),
-                seconds(selection.log_failing_for),
-                selection.due_by,
-                EMPTY_READS.cast_signed(),
-                i64::from(limit),
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let mut ids = ids.await?;
+        let query = sqlx::query_scalar!(
+            r#"with candidate as not materialized (
+                select id, channel, due_at, doubt_since, least(
+                    case when delivery is not null then now() end,
+                    case when expires_at > now() then expires_at end,
+                    case when replay_until > now() then replay_until end,
+                    case when logged_until > now() then logged_until end) as deadline
+                from entry cross join lateral (select
+                    array_position($1::text[], channel) as c,
+                    coalesce(first_request_at, accepted_at) + make_interval(secs => $6) as replay_until,
+                    coalesce(first_request_at, accepted_at) + make_interval(secs => $7) as logged_until) t
+                where due_at <= least(now(), $9) and attempt > 0 and provider = $4
+                    and case phase when 'sending' then due_at is distinct from last_request_at
+                        else delivery is not null end
+                    and case
+                        when delivery is not null then $5 = 'policy'
+                        when replay_until > now() and not ($2::bool[])[c] and (expires_at <= now()) is not true
+                            and doubt_cause is distinct from 'replayed_failure' then $5 = 'replay'
+                        when $7 is null or empty_reads >= $10 then $5 = 'policy'
+                        -- The log has failed for too long. Look-ups continue, in case it recovers.
+                        when ($3::float8[])[c] <= $8 and doubt_since <= now() - make_interval(secs => $3[c])
+                            then $5 <> 'replay'
+                        else $5 = 'lookup' end
+             ), urgent as (
+                select id, row_number() over (order by deadline, due_at) as position from (
+                    select * from candidate where channel = any($1) order by deadline, due_at limit $11) u
+             ), fresh as (
+                select id, row_number() over (order by turn) as position
+                from unnest($1) as watched(name) cross join lateral (
+                    select id, row_number() over (order by doubt_since desc) as turn from (
+                        select id, doubt_since from candidate
+                        where channel = watched.name and due_at > now() - interval '15 minutes'
+                            and doubt_since > now() - interval '15 minutes'
+                        order by doubt_since desc limit $11) newest) f
+             )
+             select id as "id!" from (
+                select id, 2 * position as position from urgent
+                union all select id, 2 * position + 1 from fresh) merged
+             order by position limit 2 * $11"#,
+            &names as &[&str],
+            &paused,
+            &within,
+            selection.provider,
+            step,
+            selection.replay_window.map(seconds),
+            selection.retention.map(seconds),
+            seconds(selection.log_failing_for),
+            selection.due_by,
+            EMPTY_READS.cast_signed(),
+            i64::from(limit),
+        );
+        let mut ids = self.fetch_all(query).await?;
         let mut seen = HashSet::new();
         ids.retain(|id| seen.insert(*id));
         ids.truncate(limit.into());
@@ -238,22 +230,18 @@ impl Ledger {
         checked: u32,
         elapsed: Duration,
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "insert into resolver_progress as p (provider, checked, seconds) values ($1, $2, $3)
-                 on conflict (provider) do update set (checked, seconds, updated_at) = (
-                    -- The bounds prevent underflow, which is an error in Postgres.
-                    select greatest(p.checked * exp(-gap / 30), 1e-9) + $2,
-                        p.seconds * exp(-gap / 30) + least(gap, $3), now()
-                    from (select least(greatest(extract(epoch from now() - p.updated_at)::float8, 0), 600) as gap) g)",
-                provider,
-                f64::from(checked),
-                seconds(elapsed),
-            )
-            .execute(connection)
-            .await
-            .map(drop)
-        })
-        .await
+        let query = sqlx::query!(
+            "insert into resolver_progress as p (provider, checked, seconds) values ($1, $2, $3)
+             on conflict (provider) do update set (checked, seconds, updated_at) = (
+                -- The bounds prevent underflow, which is an error in Postgres.
+                select greatest(p.checked * exp(-gap / 30), 1e-9) + $2,
+                    p.seconds * exp(-gap / 30) + least(gap, $3), now()
+                from (select least(greatest(extract(epoch from now() - p.updated_at)::float8, 0), 600) as gap) g)",
+            provider,
+            f64::from(checked),
+            seconds(elapsed),
+        );
+        self.execute(query).await?;
+        Ok(())
     }
 }

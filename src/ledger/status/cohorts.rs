@@ -34,31 +34,27 @@ impl Ledger {
             .await?
             .coverage;
         let now = coverage.now;
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"select start as "start!", channel as "channel!", provider as "provider!", nullif(country, '') as country,
-                    array_agg(status) as "statuses!", array_agg(count) as "counts!"
-                 from (
-                    select case when at >= $5 then at else to_timestamp(floor(date_part('epoch', at) / 300) * 300) end as start,
-                        channel, provider, country, status, sum(count)::bigint as count
-                    from (
-                        select * from stats_rollup where seconds = 3600 and detail = 1 and at >= $3 and at < $4
-                        union all
-                        select * from stats_rollup where seconds = 60 and detail = 1 and at >= $4
-                    ) buckets
-                    where channel = any($1) and provider = any($2)
-                    group by 1, 2, 3, 4, 5) sums
-                 group by 1, 2, 3, 4"#,
-                channels,
-                providers,
-                now - MAX_WINDOW,
-                floor(now - TimeDelta::hours(1), 3600),
-                floor(now - RECEIPT_GRACE - TimeDelta::minutes(5), 300),
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let cohorts = rows.await?.into_iter().map(|row| {
+        let query = sqlx::query!(
+            r#"select start as "start!", channel as "channel!", provider as "provider!", nullif(country, '') as country,
+                array_agg(status) as "statuses!", array_agg(count) as "counts!"
+             from (
+                select case when at >= $5 then at else to_timestamp(floor(date_part('epoch', at) / 300) * 300) end as start,
+                    channel, provider, country, status, sum(count)::bigint as count
+                from (
+                    select * from stats_rollup where seconds = 3600 and detail = 1 and at >= $3 and at < $4
+                    union all
+                    select * from stats_rollup where seconds = 60 and detail = 1 and at >= $4
+                ) buckets
+                where channel = any($1) and provider = any($2)
+                group by 1, 2, 3, 4, 5) sums
+             group by 1, 2, 3, 4"#,
+            channels,
+            providers,
+            now - MAX_WINDOW,
+            floor(now - TimeDelta::hours(1), 3600),
+            floor(now - RECEIPT_GRACE - TimeDelta::minutes(5), 300),
+        );
+        let cohorts = self.fetch_all(query).await?.into_iter().map(|row| {
             let mut totals = Totals::default();
             for (status, count) in row.statuses.iter().zip(row.counts) {
                 totals.add(status, u64::try_from(count).unwrap_or_default());

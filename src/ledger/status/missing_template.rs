@@ -29,22 +29,18 @@ impl Ledger {
         channel: Option<&str>,
         provider: Option<&str>,
     ) -> Result<Vec<MissingTemplate>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                MissingTemplate,
-                r#"select e.channel, e.provider, count(*) as "rows!", min(f.since) as "since!",
-                    (array_agg(e.key order by f.since, e.id))[1] as "key!", now() as "now!"
-                 from without_form f join entry e on e.id = f.notification_id
-                 where e.phase = 'queued' and e.attempt = f.attempt
-                    and ($1::text is null or e.channel = $1)
-                    and ($2::text is null or e.provider = $2)
-                 group by 1, 2 order by 4, 1, 2"#,
-                channel,
-                provider,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            MissingTemplate,
+            r#"select e.channel, e.provider, count(*) as "rows!", min(f.since) as "since!",
+                (array_agg(e.key order by f.since, e.id))[1] as "key!", now() as "now!"
+             from without_form f join entry e on e.id = f.notification_id
+             where e.phase = 'queued' and e.attempt = f.attempt
+                and ($1::text is null or e.channel = $1)
+                and ($2::text is null or e.provider = $2)
+             group by 1, 2 order by 4, 1, 2"#,
+            channel,
+            provider,
+        );
+        self.fetch_all(query).await
     }
 }

@@ -297,71 +297,64 @@ impl Ledger {
     ) -> Result<Vec<Orphans>, LedgerError> {
         let (since, since_ago) = moment_params(filter.since);
         let (until, until_ago) = moment_params(filter.until);
-        self.run(async |connection| {
-            sqlx::query_as!(
-                Orphans,
-                // Each channel is found by its first entry in the index, whatever it has of them.
-                r#"
-                with recursive dated as (
-                    select min(channel) as name from entry where due_at is not null
-                    union all
-                    select (select min(channel) from entry where due_at is not null and channel > name)
-                    from dated where name is not null
-                ), lined as (
-                    select min(channel) as name from entry where waits_since is not null
-                    union all
-                    select (select min(channel) from entry
-                        where waits_since is not null and channel > name)
-                    from lined where name is not null
-                ), open as (
-                    select e.* from dated cross join lateral (
-                        select id, channel, provider, phase, accepted_at from entry
-                        where channel = dated.name and due_at is not null limit $3) e
-                    where dated.name <> all($1)
-                    union all
-                    select e.* from lined cross join lateral (
-                        select id, channel, provider, phase, accepted_at from entry
-                        where channel = lined.name and waits_since is not null limit $3) e
-                    where lined.name <> all($1)
-                    union all
+        let query = sqlx::query_as!(
+            Orphans,
+            // Each channel is found by its first entry in the index, whatever it has of them.
+            r#"
+            with recursive dated as (
+                select min(channel) as name from entry where due_at is not null
+                union all
+                select (select min(channel) from entry where due_at is not null and channel > name)
+                from dated where name is not null
+            ), lined as (
+                select min(channel) as name from entry where waits_since is not null
+                union all
+                select (select min(channel) from entry
+                    where waits_since is not null and channel > name)
+                from lined where name is not null
+            ), open as (
+                select e.* from dated cross join lateral (
                     select id, channel, provider, phase, accepted_at from entry
-                    where parked_at is not null and (channel <> all($1) or provider <> all($2))
-                    union all
-                    -- First claims that nobody has looked at again.
-                    select id, channel, provider, phase, accepted_at from notification
-                    where id = any(array(select unnest(ids) from claim_batch))
-                        and phase = 'sending' and due_at is null and channel <> all($1)
-                )
-                select channel as "channel!", provider as "provider!",
-                    channel = any($1) as "has_channel!",
-                    count(*) filter (where phase = 'queued') as "queued!",
-                    count(*) filter (where phase = 'sending') as "sending!",
-                    count(*) filter (where phase = 'parked') as "parked!",
-                    min(accepted_at) as "oldest!", now() as "now!"
-                from open
-                where ($4::text is null or channel = $4) and ($5::text is null or provider = $5)
-                    and accepted_at >=
-                        coalesce($6::timestamptz, now() - make_interval(secs => $7), '-infinity')
-                    and accepted_at <
-                        coalesce($8::timestamptz, now() - make_interval(secs => $9), 'infinity')
-                    and ($10::uuid[] is null or id = any($10))
-                group by 1, 2 order by 1, 2
-                "#,
-                &names.channels,
-                &names.providers,
-                MAX_ORPHANS,
-                filter.channel,
-                filter.provider,
-                since,
-                since_ago,
-                until,
-                until_ago,
-                ids,
+                    where channel = dated.name and due_at is not null limit $3) e
+                where dated.name <> all($1)
+                union all
+                select e.* from lined cross join lateral (
+                    select id, channel, provider, phase, accepted_at from entry
+                    where channel = lined.name and waits_since is not null limit $3) e
+                where lined.name <> all($1)
+                union all
+                select id, channel, provider, phase, accepted_at from entry
+                where parked_at is not null and (channel <> all($1) or provider <> all($2))
+                union all
+                -- First claims whose batch has not ended.
+                select id, channel, provider, phase, accepted_at from notification
+                where id = any(array(select unnest(ids) from claim_batch))
+                    and is_batch_claim(phase, due_at) and channel <> all($1)
             )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+            select channel as "channel!", provider as "provider!",
+                channel = any($1) as "has_channel!",
+                count(*) filter (where phase = 'queued') as "queued!",
+                count(*) filter (where phase = 'sending') as "sending!",
+                count(*) filter (where phase = 'parked') as "parked!",
+                min(accepted_at) as "oldest!", now() as "now!"
+            from open
+            where ($4::text is null or channel = $4) and ($5::text is null or provider = $5)
+                and in_period(accepted_at, $6, $7, $8, $9)
+                and ($10::uuid[] is null or id = any($10))
+            group by 1, 2 order by 1, 2
+            "#,
+            &names.channels,
+            &names.providers,
+            MAX_ORPHANS,
+            filter.channel,
+            filter.provider,
+            since,
+            since_ago,
+            until,
+            until_ago,
+            ids,
+        );
+        self.fetch_all(query).await
     }
 
     /// Up to `limit` matching notifications of these channels that wait to be sent or checked, oldest first. Considers
@@ -375,39 +368,32 @@ impl Ledger {
         let (since, since_ago) = moment_params(filter.since);
         let (until, until_ago) = moment_params(filter.until);
         let ids = self.matching_ids(filter, false).await?;
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                select id as "id!" from unnest($1::text[]) c(name) cross join lateral (
-                    (select id, provider, accepted_at from entry
-                    where channel = c.name and due_at is not null and (phase = 'queued'
-                        or (phase = 'sending' and doubt_since is not null and due_at > now()))
-                    order by due_at limit $8)
-                    union all
-                    (select id, provider, accepted_at from entry
-                    where channel = c.name and waits_since is not null limit $8)
-                ) waiting
-                where ($2::text is null or provider = $2)
-                    and accepted_at >=
-                        coalesce($3::timestamptz, now() - make_interval(secs => $4), '-infinity')
-                    and accepted_at <
-                        coalesce($5::timestamptz, now() - make_interval(secs => $6), 'infinity')
-                    and ($9::uuid[] is null or id = any($9))
-                order by accepted_at, id limit $7
-                "#,
-                channels,
-                filter.provider,
-                since,
-                since_ago,
-                until,
-                until_ago,
-                i64::from(limit),
-                MAX_ORPHANS,
-                ids.as_deref(),
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"
+            select id as "id!" from unnest($1::text[]) c(name) cross join lateral (
+                (select id, provider, accepted_at from entry
+                where channel = c.name and due_at is not null and (phase = 'queued'
+                    or (phase = 'sending' and doubt_since is not null and due_at > now()))
+                order by due_at limit $8)
+                union all
+                (select id, provider, accepted_at from entry
+                where channel = c.name and waits_since is not null limit $8)
+            ) waiting
+            where ($2::text is null or provider = $2)
+                and in_period(accepted_at, $3, $4, $5, $6)
+                and ($9::uuid[] is null or id = any($9))
+            order by accepted_at, id limit $7
+            "#,
+            channels,
+            filter.provider,
+            since,
+            since_ago,
+            until,
+            until_ago,
+            i64::from(limit),
+            MAX_ORPHANS,
+            ids.as_deref(),
+        );
+        self.fetch_all(query).await
     }
 }

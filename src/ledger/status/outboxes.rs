@@ -31,69 +31,61 @@ impl Ledger {
         report: &RelayReport,
     ) -> Result<bool, LedgerError> {
         let waiting = report.waiting;
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"with gone as (
-                    delete from outbox_relay where ctid = any(array(
-                        select ctid from outbox_relay
-                        where seen_at < now() - make_interval(secs => $11) and process <> $2
-                        for update skip locked))
-                 ), seen as (
-                    update outbox_relay set
-                        -- A relay that was replaced does not displace its successor.
-                        eligible_since = case when not $4::bool then null
-                            when seen_at < now() - make_interval(secs => $10) then now()
-                            else coalesce(eligible_since, now()) end,
-                        failing_since = case when $9::text is not null then coalesce(failing_since, now()) end,
-                        scope = $3, seen_at = now(), waiting = $6, oldest_seconds = $7, is_restricted = $8, error = $9
-                    where outbox = $1 and process = $2
-                    returning eligible_since
-                 ), added as (
-                    insert into outbox_relay (outbox, process, scope, eligible_since, seen_at, poll_seconds, waiting,
-                        oldest_seconds, is_restricted, error, failing_since)
-                    select $1, $2, $3, case when $4 then now() end, now(), $5, $6, $7, $8, $9,
-                        case when $9 is not null then now() end
-                    where not exists (select from seen)
-                 )
-                 select not exists (
-                    select from outbox_relay
-                    where outbox = $1 and scope = $3 and process <> $2 and eligible_since is not null
-                        -- Also in the future, if the clock was set back.
-                        and abs(extract(epoch from now() - seen_at)) <= $10
-                        and (eligible_since, process) < (coalesce((select min(eligible_since) from seen), 'infinity'), $2)
-                 ) as "is_reader!"
-                 -- A report is not worth a wait for the disk or a standby.
-                 from set_config('synchronous_commit', 'off', true)"#,
-                outbox,
-                self.process.text(),
-                scope,
-                is_eligible,
-                seconds(report.poll_interval),
-                waiting.map(|rows| rows.count.cast_signed()),
-                waiting.map(|rows| seconds(rows.oldest)),
-                report.is_restricted,
-                report.error.as_deref(),
-                seconds(READER_TIMEOUT),
-                seconds(PROCESS_RETENTION),
-            )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"with deleted as (
+                delete from outbox_relay where ctid = any(array(
+                    select ctid from outbox_relay
+                    where seen_at < now() - make_interval(secs => $11) and process <> $2
+                    for update skip locked))
+             ), seen as (
+                update outbox_relay set
+                    -- A relay that was replaced does not displace its successor.
+                    eligible_since = case when not $4::bool then null
+                        when seen_at < now() - make_interval(secs => $10) then now()
+                        else coalesce(eligible_since, now()) end,
+                    failing_since = case when $9::text is not null then coalesce(failing_since, now()) end,
+                    scope = $3, seen_at = now(), waiting = $6, oldest_seconds = $7, is_restricted = $8, error = $9
+                where outbox = $1 and process = $2
+                returning eligible_since
+             ), added as (
+                insert into outbox_relay (outbox, process, scope, eligible_since, seen_at, poll_seconds, waiting,
+                    oldest_seconds, is_restricted, error, failing_since)
+                select $1, $2, $3, case when $4 then now() end, now(), $5, $6, $7, $8, $9,
+                    case when $9 is not null then now() end
+                where not exists (select from seen)
+             )
+             select not exists (
+                select from outbox_relay
+                where outbox = $1 and scope = $3 and process <> $2 and eligible_since is not null
+                    -- Also in the future, if the clock was set back.
+                    and abs(extract(epoch from now() - seen_at)) <= $10
+                    and (eligible_since, process) < (coalesce((select min(eligible_since) from seen), 'infinity'), $2)
+             ) as "is_reader!"
+             -- A report is not worth a wait for the disk or a standby.
+             from set_config('synchronous_commit', 'off', true)"#,
+            outbox,
+            self.process.text(),
+            scope,
+            is_eligible,
+            seconds(report.poll_interval),
+            waiting.map(|rows| rows.count.cast_signed()),
+            waiting.map(|rows| seconds(rows.oldest)),
+            report.is_restricted,
+            report.error.as_deref(),
+            seconds(READER_TIMEOUT),
+            seconds(PROCESS_RETENTION),
+        );
+        self.fetch_one(query).await
     }
 
     /// Removes this process's report, so that another relay takes over at once.
     pub async fn leave_outbox(&self, outbox: &str) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "delete from outbox_relay where outbox = $1 and process = $2",
-                outbox,
-                self.process.text(),
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "delete from outbox_relay where outbox = $1 and process = $2",
+            outbox,
+            self.process.text(),
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -105,26 +97,22 @@ impl Ledger {
         if names.is_empty() {
             return Ok(Vec::new());
         }
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"select name as "name!", poll_seconds as "poll_seconds?", waiting, oldest_seconds,
-                    is_restricted as "is_restricted?", error, failing_since,
-                    exists (select from process p
-                        where p.stopped_at is null and p.seen_at >= now() - make_interval(secs => $3)
-                            and 'outbox' = any(string_to_array(p.roles, ','))
-                            and coalesce(p.schema_version, 0) < $4::bigint) as "has_older_relay!"
-                 from unnest($1::text[]) name
-                 left join outbox_relay on outbox = name and abs(extract(epoch from now() - seen_at)) <= $2::float8
-                 order by name, failing_since"#,
-                names,
-                seconds(REPORT_TIMEOUT),
-                seconds(HEARTBEAT_TIMEOUT),
-                REPORTS_SINCE,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let rows = rows.await?;
+        let query = sqlx::query!(
+            r#"select name as "name!", poll_seconds as "poll_seconds?", waiting, oldest_seconds,
+                is_restricted as "is_restricted?", error, failing_since,
+                exists (select from process p
+                    where p.stopped_at is null and p.seen_at >= now() - make_interval(secs => $3)
+                        and 'outbox' = any(string_to_array(p.roles, ','))
+                        and coalesce(p.schema_version, 0) < $4::bigint) as "has_older_relay!"
+             from unnest($1::text[]) name
+             left join outbox_relay on outbox = name and abs(extract(epoch from now() - seen_at)) <= $2::float8
+             order by name, failing_since"#,
+            names,
+            seconds(REPORT_TIMEOUT),
+            seconds(HEARTBEAT_TIMEOUT),
+            REPORTS_SINCE,
+        );
+        let rows = self.fetch_all(query).await?;
         let statuses = rows.chunk_by(|a, b| a.name == b.name).map(|relays| {
             let reports = relays.iter().filter_map(|row| {
                 Some(RelayReport {

@@ -34,34 +34,30 @@ impl Ledger {
             checks.map(|(_, check)| *check == wanted).collect()
         };
         let (due, leftovers) = (wants(StreamCheck::Due), wants(StreamCheck::Leftovers));
-        self.run(async |connection| {
-            sqlx::query_as!(
-                PendingWork,
-                // Unlike `exists`, `order by` keeps to the indexes even if one channel has most of the table.
-                // `is true` rules out `entry_phase`, through which each channel would read every scheduled row.
-                // Subqueries keep the plan cached: see `schema::session`.
-                r#"select
-                    (select true from entry where channel = c.name and due_at <= now() and (phase = 'queued') is true
-                        order by due_at limit 1) is not null as "has_due_rows!",
-                    case when c.due then
-                        (select true from stream where channel = c.name and look_at <= now()
-                            order by look_at limit 1) is not null
-                    when c.leftovers then
-                        (select true from stream where channel = c.name and look_at is not null
-                            order by look_at limit 1) is not null
-                        or (select true from entry where channel = c.name and waits_since is not null
-                            order by stream, seq limit 1) is not null
-                    else false end as "has_streams!"
-                 from unnest((select $1::text[]), (select $2::bool[]), (select $3::bool[]))
-                    with ordinality c(name, due, leftovers, position)
-                 order by c.position"#,
-                &names as &[&str],
-                &due,
-                &leftovers,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            PendingWork,
+            // Unlike `exists`, `order by` keeps to the indexes even if one channel has most of the table.
+            // `is true` rules out `entry_phase`, through which each channel would read every scheduled row.
+            // Subqueries keep the plan cached: see `schema::session`.
+            r#"select
+                (select true from entry where channel = c.name and due_at <= now() and (phase = 'queued') is true
+                    order by due_at limit 1) is not null as "has_due_rows!",
+                case when c.due then
+                    (select true from stream where channel = c.name and look_at <= now()
+                        order by look_at limit 1) is not null
+                when c.leftovers then
+                    (select true from stream where channel = c.name and look_at is not null
+                        order by look_at limit 1) is not null
+                    or (select true from entry where channel = c.name and waits_since is not null
+                        order by stream, seq limit 1) is not null
+                else false end as "has_streams!"
+             from unnest((select $1::text[]), (select $2::bool[]), (select $3::bool[]))
+                with ordinality c(name, due, leftovers, position)
+             order by c.position"#,
+            &names as &[&str],
+            &due,
+            &leftovers,
+        );
+        self.fetch_all(query).await
     }
 }

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use uuid::{Builder, Uuid};
+use uuid::{Builder, Uuid, Version};
 
 use crate::ledger::schema::schema_version;
 use crate::ledger::{Ledger, LedgerError, seconds};
@@ -17,6 +17,10 @@ pub const PROCESS_RETENTION: Duration = Duration::from_secs(3600);
 /// A process without a heartbeat for this long, three heartbeat intervals, has ended.
 pub(super) const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The UUID version of claim tokens. The trigger `guard_attachments` keeps workers with any other from claiming rows
+/// that have attachments.
+const SENDS_ATTACHMENTS: Version = Version::Custom;
+
 /// Identifies a process, including across restarts on the same host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProcessId([u8; 6]);
@@ -27,14 +31,14 @@ impl ProcessId {
         Self([a, b, c, d, e, f])
     }
 
-    /// Version 8, by which the ledger knows that this program sends attachments: see migration 0047.
     fn token(self) -> Uuid {
         let mut bytes = *Uuid::new_v4().as_bytes();
         bytes[..self.0.len()].copy_from_slice(&self.0);
-        Builder::from_custom_bytes(bytes).into_uuid()
+        let token = Builder::from_bytes(bytes).with_version(SENDS_ATTACHMENTS);
+        token.into_uuid()
     }
 
-    /// The token prefix as SQL sees it: `left(token::text, 13)`.
+    /// The token prefix as SQL sees it: `token_process(token)`.
     pub(in crate::ledger) fn text(self) -> String {
         let text = self.token().to_string();
         text.chars().take(13).collect()
@@ -104,33 +108,29 @@ impl Ledger {
         presence: &ProcessInfo,
         age: Duration,
     ) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                // The insert also covers a restored ledger that has lost the row.
-                "with gone as (
-                    delete from process where ctid = any(array(
-                        select ctid from process where seen_at < now() - make_interval(secs => $7)
-                        for update skip locked))
-                 ), seen as (
-                    update process set seen_at = now() where id = $1 returning 1
-                 )
-                 insert into process (id, host, pid, version, roles, started_at, schema_version, tzdata_version)
-                 select $1, $2, $3, $4, $5, now() - make_interval(secs => $6), $8, $9
-                 where not exists (select from seen)",
-                self.process.text(),
-                presence.host,
-                i64::from(presence.pid),
-                presence.version,
-                presence.roles,
-                seconds(age),
-                seconds(PROCESS_RETENTION),
-                schema_version(),
-                time_zone::database().version,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            // The insert also covers a restored ledger that has lost the row.
+            "with deleted as (
+                delete from process where ctid = any(array(
+                    select ctid from process where seen_at < now() - make_interval(secs => $7)
+                    for update skip locked))
+             ), seen as (
+                update process set seen_at = now() where id = $1 returning 1
+             )
+             insert into process (id, host, pid, version, roles, started_at, schema_version, tzdata_version)
+             select $1, $2, $3, $4, $5, now() - make_interval(secs => $6), $8, $9
+             where not exists (select from seen)",
+            self.process.text(),
+            presence.host,
+            i64::from(presence.pid),
+            presence.version,
+            presence.roles,
+            seconds(age),
+            seconds(PROCESS_RETENTION),
+            schema_version(),
+            time_zone::database().version,
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -139,40 +139,32 @@ impl Ledger {
     /// # Errors
     /// When the database is unreachable. The process then appears to have crashed.
     pub async fn record_shutdown(&self) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "update process set seen_at = now(), stopped_at = now() where id = $1",
-                self.process.text(),
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "update process set seen_at = now(), stopped_at = now() where id = $1",
+            self.process.text(),
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
     /// Describes the running processes whose last migration is before `version`. The first release does not register,
     /// and is recognized by claims of the last minutes that belong to no process.
     pub async fn older_processes(&self, version: i64) -> Result<Vec<String>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                // `to_jsonb`, because `nuncio check` also runs before the migration that adds the column.
-                r#"select host || ' (pid ' || pid || ')' as "process!" from process p
-                   where stopped_at is null and seen_at >= now() - make_interval(secs => $1)
-                       and coalesce((to_jsonb(p) ->> 'schema_version')::bigint, 0) < $2
-                   union all
-                   select 'an unregistered worker' where exists (
-                       select from (select owner, attempt, doubt_since from entry
-                           where accepted_at > now() - interval '5 minutes' order by accepted_at desc limit 1000) recent
-                       where attempt = 1 and doubt_since is null and left(owner::text, 13) not in (select id from process))
-                   order by 1"#,
-                seconds(HEARTBEAT_TIMEOUT),
-                version,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            // `to_jsonb`, because `nuncio check` also runs before the migration that adds the column.
+            r#"select host || ' (pid ' || pid || ')' as "process!" from process p
+               where stopped_at is null and seen_at >= now() - make_interval(secs => $1)
+                   and coalesce((to_jsonb(p) ->> 'schema_version')::bigint, 0) < $2
+               union all
+               select 'an unregistered worker' where exists (
+                   select from (select owner, attempt, doubt_since from entry
+                       where accepted_at > now() - interval '5 minutes' order by accepted_at desc limit 1000) recent
+                   where attempt = 1 and doubt_since is null and token_process(owner) not in (select id from process))
+               order by 1"#,
+            seconds(HEARTBEAT_TIMEOUT),
+            version,
+        );
+        self.fetch_all(query).await
     }
 
     /// Describes the running processes whose time zone data is not `version`.
@@ -180,41 +172,33 @@ impl Ledger {
         &self,
         version: &str,
     ) -> Result<Vec<String>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                // `to_jsonb`, as above.
-                r#"select coalesce(tzdata, 'that of an older nuncio') || ' on ' || host || ' (pid ' || pid || ')' as "process!"
-                   from process p, lateral (select to_jsonb(p) ->> 'tzdata_version' as tzdata) t
-                   where stopped_at is null and seen_at >= now() - make_interval(secs => $1)
-                       and tzdata is distinct from $2
-                   order by 1"#,
-                seconds(HEARTBEAT_TIMEOUT),
-                version,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            // `to_jsonb`, as above.
+            r#"select coalesce(tzdata, 'that of an older nuncio') || ' on ' || host || ' (pid ' || pid || ')' as "process!"
+               from process p, lateral (select to_jsonb(p) ->> 'tzdata_version' as tzdata) t
+               where stopped_at is null and seen_at >= now() - make_interval(secs => $1)
+                   and tzdata is distinct from $2
+               order by 1"#,
+            seconds(HEARTBEAT_TIMEOUT),
+            version,
+        );
+        self.fetch_all(query).await
     }
 
     /// The processes of the last hour, by host, the newest first.
     pub async fn processes(&self) -> Result<Vec<ProcessRecord>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                ProcessRecord,
-                r#"select host, pid, version, roles, started_at, seen_at,
-                        stopped_at is not null as "stopped!",
-                        stopped_at is null and seen_at < now() - make_interval(secs => $1) as "died!",
-                        lost_claims, now() as "now!"
-                   from process where seen_at >= now() - make_interval(secs => $2)
-                   order by host, started_at desc, pid"#,
-                seconds(HEARTBEAT_TIMEOUT),
-                seconds(PROCESS_RETENTION),
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            ProcessRecord,
+            r#"select host, pid, version, roles, started_at, seen_at,
+                    stopped_at is not null as "stopped!",
+                    stopped_at is null and seen_at < now() - make_interval(secs => $1) as "died!",
+                    lost_claims, now() as "now!"
+               from process where seen_at >= now() - make_interval(secs => $2)
+               order by host, started_at desc, pid"#,
+            seconds(HEARTBEAT_TIMEOUT),
+            seconds(PROCESS_RETENTION),
+        );
+        self.fetch_all(query).await
     }
 }
 

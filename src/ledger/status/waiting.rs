@@ -37,30 +37,27 @@ impl Ledger {
         channels: &[&str],
         until: DateTime<Utc>,
     ) -> Result<Vec<WaitingCounts>, LedgerError> {
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"select c.name as "channel!", now() as "now!",
-                    count(*) filter (where due_at <= now()) as "rows!",
-                    min(accepted_at) filter (where due_at <= now()) as oldest,
-                    count(*) filter (where expires_at <= $2) as "expire!"
-                 from unnest($1::text[]) c(name) left join lateral (
-                    (select due_at, accepted_at, expires_at from entry
-                    where channel = c.name and due_at <= greatest(now(), $2) and (phase = 'queued') is true
-                    order by due_at limit $3)
-                    union all
-                    -- In line in their streams.
-                    (select now(), accepted_at, expires_at from entry
-                    where channel = c.name and waits_since is not null limit $3)
-                 ) e on true
-                 group by 1 order by 1"#,
-                channels as &[&str],
-                until,
-                MAX_WAITING,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let waiting = rows.await?.into_iter().map(|row| WaitingCounts {
+        let query = sqlx::query!(
+            r#"select c.name as "channel!", now() as "now!",
+                count(*) filter (where due_at <= now()) as "rows!",
+                min(accepted_at) filter (where due_at <= now()) as oldest,
+                count(*) filter (where expires_at <= $2) as "expire!"
+             from unnest($1::text[]) c(name) left join lateral (
+                (select due_at, accepted_at, expires_at from entry
+                where channel = c.name and due_at <= greatest(now(), $2) and (phase = 'queued') is true
+                order by due_at limit $3)
+                union all
+                -- In line in their streams.
+                (select now(), accepted_at, expires_at from entry
+                where channel = c.name and waits_since is not null limit $3)
+             ) e on true
+             group by 1 order by 1"#,
+            channels as &[&str],
+            until,
+            MAX_WAITING,
+        );
+        let rows = self.fetch_all(query).await?;
+        let waiting = rows.into_iter().map(|row| WaitingCounts {
             channel: row.channel,
             rows: to_usize(row.rows),
             oldest: row.oldest,

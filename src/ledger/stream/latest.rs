@@ -56,18 +56,14 @@ impl Ledger {
         ids: &[Uuid],
         token: Uuid,
     ) -> Result<HashSet<Uuid>, LedgerError> {
-        let behind = self.run(async |connection| {
-            sqlx::query_scalar!(
-                "select n.id from entry n join stream s on s.channel = n.channel and s.name = n.stream
-                 where n.id = any($1) and n.owner = $2 and n.attempt = 1 and n.phase = 'sending'
-                    and (s.seq > n.seq or (s.seq = n.seq and s.taken_by <> n.id))",
-                ids,
-                token,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let behind = behind.await?;
+        let query = sqlx::query_scalar!(
+            "select n.id from entry n join stream s on s.channel = n.channel and s.name = n.stream
+             where n.id = any($1) and n.owner = $2 and n.attempt = 1 and n.phase = 'sending'
+                and is_behind_stream(n.seq, n.id, s.seq, s.taken_by)",
+            ids,
+            token,
+        );
+        let behind = self.fetch_all(query).await?;
         let superseded = Change {
             uncounted: true,
             ..Change::to(Phase::Superseded)

@@ -14,22 +14,17 @@ impl Ledger {
     /// A deleted stream restarts at any position, so `age` must be the key retention: longer than any message can be
     /// late.
     pub async fn prune_streams(&self, age: Duration, limit: u32) -> Result<u64, LedgerError> {
-        self.run(async |connection| {
-            let done = sqlx::query!(
-                "delete from stream where (channel, name) in (
-                    select channel, name from stream
-                    where taken_at < now() - make_interval(secs => $1) and look_at is null
-                        and (channel, name) not in (
-                            select channel, stream from open_notification where stream is not null)
-                    limit $2 for update skip locked)
-                 and taken_at < now() - make_interval(secs => $1)",
-                seconds(age),
-                i64::from(limit),
-            )
-            .execute(connection)
-            .await?;
-            Ok(done.rows_affected())
-        })
-        .await
+        let query = sqlx::query!(
+            "delete from stream where (channel, name) in (
+                select channel, name from stream
+                where taken_at < now() - make_interval(secs => $1) and look_at is null
+                    and (channel, name) not in (
+                        select channel, stream from open_notification where stream is not null)
+                limit $2 for update skip locked)
+             and taken_at < now() - make_interval(secs => $1)",
+            seconds(age),
+            i64::from(limit),
+        );
+        self.execute(query).await
     }
 }

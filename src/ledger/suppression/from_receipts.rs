@@ -8,6 +8,7 @@ use uuid::Uuid;
 use super::{NewEntry, SuppressionCause, SuppressionList, SuppressionReason};
 use crate::domain::consent::ReportOrigin;
 use crate::domain::notification::Kind;
+use crate::ledger::claim::submission::NO_RECIPIENT;
 use crate::ledger::{Ledger, LedgerError};
 
 const IN_A_RECEIPT: &str = "said in a receipt";
@@ -51,28 +52,24 @@ impl Ledger {
     ) -> Result<(), LedgerError> {
         let key = self.key_for_entries().await?;
         let ids: Vec<Uuid> = reports.iter().map(|one| one.notification).collect();
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"select id, channel, recipient, delivery_at,
-                    delivery is not distinct from 'undelivered' as "is_undelivered!",
-                    coalesce(mark->>'kind' = 'email', recipient like '%@%') as "is_email!",
-                    decode(mark->>'erased', 'hex') as erased_hash
-                 from entry, lateral (
-                    select case when recipient = '' then convert_from(content, 'UTF8')::json end as mark) m
-                 where id = any($1)"#,
-                &ids,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let rows = rows.await?;
+        let query = sqlx::query!(
+            r#"select id, channel, recipient, delivery_at,
+                delivery is not distinct from 'undelivered' as "is_undelivered!",
+                coalesce(mark->>'kind' = 'email', recipient like '%@%') as "is_email!",
+                decode(mark->>'erased', 'hex') as erased_hash
+             from entry, lateral (
+                select case when recipient = no_recipient() then convert_from(content, 'UTF8')::json end as mark) m
+             where id = any($1)"#,
+            &ids,
+        );
+        let rows = self.fetch_all(query).await?;
         let rows: HashMap<Uuid, _> = rows.iter().map(|row| (row.id, row)).collect();
         let mut groups: BTreeMap<_, Vec<NewEntry<'_>>> = BTreeMap::new();
         for report in reports {
             let Some(row) = rows.get(&report.notification) else {
                 continue;
             };
-            let hash = (!row.recipient.is_empty()).then(|| key.hash(&row.recipient));
+            let hash = (row.recipient != NO_RECIPIENT).then(|| key.hash(&row.recipient));
             let Some(hash) = hash.or_else(|| row.erased_hash.clone()) else {
                 continue;
             };

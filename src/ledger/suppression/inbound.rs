@@ -31,52 +31,44 @@ impl Ledger {
             .map(|id| key.hash_bytes(format!("\0inbound\0{provider}\0{id}").as_bytes()));
         let to = inbound.to.as_deref().map(storable);
         let reply = inbound.keyword.is_none().then(|| storable(&inbound.text));
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                with recorded as (
-                    insert into inbound_text as t (id) select $9::bytea where $9 is not null
-                    on conflict (id) do update set arrivals = t.arrivals + 1
-                    returning received_at, arrivals
-                ), replied as (
-                    insert into recipient_event (destination, event_id, type, recipient, data)
-                    select destination,
-                        coalesce(encode(substr(sha256(convert_to($1::text || ' ' || $2::text, 'UTF8')), 1, 16), 'hex')::uuid, $3),
-                        'reply.received', $4, jsonb_strip_nulls(jsonb_build_object(
-                            'provider', $1::text, 'provider_id', $2::text, 'from', $5::text, 'number', $6::text,
-                            'text', $7::text, 'received_at', coalesce($8::timestamptz, now())))
-                    from subscribed_destinations('reply') destination
-                    where $7 is not null and not exists (select from recorded where arrivals > 1)
-                )
-                select coalesce((select received_at from recorded), now()) as "received_at!""#,
-                provider,
-                id,
-                Uuid::new_v4(),
-                &recipient[..],
-                from,
-                to,
-                reply,
-                at,
-                hash.as_deref(),
+        let query = sqlx::query_scalar!(
+            r#"
+            with recorded as (
+                insert into inbound_text as t (id) select $9::bytea where $9 is not null
+                on conflict (id) do update set arrivals = t.arrivals + 1
+                returning received_at, arrivals
+            ), replied as (
+                insert into recipient_event (destination, event_id, type, recipient, data)
+                select destination,
+                    coalesce(encode(substr(sha256(convert_to($1::text || ' ' || $2::text, 'UTF8')), 1, 16), 'hex')::uuid, $3),
+                    'reply.received', $4, jsonb_strip_nulls(jsonb_build_object(
+                        'provider', $1::text, 'provider_id', $2::text, 'from', $5::text, 'number', $6::text,
+                        'text', $7::text, 'received_at', coalesce($8::timestamptz, now())))
+                from subscribed_destinations('reply') destination
+                where $7 is not null and not exists (select from recorded where arrivals > 1)
             )
-            .fetch_one(connection)
-            .await
-        })
-        .await
+            select coalesce((select received_at from recorded), now()) as "received_at!""#,
+            provider,
+            id,
+            Uuid::new_v4(),
+            &recipient[..],
+            from,
+            to,
+            reply,
+            at,
+            hash.as_deref(),
+        );
+        self.fetch_one(query).await
     }
 
     /// Deletes up to `limit` ids of texts that are too old to be redelivered. Returns whether there may be more.
     pub async fn prune_inbound_texts(&self, limit: u32) -> Result<bool, LedgerError> {
-        let deleted = self.run(async |connection| {
-            sqlx::query!(
-                "delete from inbound_text where id in (
-                    select id from inbound_text where received_at < now() - make_interval(secs => $1) limit $2)",
-                seconds(KEEP_IDS),
-                i64::from(limit),
-            )
-            .execute(connection)
-            .await
-        });
-        Ok(deleted.await?.rows_affected() >= u64::from(limit))
+        let query = sqlx::query!(
+            "delete from inbound_text where id in (
+                select id from inbound_text where received_at < now() - make_interval(secs => $1) limit $2)",
+            seconds(KEEP_IDS),
+            i64::from(limit),
+        );
+        Ok(self.execute(query).await? >= u64::from(limit))
     }
 }

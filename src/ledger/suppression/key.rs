@@ -221,15 +221,11 @@ impl Ledger {
                 .open(secret)
                 .ok_or(LedgerError::WrongSuppressionSecret)?,
         );
-        let fits = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select not exists (select from suppression_fit where hash <> $1) as "fits!""#,
-                key.fingerprint(),
-            )
-            .fetch_one(connection)
-            .await
-        });
-        if !fits.await? {
+        let query = sqlx::query_scalar!(
+            r#"select not exists (select from suppression_fit where hash <> $1) as "is_match!""#,
+            key.fingerprint(),
+        );
+        if !self.fetch_one(query).await? {
             self.require_empty_list().await?;
         }
         Ok(key)
@@ -259,26 +255,20 @@ impl Ledger {
     }
 
     async fn stored_key(&self) -> Result<Option<StoredKey>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                StoredKey,
-                "select key, nonce from suppression_key where one"
-            )
-            .fetch_optional(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            StoredKey,
+            "select key, nonce from suppression_key where one"
+        );
+        self.fetch_optional(query).await
     }
 
     /// Refuses if the list has entries: its key is lost, an operator may be about to restore it, and no other key can
     /// read them.
     async fn require_empty_list(&self) -> Result<(), LedgerError> {
-        let entries = self.run(async |connection| {
-            sqlx::query_scalar!(r#"select exists (select from suppression) or exists (select from category_suppression) as "some!""#)
-                .fetch_one(connection)
-                .await
-        });
-        match entries.await? {
+        let query = sqlx::query_scalar!(
+            r#"select exists (select from suppression) or exists (select from category_suppression) as "some!""#
+        );
+        match self.fetch_one(query).await? {
             true => Err(LedgerError::SuppressionKeyMismatch),
             false => Ok(()),
         }
@@ -286,27 +276,20 @@ impl Ledger {
 
     /// Safe against concurrent calls.
     async fn generate_key(&self) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!("insert into suppression_key default values on conflict do nothing")
-                .execute(connection)
-                .await
-        })
-        .await?;
+        let query =
+            sqlx::query!("insert into suppression_key default values on conflict do nothing");
+        self.execute(query).await?;
         Ok(())
     }
 
     /// Does nothing if another process sealed it first.
     async fn replace_plain_key(&self, sealed: &StoredKey) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "update suppression_key set key = $1, nonce = $2 where one and nonce is null",
-                sealed.key,
-                sealed.nonce,
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "update suppression_key set key = $1, nonce = $2 where one and nonce is null",
+            sealed.key,
+            sealed.nonce,
+        );
+        self.execute(query).await?;
         Ok(())
     }
 }

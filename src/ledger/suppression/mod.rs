@@ -160,24 +160,20 @@ impl Ledger {
         let notifications: Vec<_> = entries.iter().map(|one| one.notification).collect();
         let times: Vec<_> = entries.iter().map(|one| one.at).collect();
         let first_reports: Vec<_> = entries.iter().map(|one| one.first_report).collect();
-        let added = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select add_suppressions($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) as "added!""#,
-                list.kind.as_str(),
-                list.category.unwrap_or_default(),
-                cause.reason.as_str(),
-                cause.told_by,
-                cause.detail,
-                &hashes,
-                &addresses as &[Option<&str>],
-                &notifications as &[Option<Uuid>],
-                &times as &[Option<DateTime<Utc>>],
-                &first_reports as &[Option<DateTime<Utc>>],
-            )
-            .fetch_one(connection)
-            .await
-        });
-        Ok(added.await?.unsigned_abs())
+        let query = sqlx::query_scalar!(
+            r#"select add_suppressions($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) as "added!""#,
+            list.kind.as_str(),
+            list.category.unwrap_or_default(),
+            cause.reason.as_str(),
+            cause.told_by,
+            cause.detail,
+            &hashes,
+            &addresses as &[Option<&str>],
+            &notifications as &[Option<Uuid>],
+            &times as &[Option<DateTime<Utc>>],
+            &first_reports as &[Option<DateTime<Utc>>],
+        );
+        Ok(self.fetch_one(query).await?.unsigned_abs())
     }
 
     /// Removes canonical addresses from a list, and records who did so and why. Returns how many were on it. Suppressed
@@ -192,23 +188,19 @@ impl Ledger {
     ) -> Result<u64, LedgerError> {
         let key = self.list_key().await?;
         let hashes: Vec<Vec<u8>> = addresses.iter().map(|to| key.hash(to)).collect();
-        let removed = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select cardinality(ids)::bigint as "lines!"
-                 from record_removals($1, $2, $3, $4, $5, $6) ids,
-                    record_bulk_lines($7, 'suppression_past', ids)"#,
-                list.kind.as_str(),
-                list.category.unwrap_or_default(),
-                action.actor,
-                action.reason,
-                &hashes,
-                addresses,
-                action.param(),
-            )
-            .fetch_one(connection)
-            .await
-        });
-        Ok(removed.await?.unsigned_abs())
+        let query = sqlx::query_scalar!(
+            r#"select cardinality(ids)::bigint as "lines!"
+             from record_removals($1, $2, $3, $4, $5, $6) ids,
+                record_bulk_lines($7, 'suppression_past', ids)"#,
+            list.kind.as_str(),
+            list.category.unwrap_or_default(),
+            action.actor,
+            action.reason,
+            &hashes,
+            addresses,
+            action.param(),
+        );
+        Ok(self.fetch_one(query).await?.unsigned_abs())
     }
 
     /// How many of these canonical addresses are on a list.
@@ -220,17 +212,13 @@ impl Ledger {
         let list = list.into();
         let key = self.list_key().await?;
         let hashes: Vec<Vec<u8>> = addresses.iter().map(|to| key.hash(to)).collect();
-        let count = self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"select count(*) as "count!" from suppression_entries($1, $2, $3)"#,
-                list.kind.as_str(),
-                list.category.unwrap_or_default(),
-                &hashes,
-            )
-            .fetch_one(connection)
-            .await
-        });
-        Ok(count.await?.unsigned_abs())
+        let query = sqlx::query_scalar!(
+            r#"select count(*) as "count!" from suppression_entries($1, $2, $3)"#,
+            list.kind.as_str(),
+            list.category.unwrap_or_default(),
+            &hashes,
+        );
+        Ok(self.fetch_one(query).await?.unsigned_abs())
     }
 
     /// How many of these canonical addresses have opted out of each category.
@@ -241,17 +229,13 @@ impl Ledger {
     ) -> Result<Vec<(String, u64)>, LedgerError> {
         let key = self.list_key().await?;
         let hashes: Vec<Vec<u8>> = addresses.iter().map(|to| key.hash(to)).collect();
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"select category, count(*) as "count!" from category_suppression
-                 where kind = $1 and recipient = any($2) group by category"#,
-                kind.as_str(),
-                &hashes,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let rows = rows.await?.into_iter();
+        let query = sqlx::query!(
+            r#"select category, count(*) as "count!" from category_suppression
+             where kind = $1 and recipient = any($2) group by category"#,
+            kind.as_str(),
+            &hashes,
+        );
+        let rows = self.fetch_all(query).await?.into_iter();
         Ok(rows
             .map(|row| (row.category, row.count.unsigned_abs()))
             .collect())
@@ -259,12 +243,9 @@ impl Ledger {
 
     /// Whether the list's tables exist. The first worker or the first `suppress add` creates them.
     pub async fn has_suppression_list(&self) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(r#"select to_regclass('suppression_key') is not null as "has!""#)
-                .fetch_one(connection)
-                .await
-        })
-        .await
+        let query =
+            sqlx::query_scalar!(r#"select to_regclass('suppression_key') is not null as "has!""#);
+        self.fetch_one(query).await
     }
 
     /// The entries of a canonical address: the current ones, then past ones, newest first.
@@ -274,70 +255,62 @@ impl Ledger {
         address: &str,
     ) -> Result<Vec<SuppressionEntry>, LedgerError> {
         let key = self.list_key().await?;
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                r#"select reason as "reason!", told_by as "told_by!", detail as "detail!",
-                    since as "since!", null::timestamptz as until, null as removed_by, null as why,
-                    now() as "now!", null as category
-                 from suppression_of($1, $2, $3, $4)
-                 union all
-                 select reason, told_by, detail, since, null, null, null, now(), category
-                 from category_suppression
-                 where kind = $1 and recipient = suppression_hash($2, $3, $4)
-                 union all
-                 select reason, told_by, detail, since, until, removed_by, why, now(),
-                    nullif(split_part(kind, ':', 2), '')
-                 from suppression_past
-                 where split_part(kind, ':', 1) = $1 and recipient = suppression_hash($2, $3, $4)
-                    -- The index begins with the kind, so the kinds are found first, one probe for each.
-                    and kind = any(array(
-                        with recursive kinds (name) as (
-                            select min(kind) from suppression_past
-                            union all
-                            select (select min(kind) from suppression_past where kind > name)
-                            from kinds where name is not null)
-                        select name from kinds))
-                 order by until desc nulls first, category nulls first"#,
-                kind.as_str(),
-                address,
-                key.inner(),
-                key.outer(),
-            )
-            .fetch_all(connection)
-            .await?;
-            let entries = rows.into_iter().map(|row| SuppressionEntry {
-                category: row.category,
-                reason: row.reason,
-                told_by: row.told_by,
-                detail: row.detail,
-                since: row.since,
-                until: row.until,
-                removed_by: row.removed_by,
-                why_removed: row.why,
-                now: row.now,
-            });
-            Ok(entries.collect())
-        })
-        .await
+        let query = sqlx::query!(
+            r#"select reason as "reason!", told_by as "told_by!", detail as "detail!",
+                since as "since!", null::timestamptz as until, null as removed_by, null as why,
+                now() as "now!", null as category
+             from suppression_of($1, $2, $3, $4)
+             union all
+             select reason, told_by, detail, since, null, null, null, now(), category
+             from category_suppression
+             where kind = $1 and recipient = suppression_hash($2, $3, $4)
+             union all
+             select reason, told_by, detail, since, until, removed_by, why, now(),
+                nullif(split_part(kind, ':', 2), '')
+             from suppression_past
+             where split_part(kind, ':', 1) = $1 and recipient = suppression_hash($2, $3, $4)
+                -- The index begins with the kind, so the kinds are found first, one probe for each.
+                and kind = any(array(
+                    with recursive kinds (name) as (
+                        select min(kind) from suppression_past
+                        union all
+                        select (select min(kind) from suppression_past where kind > name)
+                        from kinds where name is not null)
+                    select name from kinds))
+             order by until desc nulls first, category nulls first"#,
+            kind.as_str(),
+            address,
+            key.inner(),
+            key.outer(),
+        );
+        let rows = self.fetch_all(query).await?;
+        let entries = rows.into_iter().map(|row| SuppressionEntry {
+            category: row.category,
+            reason: row.reason,
+            told_by: row.told_by,
+            detail: row.detail,
+            since: row.since,
+            until: row.until,
+            removed_by: row.removed_by,
+            why_removed: row.why,
+            now: row.now,
+        });
+        Ok(entries.collect())
     }
 
     /// Counts the current entries by list, reason and source.
     pub async fn suppressions(&self) -> Result<Vec<SuppressionGroup>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_as!(
-                SuppressionGroup,
-                r#"select kind as "kind!", category, reason as "reason!", told_by as "told_by!",
-                    count(*) as "people!", min(since) as "first!", max(since) as "last!", now() as "now!"
-                 from (
-                    select kind, null as category, reason, told_by, since from suppression
-                    union all
-                    select kind, category, reason, told_by, since from category_suppression) entries
-                 group by kind, category, reason, told_by
-                 order by kind, category nulls first, count(*) desc, reason, told_by"#,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_as!(
+            SuppressionGroup,
+            r#"select kind as "kind!", category, reason as "reason!", told_by as "told_by!",
+                count(*) as "people!", min(since) as "first!", max(since) as "last!", now() as "now!"
+             from (
+                select kind, null as category, reason, told_by, since from suppression
+                union all
+                select kind, category, reason, told_by, since from category_suppression) entries
+             group by kind, category, reason, told_by
+             order by kind, category nulls first, count(*) desc, reason, told_by"#,
+        );
+        self.fetch_all(query).await
     }
 }

@@ -25,18 +25,14 @@ impl Ledger {
             let newest = self.next_page(&mut TimeRangeCursor::of(None, None)).await?;
             (since, _) = moment_params(newest.and_then(|(start, _)| start));
         }
-        let rows = self.run(async |connection| {
-            sqlx::query!(
-                r#"select channel, content from entry
-                   where recipient = $1 and starts_with(recipient, '+') and position('from":"'::bytea in content) > 0
-                       and sends > 0 and accepted_at >= coalesce($2::timestamptz, '-infinity')"#,
-                recipient,
-                since,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        let rows = rows.await?;
+        let query = sqlx::query!(
+            r#"select channel, content from entry
+               where recipient = $1 and may_have_own_sender(recipient, content)
+                   and sends > 0 and accepted_at >= coalesce($2::timestamptz, '-infinity')"#,
+            recipient,
+            since,
+        );
+        let rows = self.fetch_all(query).await?;
         let key = self.list_key().await?;
         let (hash, number) = (hash_sender(&key, number), normalize_sender(number));
         let is_from_number = |stored: &[u8]| match ErasedContent::read(stored) {

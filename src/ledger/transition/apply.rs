@@ -141,20 +141,19 @@ impl Ledger {
                         possible_duplicates =
                             n.possible_duplicates + (u.possible_duplicate is true)::int,
                         last_text = case when n.delivery in ('undelivered', 'bounced', 'complained') then n.last_text
-                            when n.recipient <> '' then coalesce(u.last_text, n.last_text) end
+                            when n.recipient <> no_recipient() then coalesce(u.last_text, n.last_text) end
                     from u
                     where n.id = u.id and n.attempt = u.attempt and n.phase = u.was
                         and (u.unless_expired is not true or coalesce(n.expires_at > now(), true))
                         -- A failed row may have been erased since the operator saw it.
-                        and (u.was <> 'failed' or n.recipient <> '' and not is_content_erased(n.content))
+                        and (u.was <> 'failed' or n.recipient <> no_recipient() and not is_content_erased(n.content))
                         -- A receipt has arrived since the decision: leave the row unchanged,
                         -- so that the next pass sees the receipt.
                         and (n.delivery is null or u.becomes in ('sent', 'sending'))
                         and (u.proof is distinct from 'inferred' or not exists (
                             select from record_owners(n.provider, u.provider_id, n.recipient) o where o.id <> n.id))
-                    returning n.id, n.attempt, n.recipient = '' as is_erased, n.channel,
-                        case when n.phase = 'sent' and n.recipient <> '' and strpos(n.recipient, '@') = 0
-                            then n.content end as sent_sms
+                    returning n.id, n.attempt, n.recipient = no_recipient() as is_erased, n.channel,
+                        case when n.phase = 'sent' and is_sms_recipient(n.recipient) then n.content end as sent_sms
                 ), done as (
                     select u.*, is_erased from u join moved on moved.id = u.id and moved.attempt = u.attempt
                 ), named as (
@@ -164,15 +163,15 @@ impl Ledger {
                 ), explained as (
                     insert into error_detail (notification_id, attempt, status, at, reason, code)
                     select id, attempt, becomes, now(), reason, error_code from done where reason is not null
-                ), formless as (
+                ), unrenderable as (
                     insert into without_form as f (notification_id, attempt)
                     select id, attempt from done where without_form
                     on conflict (notification_id) do update set
                         attempt = excluded.attempt,
                         since = case when f.attempt = excluded.attempt - 1 then f.since
                             else excluded.since end
-                ), told as (
-                    select done.*, last.id as again
+                ), described as (
+                    select done.*, last.id as repeated_id
                     from done left join lateral (
                         select id from (
                             select * from history where notification_id = done.id
@@ -188,19 +187,19 @@ impl Ledger {
                     where done.detail is not null
                 ), repeated as (
                     insert into history_repeat as r (notification_id, history_id)
-                    select id, again from told where again is not null
+                    select id, repeated_id from described where repeated_id is not null
                     on conflict (notification_id, history_id) do update set
                         times = r.times + 1, last_at = clock_timestamp()
-                ), noted as (
+                ), logged as (
                     insert into history (notification_id, attempt, actor, event, detail)
                     -- A provider may name a recipient that was erased.
                     select id, attempt, actor, event,
                         case when is_erased and event = 'receipt' then 'erased' else detail end
-                    from told where again is null
+                    from described where repeated_id is null
                     returning id
                 )
                 select id as "id!", channel as "channel!", sent_sms
-                from moved, record_bulk_lines($2, 'history', array(select id from noted))
+                from moved, record_bulk_lines($2, 'history', array(select id from logged))
                 "#,
                 rows,
                 action.map(BulkAction::param),

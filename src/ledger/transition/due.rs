@@ -195,7 +195,7 @@ impl Ledger {
                          limit $2)
                     ) locked
                     where (select ledger_is($10))
-                ), place as (
+                ), advanced as (
                     insert into stream as s (channel, name, seq, taken_by)
                     select distinct on (stream) $1, stream, seq, id
                     from due where $9 and stream is not null order by stream, seq desc, id
@@ -205,9 +205,9 @@ impl Ledger {
                             then s.taken_by else excluded.taken_by end,
                         taken_at = now()
                     returning taken_by
-                ), judged as (
+                ), checked as (
                     select id, in_doubt, expired, s.kind is not null as suppressed,
-                        $9 and stream is not null and id not in (select taken_by from place) as behind
+                        $9 and stream is not null and id not in (select taken_by from advanced) as behind
                     from due left join lateral suppression_of($6, recipient, $7, $8) s on true
                 ), decided as (
                     select id, behind and not expired as superseded, case
@@ -216,15 +216,15 @@ impl Ledger {
                         when expired then $14
                         when behind then $15
                         else $16 end as becomes
-                    from judged
+                    from checked
                 ), claimed as (
                     update entry n set
                         phase = decided.becomes,
                         attempt = n.attempt + 1,
                         sends = n.sends + (decided.becomes = 'sending')::int,
                         owner = $3,
-                        -- A row without a hash is given one before its request; empty until then.
-                        request_hash = coalesce(n.request_hash, ''),
+                        -- A row without a hash is given one before its request.
+                        request_hash = coalesce(n.request_hash, unknown_request_hash()),
                         -- The provider's last response is not the reason for a suppression.
                         last_text = case when decided.becomes <> 'suppressed' then n.last_text end,
                         due_at = case when decided.becomes = 'sending'
@@ -236,7 +236,7 @@ impl Ledger {
                             then now() + make_interval(secs => $5) else n.last_request_at end
                     from decided where n.id = decided.id
                     returning n.*
-                ), noted as (
+                ), logged as (
                     insert into history (notification_id, attempt, actor, event, detail)
                     select id, attempt, 'worker', 'decision',
                         'superseded by a newer notification of its stream: not sent again'
@@ -280,46 +280,38 @@ impl Ledger {
         unavailable: &[&str],
         limit: usize,
     ) -> Result<Vec<Uuid>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                "select id from entry
-                 where due_at <= now() and (phase = 'queued') is true and channel = $1
-                    and (doubt_since is null or provider <> all($3)) and delivery is null
-                 order by due_at limit $2",
-                channel,
-                i64::try_from(limit).unwrap_or(i64::MAX),
-                unavailable as &[&str],
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            "select id from entry
+             where due_at <= now() and (phase = 'queued') is true and channel = $1
+                and (doubt_since is null or provider <> all($3)) and delivery is null
+             order by due_at limit $2",
+            channel,
+            i64::try_from(limit).unwrap_or(i64::MAX),
+            unavailable as &[&str],
+        );
+        self.fetch_all(query).await
     }
 
     /// Counts the rows that [`Ledger::claim_due`] would find, up to `limit`.
     pub async fn count_due(
         &self,
         channel: &str,
-        closed: &[&str],
+        unavailable: &[&str],
         limit: usize,
     ) -> Result<usize, LedgerError> {
-        self.run(async |connection| {
-            let due = sqlx::query_scalar!(
-                r#"select count(*) as "due!" from (
-                    select from entry
-                    where due_at <= now() and (phase = 'queued') is true and channel = $1
-                        and (doubt_since is null or provider <> all($3)) and delivery is null
-                    limit $2
-                ) due"#,
-                channel,
-                i64::try_from(limit).unwrap_or(i64::MAX),
-                closed as &[&str],
-            )
-            .fetch_one(connection)
-            .await?;
-            Ok(to_usize(due))
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"select count(*) as "due!" from (
+                select from entry
+                where due_at <= now() and (phase = 'queued') is true and channel = $1
+                    and (doubt_since is null or provider <> all($3)) and delivery is null
+                limit $2
+            ) due"#,
+            channel,
+            i64::try_from(limit).unwrap_or(i64::MAX),
+            unavailable as &[&str],
+        );
+        let due = self.fetch_one(query).await?;
+        Ok(to_usize(due))
     }
 
     /// Picks the due row with which to probe an unavailable provider, and returns its attempt count. It is the least
@@ -328,35 +320,31 @@ impl Ledger {
     pub async fn least_tried(
         &self,
         channel: &str,
-        closed: &[&str],
+        unavailable: &[&str],
     ) -> Result<Option<(Uuid, u32)>, LedgerError> {
-        self.run(async |connection| {
-            let row = sqlx::query!(
-                r#"with run as (
-                    select fingerprint from closed_provider c, run_members(c.provider) m where m.channel = $1
-                 ), due as not materialized (
-                    select id, attempt, due_at, expires_at, content from entry
-                    where due_at <= now() and (phase = 'queued') is true and channel = $1
-                        and (doubt_since is null or provider <> all($2)) and delivery is null
-                 )
-                 select id as "id!", attempt as "attempt!" from (
-                    (select * from due order by due_at limit 1000)
-                    union all
-                    (select * from due where exists (select from run) order by due_at desc limit 1000)
-                 ) candidates
-                 order by coalesce(expires_at <= now(), false),
-                    case when exists (select from run)
-                        then (content_fingerprint(content) in (select fingerprint from run))::int + random() end,
-                    attempt, due_at
-                 limit 1"#,
-                channel,
-                closed as &[&str],
-            )
-            .fetch_optional(connection)
-            .await?;
-            Ok(row.map(|row| (row.id, count(row.attempt))))
-        })
-        .await
+        let query = sqlx::query!(
+            r#"with run as (
+                select fingerprint from closed_provider c, run_members(c.provider) m where m.channel = $1
+             ), due as not materialized (
+                select id, attempt, due_at, expires_at, content from entry
+                where due_at <= now() and (phase = 'queued') is true and channel = $1
+                    and (doubt_since is null or provider <> all($2)) and delivery is null
+             )
+             select id as "id!", attempt as "attempt!" from (
+                (select * from due order by due_at limit 1000)
+                union all
+                (select * from due where exists (select from run) order by due_at desc limit 1000)
+             ) candidates
+             order by coalesce(expires_at <= now(), false),
+                case when exists (select from run)
+                    then (content_fingerprint(content) in (select fingerprint from run))::int + random() end,
+                attempt, due_at
+             limit 1"#,
+            channel,
+            unavailable as &[&str],
+        );
+        let row = self.fetch_optional(query).await?;
+        Ok(row.map(|row| (row.id, count(row.attempt))))
     }
 
     /// Requeues rows claimed by calls of [`Ledger::claim_due`] that returned an error. No request was made for them,
@@ -370,40 +358,36 @@ impl Ledger {
         lease: Duration,
         tokens: &[Uuid],
     ) -> Result<Vec<Uuid>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"with back as (
-                    update entry set
-                        phase = $4,
-                        due_at = now(),
-                        sends = sends - 1,
-                        -- Cleared if this claim had set it.
-                        first_request_at = nullif(first_request_at, last_request_at - make_interval(secs => $3)),
-                        last_request_at = now(),
-                        -- Clear doubt that was caused only by this lease expiring.
-                        doubt_since = nullif(doubt_since, last_request_at),
-                        doubt_cause = case when doubt_since <> last_request_at then doubt_cause end,
-                        doubt_generation = case when doubt_since <> last_request_at
-                            then doubt_generation end
-                    -- Skip rows scheduled for later, of which there may be millions.
-                    where due_at <= now() + make_interval(secs => $3)
-                        and attempt > 0 and phase = 'sending' and channel = $1 and owner = any($2)
-                    returning id, attempt, owner
-                 ), told as (
-                 insert into history (notification_id, attempt, actor, event, detail)
-                 select id, attempt, 'worker', 'outcome',
-                    'certainly not sent, no request was made: the database did not confirm the claim'
-                 from back)
-                 select distinct owner as "owner!" from back"#,
-                channel,
-                tokens,
-                seconds(lease),
-                transition!(Sending => Queued) as Phase,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"with requeued as (
+                update entry set
+                    phase = $4,
+                    due_at = now(),
+                    sends = sends - 1,
+                    -- Cleared if this claim had set it.
+                    first_request_at = nullif(first_request_at, last_request_at - make_interval(secs => $3)),
+                    last_request_at = now(),
+                    -- Clear doubt that was caused only by this lease expiring.
+                    doubt_since = nullif(doubt_since, last_request_at),
+                    doubt_cause = case when doubt_since <> last_request_at then doubt_cause end,
+                    doubt_generation = case when doubt_since <> last_request_at
+                        then doubt_generation end
+                -- Skip rows scheduled for later, of which there may be millions.
+                where due_at <= now() + make_interval(secs => $3)
+                    and attempt > 0 and phase = 'sending' and channel = $1 and owner = any($2)
+                returning id, attempt, owner
+             ), logged as (
+             insert into history (notification_id, attempt, actor, event, detail)
+             select id, attempt, 'worker', 'outcome',
+                'certainly not sent, no request was made: the database did not confirm the claim'
+             from requeued)
+             select distinct owner as "owner!" from requeued"#,
+            channel,
+            tokens,
+            seconds(lease),
+            transition!(Sending => Queued) as Phase,
+        );
+        self.fetch_all(query).await
     }
 
     /// Stores the hash and provider of each request before it is made, in one statement.
@@ -422,27 +406,23 @@ impl Ledger {
         let providers: Vec<&str> = each().map(|request| &*request.provider).collect();
         let hashes: Vec<&[u8]> = each().map(|request| &request.hash[..]).collect();
         let new_keys: Vec<bool> = each().map(|request| request.new_key).collect();
-        let held = self.run(async |connection| {
-            sqlx::query_scalar!(
-                "update entry n set
-                    request_hash = u.hash,
-                    provider = u.provider,
-                    generation = n.generation + u.new_key::int,
-                    first_request_at = case when u.new_key then now() else n.first_request_at end
-                 from unnest(
-                    (select $1::uuid[]), (select $2::bigint[]), (select $3::text[]), (select $4::bytea[]),
-                    (select $5::bool[])) as u(id, attempt, provider, hash, new_key)
-                 where n.id = u.id and n.attempt = u.attempt and n.phase = 'sending'
-                 returning n.id",
-                &ids,
-                &attempts,
-                &providers as &[&str],
-                &hashes as &[&[u8]],
-                &new_keys,
-            )
-            .fetch_all(connection)
-            .await
-        });
-        Ok(held.await?.into_iter().collect())
+        let query = sqlx::query_scalar!(
+            "update entry n set
+                request_hash = u.hash,
+                provider = u.provider,
+                generation = n.generation + u.new_key::int,
+                first_request_at = case when u.new_key then now() else n.first_request_at end
+             from unnest(
+                (select $1::uuid[]), (select $2::bigint[]), (select $3::text[]), (select $4::bytea[]),
+                (select $5::bool[])) as u(id, attempt, provider, hash, new_key)
+             where n.id = u.id and n.attempt = u.attempt and n.phase = 'sending'
+             returning n.id",
+            &ids,
+            &attempts,
+            &providers as &[&str],
+            &hashes as &[&[u8]],
+            &new_keys,
+        );
+        Ok(self.fetch_all(query).await?.into_iter().collect())
     }
 }

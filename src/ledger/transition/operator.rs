@@ -71,26 +71,22 @@ impl Ledger {
     /// Finds notifications by a provider's message id. Ids of providers that echo our send key are not indexed, and
     /// are found only among recent rows.
     pub async fn find_by_provider_id(&self, provider_id: &str) -> Result<Vec<Uuid>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                select notification_id as "id!" from provider_message where provider_id = $1
-                union
-                select ids[array_position(provider_ids, $1)]
-                from (select ids, provider_ids from acceptance order by at desc limit $2) lately
-                where $1 = any(provider_ids)
-                union
-                select id from (select id, provider_id from entry order by accepted_at desc limit $3) lately
-                where provider_id = $1
-                "#,
-                provider_id,
-                MAX_RECENT_BATCHES,
-                MAX_RECENT_ROWS,
-            )
-            .fetch_all(connection)
-            .await
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"
+            select notification_id as "id!" from provider_message where provider_id = $1
+            union
+            select ids[array_position(provider_ids, $1)]
+            from (select ids, provider_ids from acceptance order by at desc limit $2) recent
+            where $1 = any(provider_ids)
+            union
+            select id from (select id, provider_id from entry order by accepted_at desc limit $3) recent
+            where provider_id = $1
+            "#,
+            provider_id,
+            MAX_RECENT_BATCHES,
+            MAX_RECENT_ROWS,
+        );
+        self.fetch_all(query).await
     }
 
     /// Finds a notification other than `except` with this provider's message id. Unindexed ids are searched only in
@@ -102,43 +98,39 @@ impl Ledger {
         except: Uuid,
         between: (DateTime<Utc>, DateTime<Utc>),
     ) -> Result<Option<Uuid>, LedgerError> {
-        self.run(async |connection| {
-            sqlx::query_scalar!(
-                r#"
-                with known as (
-                    select notification_id as id from provider_message where provider_id = $2
+        let query = sqlx::query_scalar!(
+            r#"
+            with known as (
+                select notification_id as id from provider_message where provider_id = $2
+                union all
+                select ids[array_position(provider_ids, $2)] from (
+                    (select ids, provider_ids from acceptance
+                    where at >= $4 and at < $7 order by at desc limit $6)
                     union all
-                    select ids[array_position(provider_ids, $2)] from (
-                        (select ids, provider_ids from acceptance
-                        where at >= $4 and at < $7 order by at desc limit $6)
-                        union all
-                        (select ids, provider_ids from acceptance
-                        where at >= $7 and at <= $5 order by at limit $6)) near_by
-                    where $2 = any(provider_ids)
+                    (select ids, provider_ids from acceptance
+                    where at >= $7 and at <= $5 order by at limit $6)) near_by
+                where $2 = any(provider_ids)
+                union all
+                select id from (
+                    (select id, provider_id from entry
+                    where accepted_at >= $4 and accepted_at < $7 order by accepted_at desc limit $6)
                     union all
-                    select id from (
-                        (select id, provider_id from entry
-                        where accepted_at >= $4 and accepted_at < $7 order by accepted_at desc limit $6)
-                        union all
-                        (select id, provider_id from entry
-                        where accepted_at >= $7 and accepted_at <= $5 order by accepted_at limit $6)) near_by
-                    where provider_id = $2
-                )
-                select e.id from entry e
-                where e.id = any(array(select id from known)) and e.provider = $1 and e.id <> $3
-                limit 1
-                "#,
-                provider,
-                provider_id,
-                except,
-                between.0 - SEARCH_MARGIN,
-                between.1 + SEARCH_MARGIN,
-                MAX_NEARBY_ROWS,
-                between.0,
+                    (select id, provider_id from entry
+                    where accepted_at >= $7 and accepted_at <= $5 order by accepted_at limit $6)) near_by
+                where provider_id = $2
             )
-            .fetch_optional(connection)
-            .await
-        })
-        .await
+            select e.id from entry e
+            where e.id = any(array(select id from known)) and e.provider = $1 and e.id <> $3
+            limit 1
+            "#,
+            provider,
+            provider_id,
+            except,
+            between.0 - SEARCH_MARGIN,
+            between.1 + SEARCH_MARGIN,
+            MAX_NEARBY_ROWS,
+            between.0,
+        );
+        self.fetch_optional(query).await
     }
 }

@@ -39,61 +39,57 @@ impl Ledger {
             .map(|one| i32::try_from(one.attempt).unwrap_or(i32::MAX));
         let attempts: Vec<i32> = attempts.collect();
         let providers: Vec<Option<&str>> = these.iter().map(|one| one.provider).collect();
-        self.run(async |connection| {
-            let again = sqlx::query_scalar!(
-                "with again as (
-                    update entry e set
-                        phase = $6,
-                        due_at = now(),
-                        settled_at = null,
-                        settled_by = null,
-                        generation = e.generation + 1,
-                        first_request_at = null,
-                        request_hash = null,
-                        provider = coalesce(u.provider, e.provider),
-                        provider_id = null,
-                        delivery = null,
-                        delivery_at = null,
-                        checks = 0,
-                        empty_reads = 0
-                    from notification n join unnest($1::uuid[], $2::int[], $3::text[]) as u(id, attempt, provider)
-                        on u.id = n.id
-                    where e.id = any($1) and n.id = e.id and e.attempt = u.attempt and n.phase = 'sent'
-                        and e.delivery in ('undelivered', 'bounced')
-                        and coalesce(e.expires_at > now(), true)
-                        and e.recipient <> '' and not is_content_erased(e.content)
-                    returning e.id, e.attempt, e.generation, n.provider_id as was
-                 ), unnamed as (
-                    delete from provider_message m using again
-                    where m.provider_id = again.was and m.notification_id = again.id
-                 ), remembered as (
-                    insert into resent_message (notification_id, provider_id)
-                    select id, was from again where was is not null
-                    on conflict do nothing
-                 ), counted as (
-                    insert into sent_again (notification_id, generation)
-                    select id, generation from again
-                    on conflict (notification_id) do update
-                        set generation = excluded.generation, at = excluded.at
-                 ), noted as (
-                    insert into history (notification_id, attempt, actor, event, detail)
-                    select id, attempt, $4, 'person', $5 from again
-                    returning id
-                 )
-                 select id from again, record_bulk_lines($7, 'history', array(select id from noted))",
-                &ids,
-                &attempts,
-                &providers as &[Option<&str>],
-                by,
-                detail,
-                transition!(Sent => Queued) as Phase,
-                action.map(BulkAction::param),
-            )
-            .fetch_all(connection)
-            .await?;
-            Ok(again.into_iter().collect())
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            "with again as (
+                update entry e set
+                    phase = $6,
+                    due_at = now(),
+                    settled_at = null,
+                    settled_by = null,
+                    generation = e.generation + 1,
+                    first_request_at = null,
+                    request_hash = null,
+                    provider = coalesce(u.provider, e.provider),
+                    provider_id = null,
+                    delivery = null,
+                    delivery_at = null,
+                    checks = 0,
+                    empty_reads = 0
+                from notification n join unnest($1::uuid[], $2::int[], $3::text[]) as u(id, attempt, provider)
+                    on u.id = n.id
+                where e.id = any($1) and n.id = e.id and e.attempt = u.attempt and n.phase = 'sent'
+                    and e.delivery in ('undelivered', 'bounced')
+                    and coalesce(e.expires_at > now(), true)
+                    and e.recipient <> no_recipient() and not is_content_erased(e.content)
+                returning e.id, e.attempt, e.generation, n.provider_id as was
+             ), unnamed as (
+                delete from provider_message m using again
+                where m.provider_id = again.was and m.notification_id = again.id
+             ), remembered as (
+                insert into resent_message (notification_id, provider_id)
+                select id, was from again where was is not null
+                on conflict do nothing
+             ), counted as (
+                insert into sent_again (notification_id, generation)
+                select id, generation from again
+                on conflict (notification_id) do update
+                    set generation = excluded.generation, at = excluded.at
+             ), logged as (
+                insert into history (notification_id, attempt, actor, event, detail)
+                select id, attempt, $4, 'person', $5 from again
+                returning id
+             )
+             select id from again, record_bulk_lines($7, 'history', array(select id from logged))",
+            &ids,
+            &attempts,
+            &providers as &[Option<&str>],
+            by,
+            detail,
+            transition!(Sent => Queued) as Phase,
+            action.map(BulkAction::param),
+        );
+        let again = self.fetch_all(query).await?;
+        Ok(again.into_iter().collect())
     }
 
     /// The generation of each of these notifications that was [resent](Ledger::resend_undelivered).
@@ -101,19 +97,15 @@ impl Ledger {
         &self,
         ids: &[Uuid],
     ) -> Result<HashMap<Uuid, u32>, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                "select notification_id, generation from sent_again
-                 where notification_id = any((select $1::uuid[])::uuid[])",
-                ids,
-            )
-            .fetch_all(connection)
-            .await?;
-            let rows = rows.into_iter();
-            Ok(rows
-                .map(|row| (row.notification_id, count(row.generation)))
-                .collect())
-        })
-        .await
+        let query = sqlx::query!(
+            "select notification_id, generation from sent_again
+             where notification_id = any((select $1::uuid[])::uuid[])",
+            ids,
+        );
+        let rows = self.fetch_all(query).await?;
+        let rows = rows.into_iter();
+        Ok(rows
+            .map(|row| (row.notification_id, count(row.generation)))
+            .collect())
     }
 }

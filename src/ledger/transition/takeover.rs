@@ -90,8 +90,7 @@ impl Ledger {
                 r#"with ended as (
                     select id from entry
                     where channel = any($1) and due_at <= now() and attempt > 0
-                        -- Claims, and only they, put the last possible request at the end of the lease.
-                        and phase = 'sending' and due_at = last_request_at
+                        and phase = 'sending' and is_request_lease(due_at, last_request_at)
                     order by id for update skip locked
                  ), late as (
                     update entry n set
@@ -101,14 +100,14 @@ impl Ledger {
                         doubt_generation = coalesce(n.doubt_generation, n.generation)
                     from ended where n.id = ended.id
                     returning n.owner
-                 ), whose as (
-                    select left(owner::text, 13) as process, count(*) as claims from late group by 1
+                 ), by_process as (
+                    select token_process(owner) as process, count(*) as claims from late group by 1
                  ), held as (
                     -- A fixed lock order, for concurrent resolvers.
-                    select id from process where id in (select process from whose) order by id for update
+                    select id from process where id in (select process from by_process) order by id for update
                  ), counted as (
-                    update process p set lost_claims = lost_claims + whose.claims
-                    from whose join held on held.id = whose.process where p.id = held.id
+                    update process p set lost_claims = lost_claims + by_process.claims
+                    from by_process join held on held.id = by_process.process where p.id = held.id
                  )
                  select count(*) as "late!" from late"#,
                 &names as &[&str],
@@ -150,19 +149,14 @@ impl Ledger {
         attempt: u32,
         lease: Duration,
     ) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let done = sqlx::query!(
-                "update entry set due_at = now() + make_interval(secs => $3)
-                 where id = $1 and attempt = $2 and phase = 'sending'",
-                id,
-                i32::try_from(attempt).unwrap_or(i32::MAX),
-                seconds(lease),
-            )
-            .execute(connection)
-            .await?;
-            Ok(done.rows_affected() > 0)
-        })
-        .await
+        let query = sqlx::query!(
+            "update entry set due_at = now() + make_interval(secs => $3)
+             where id = $1 and attempt = $2 and phase = 'sending'",
+            id,
+            i32::try_from(attempt).unwrap_or(i32::MAX),
+            seconds(lease),
+        );
+        Ok(self.execute(query).await? > 0)
     }
 
     /// Records, before a replay, that a request may be in flight until the lease ends. The provider's log is then
@@ -170,25 +164,21 @@ impl Ledger {
     ///
     /// The request may be made only if this returns `Ok(true)`: the row is still held.
     pub async fn record_replay_start(&self, id: Uuid, attempt: u32) -> Result<bool, LedgerError> {
-        self.run(async |connection| {
-            let done = sqlx::query!(
-                "with announced as (
-                    update entry set last_request_at = due_at
-                    where id = $1 and attempt = $2 and phase = 'sending'
-                    returning id
-                 ), answered as (
-                    update unread_answer a set repeated_since = true
-                    from announced where a.notification_id = announced.id
-                 )
-                 select id from announced",
-                id,
-                i32::try_from(attempt).unwrap_or(i32::MAX),
-            )
-            .fetch_optional(connection)
-            .await?;
-            Ok(done.is_some())
-        })
-        .await
+        let query = sqlx::query!(
+            "with announced as (
+                update entry set last_request_at = due_at
+                where id = $1 and attempt = $2 and phase = 'sending'
+                returning id
+             ), replayed as (
+                update unread_answer a set repeated_since = true
+                from announced where a.notification_id = announced.id
+             )
+             select id from announced",
+            id,
+            i32::try_from(attempt).unwrap_or(i32::MAX),
+        );
+        let done = self.fetch_optional(query).await?;
+        Ok(done.is_some())
     }
 
     /// A dry run of [`Ledger::take_over`] that ignores the grace period, in a transaction that is rolled back.
@@ -217,8 +207,17 @@ impl Ledger {
             )
             .fetch_all(&mut *transaction)
             .await?;
-            let nobody = Uuid::nil();
-            let rows = take(&mut transaction, channels, &ids, lease, nobody, keys, true).await?;
+            let no_token = Uuid::nil();
+            let rows = take(
+                &mut transaction,
+                channels,
+                &ids,
+                lease,
+                no_token,
+                keys,
+                true,
+            )
+            .await?;
             transaction.rollback().await?;
             Ok(rows)
         })
@@ -248,13 +247,13 @@ async fn take(
                 where id = c.id and coalesce(channel = any($1::text[]) and due_at <= now() and attempt > 0, false)
                     -- Nobody claims a queued row that a receipt proves to be sent.
                     and (phase = 'sending' or (phase = 'queued' and delivery is not null))
-                    and ($8 or phase = 'queued' or due_at is distinct from last_request_at)
+                    and ($8 or phase = 'queued' or is_request_lease(due_at, last_request_at) is not true)
                     and (select ledger_is($9))
                 for update skip locked) n
         ), scoped as (
             insert into request_scope as r (notification_id, generation, last_request_at, scope)
             select id, generation, last_request_at, scope from stale join process_scope p
-                on (p.process, p.channel, p.provider) = (left(owner::text, 13), stale.channel, stale.provider)
+                on (p.process, p.channel, p.provider) = (token_process(owner), stale.channel, stale.provider)
             on conflict (notification_id, generation) do update set
                 last_request_at = excluded.last_request_at,
                 scope = case when r.scope = excluded.scope then r.scope else 'mixed' end
@@ -266,7 +265,7 @@ async fn take(
             phase = $10,
             attempt = n.attempt + 1,
             owner = $3,
-            request_hash = coalesce(n.request_hash, ''),
+            request_hash = coalesce(n.request_hash, unknown_request_hash()),
             doubt_since = coalesce(n.doubt_since, n.due_at),
             -- An unclassified response is stored before the cause is written, and its worker may have died
             -- in between.
@@ -275,7 +274,7 @@ async fn take(
                     where a.notification_id = n.id and a.sends = n.sends)
                 then coalesce(n.doubt_cause, 'worker_lost') else 'unintelligible' end,
             -- Older workers record a gap only as the cause.
-            doubt_generation = case when n.doubt_cause = 'ledger_restored' then 0
+            doubt_generation = case when n.doubt_cause = 'ledger_restored' then gap_generation()
                 else coalesce(n.doubt_generation, n.generation) end,
             due_at = now() + make_interval(secs => $4)
         from stale left join lateral suppression_of(
@@ -290,9 +289,10 @@ async fn take(
                 as "repeated_in_vain!",
             n.empty_reads, n.delivery as "delivery: Delivery",
             n.request_hash as "request_hash!", n.doubt_cause as "cause!",
-            n.doubt_generation < n.generation as "older_key_in_doubt!", n.doubt_generation = 0 as "in_gap!",
+            n.doubt_generation < n.generation as "older_key_in_doubt!",
+            n.doubt_generation = gap_generation() as "in_gap!",
             coalesce((
-                select s.seq > n.seq or (s.seq = n.seq and s.taken_by <> n.id) from stream s
+                select is_behind_stream(n.seq, n.id, s.seq, s.taken_by) from stream s
                 where s.channel = n.channel and s.name = n.stream), false) as "behind!",
             coalesce(n.first_request_at, n.accepted_at) as "first_request_at!",
             coalesce(n.last_request_at, now()) as "last_request_at!",

@@ -74,29 +74,25 @@ impl Ledger {
             .map(|status| i16::try_from(status).unwrap_or(0))
             .collect();
         let (headers, bodies) = (texts(|a| &a.headers), texts(|a| &a.body));
-        self.run(async |connection| {
-            sqlx::query!(
-                "insert into unread_answer
-                    (notification_id, provider, sends, repeated, older_doubt, status, headers, body)
-                 select u.* from unnest($1::uuid[], $2::text[], $3::int[], $4::bool[], $5::bool[],
-                    $6::smallint[], $7::text[], $8::text[])
-                    as u(id, provider, sends, repeated, older_doubt, status, headers, body)
-                 join entry e on e.id = u.id
-                 where not exists (select from unread_answer a
-                    where a.notification_id = u.id and a.sends = u.sends and a.repeated = u.repeated)",
-                &ids,
-                &providers as &[&str],
-                &sends,
-                &repeated,
-                &older,
-                &statuses,
-                &headers as &[&str],
-                &bodies as &[&str],
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "insert into unread_answer
+                (notification_id, provider, sends, repeated, older_doubt, status, headers, body)
+             select u.* from unnest($1::uuid[], $2::text[], $3::int[], $4::bool[], $5::bool[],
+                $6::smallint[], $7::text[], $8::text[])
+                as u(id, provider, sends, repeated, older_doubt, status, headers, body)
+             join entry e on e.id = u.id
+             where not exists (select from unread_answer a
+                where a.notification_id = u.id and a.sends = u.sends and a.repeated = u.repeated)",
+            &ids,
+            &providers as &[&str],
+            &sends,
+            &repeated,
+            &older,
+            &statuses,
+            &headers as &[&str],
+            &bodies as &[&str],
+        );
+        self.execute(query).await?;
         Ok(())
     }
 
@@ -106,48 +102,51 @@ impl Ledger {
         after: i64,
         limit: u32,
     ) -> Result<Vec<StoredUnclassified>, LedgerError> {
-        self.run(async |connection| {
-            let rows = sqlx::query!(
-                r#"select a.id, a.notification_id, a.provider, a.repeated, a.status, a.headers, a.body,
-                    o.status as "original_status?", o.headers as "original_headers?", o.body as "original_body?",
-                    not a.older_doubt and not a.repeated_since and a.sends = e.sends
-                        and e.doubt_generation is distinct from 0 as "says_all!",
-                    e.attempt, e.phase as "phase: Phase",
-                    e.provider <> a.provider or e.delivery is not null as "is_past!",
-                    a.at < now() - interval '1 minute' as "is_old!"
-                 from (select * from unread_answer where id > $1 order by id limit $2) a
-                 join entry e on e.id = a.notification_id
-                 left join lateral (
-                    select status, headers, body from unread_answer
-                    where a.repeated and not repeated and notification_id = a.notification_id and sends = a.sends
-                    limit 1) o on true
-                 order by a.id"#,
-                after,
-                i64::from(limit),
-            )
-            .fetch_all(connection)
-            .await?;
-            let stored = |status: i16, headers, body| {
-                let status = u16::try_from(status).ok().filter(|status| *status > 0)?;
-                Some(UnclassifiedResponse { status, headers, body })
-            };
-            let kept = rows.into_iter().map(|row| StoredUnclassified {
-                number: row.id,
-                notification: row.notification_id,
-                provider: row.provider,
-                repeated: row.repeated,
-                is_conclusive: row.says_all,
-                response: stored(row.status, row.headers, row.body),
-                original: row.original_status.zip(row.original_headers).zip(row.original_body)
-                    .and_then(|((status, headers), body)| stored(status, headers, body)),
-                attempt: count(row.attempt),
-                phase: row.phase,
-                is_obsolete: row.is_past,
-                is_old: row.is_old,
-            });
-            Ok(kept.collect())
-        })
-        .await
+        let query = sqlx::query!(
+            r#"select a.id, a.notification_id, a.provider, a.repeated, a.status, a.headers, a.body,
+                o.status as "original_status?", o.headers as "original_headers?", o.body as "original_body?",
+                not a.older_doubt and not a.repeated_since and a.sends = e.sends
+                    and e.doubt_generation is distinct from gap_generation() as "is_conclusive!",
+                e.attempt, e.phase as "phase: Phase",
+                e.provider <> a.provider or e.delivery is not null as "is_past!",
+                a.at < now() - interval '1 minute' as "is_old!"
+             from (select * from unread_answer where id > $1 order by id limit $2) a
+             join entry e on e.id = a.notification_id
+             left join lateral (
+                select status, headers, body from unread_answer
+                where a.repeated and not repeated and notification_id = a.notification_id and sends = a.sends
+                limit 1) o on true
+             order by a.id"#,
+            after,
+            i64::from(limit),
+        );
+        let rows = self.fetch_all(query).await?;
+        let stored = |status: i16, headers, body| {
+            let status = u16::try_from(status).ok().filter(|status| *status > 0)?;
+            Some(UnclassifiedResponse {
+                status,
+                headers,
+                body,
+            })
+        };
+        let kept = rows.into_iter().map(|row| StoredUnclassified {
+            number: row.id,
+            notification: row.notification_id,
+            provider: row.provider,
+            repeated: row.repeated,
+            is_conclusive: row.is_conclusive,
+            response: stored(row.status, row.headers, row.body),
+            original: row
+                .original_status
+                .zip(row.original_headers)
+                .zip(row.original_body)
+                .and_then(|((status, headers), body)| stored(status, headers, body)),
+            attempt: count(row.attempt),
+            phase: row.phase,
+            is_obsolete: row.is_past,
+            is_old: row.is_old,
+        });
+        Ok(kept.collect())
     }
 
     /// A notification's last unclassified response, with the content that must be redacted from it.
@@ -155,39 +154,31 @@ impl Ledger {
         &self,
         notification: Uuid,
     ) -> Result<Option<(UnclassifiedResponse, Content)>, LedgerError> {
-        self.run(async |connection| {
-            let row = sqlx::query!(
-                "select status, headers, body, content
-                 from unread_answer a join entry e on e.id = a.notification_id
-                 where notification_id = $1 and status > 0 order by a.id desc limit 1",
-                notification
-            )
-            .fetch_optional(connection)
-            .await?;
-            Ok(row.and_then(|row| {
-                let response = UnclassifiedResponse {
-                    status: u16::try_from(row.status).unwrap_or(0),
-                    headers: row.headers,
-                    body: row.body,
-                };
-                // Without the content, the response cannot be redacted.
-                Some((response, read_content(&row.content).ok()?))
-            }))
-        })
-        .await
+        let query = sqlx::query!(
+            "select status, headers, body, content
+             from unread_answer a join entry e on e.id = a.notification_id
+             where notification_id = $1 and status > 0 order by a.id desc limit 1",
+            notification
+        );
+        let row = self.fetch_optional(query).await?;
+        Ok(row.and_then(|row| {
+            let response = UnclassifiedResponse {
+                status: u16::try_from(row.status).unwrap_or(0),
+                headers: row.headers,
+                body: row.body,
+            };
+            // Without the content, the response cannot be redacted.
+            Some((response, read_content(&row.content).ok()?))
+        }))
     }
 
     /// Deletes the responses of settled notifications. Any that remain are pruned with their notification.
     pub async fn delete_unclassified(&self, notifications: &[Uuid]) -> Result<(), LedgerError> {
-        self.run(async |connection| {
-            sqlx::query!(
-                "delete from unread_answer where notification_id = any($1)",
-                notifications
-            )
-            .execute(connection)
-            .await
-        })
-        .await?;
+        let query = sqlx::query!(
+            "delete from unread_answer where notification_id = any($1)",
+            notifications
+        );
+        self.execute(query).await?;
         Ok(())
     }
 }

@@ -135,7 +135,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
     let due = statement("with due as");
     let streams = statement("as parked_for");
     let status = statement("as \"attempt!\", owner,");
-    let claims = ["select at from ordinary", "select at as"].map(statement);
+    let claim = statement("select at from ordinary");
     let decide = statement("null::bigint as plain");
     let behind = statement("n.owner = $2 and n.attempt = 1");
     let set = |names: &[&str]| -> BTreeSet<String> {
@@ -166,10 +166,8 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
             let mut found = BTreeSet::new();
             collect_scans(&plan, &mut found);
             assert_eq!(found, by_key_record_or_line, "settling {rows} rows, {mode}");
-            for claim in &claims {
-                let found = indexes(&mut session, claim, rows).await;
-                assert_eq!(found, &by_lists | &by_key, "claiming {rows} rows, {mode}");
-            }
+            let found = indexes(&mut session, &claim, rows).await;
+            assert_eq!(found, &by_lists | &by_key, "claiming {rows} rows, {mode}");
             let found = indexes(&mut session, &decide, rows).await;
             assert_eq!(found, by_lists, "deciding about {rows} rows, {mode}");
             let found = indexes(&mut session, &accept, rows).await;
@@ -237,12 +235,11 @@ async fn queries_for_attempted_rows_do_not_scan_scheduled_rows() {
     for (part, arguments) in [
         ("as \"past_lease!\"", unset(8)),
         (
-            "where phase = any($1::phase[]) and ($2::bool or attempt > 0)",
+            "where phase = any($23::phase[]) and ($24::bool or attempt > 0)",
             format!(
-                "'{{parked,sending}}', false, true, {}, 51, {}, '{{}}', {}, false",
-                unset(7),
-                unset(3),
-                unset(9)
+                "null, true, {}, '{{}}', {}, 51, '{{parked,sending}}', false, false",
+                unset(15),
+                unset(3)
             ),
         ),
         (
@@ -254,7 +251,7 @@ async fn queries_for_attempted_rows_do_not_scan_scheduled_rows() {
             format!("'sms', '{{{}}}', 30, 'queued'", Uuid::nil()),
         ),
         (
-            "and phase = 'sending' and due_at = last_request_at",
+            "and phase = 'sending' and is_request_lease(due_at, last_request_at)",
             "'{sms}', 1".to_owned(),
         ),
     ] {
@@ -341,10 +338,10 @@ fn list_arguments(overrides: &[(usize, &str)]) -> String {
     let mut all = ["null"; 26];
     for (position, unset) in [
         (2, "false"),
-        (3, "'{}'"),
-        (11, "51"),
-        (12, "'{}'"),
-        (15, "'{}'"),
+        (23, "'{}'"),
+        (22, "51"),
+        (24, "'{}'"),
+        (18, "'{}'"),
     ] {
         all[position - 1] = unset;
     }
@@ -368,30 +365,30 @@ async fn every_list_filter_uses_an_index() {
     let ledger_settings =
         "set enable_seqscan = off; set enable_hashjoin = off; set enable_mergejoin = off";
     run(&mut session, ledger_settings).await;
-    let rows = statement(r#"turn.stands as "turn_stands?: Phase""#);
+    let rows = statement(r#"turn.turn_phase as "turn_phase?: Phase""#);
     let newest = "entry_accepted";
     for (filters, index) in [
         (vec![], newest),
-        (vec![(3, "'{queued}'")], "entry_phase"),
-        (vec![(3, "'{failed}'")], "entry_phase"),
-        (vec![(3, "'{unconfirmed}'")], "entry_phase"),
+        (vec![(23, "'{queued}'")], "entry_phase"),
+        (vec![(23, "'{failed}'")], "entry_phase"),
+        (vec![(23, "'{unconfirmed}'")], "entry_phase"),
         (
-            vec![(3, "'{queued}'"), (15, r#"'{"%spring%"}'"#)],
+            vec![(23, "'{queued}'"), (18, r#"'{"%spring%"}'"#)],
             "entry_phase",
         ),
-        (vec![(3, "'{queued}'"), (20, "-900")], "entry_phase"),
-        (vec![(3, "'{sent}'")], newest),
-        (vec![(4, "'sms'")], newest),
-        (vec![(5, "'p'")], newest),
-        (vec![(8, "3600")], newest),
-        (vec![(10, "3600")], newest),
-        (vec![(12, "'{bounced}'")], newest),
-        (vec![(13, "'+44'")], newest),
-        (vec![(14, "'order'")], newest),
-        (vec![(15, r#"'{"%spring%"}'"#)], newest),
-        (vec![(16, "'order/'")], newest),
-        (vec![(18, "60")], newest),
-        (vec![(24, "'^[+]33'")], newest),
+        (vec![(23, "'{queued}'"), (13, "-900")], "entry_phase"),
+        (vec![(23, "'{sent}'")], newest),
+        (vec![(3, "'sms'")], newest),
+        (vec![(4, "'p'")], newest),
+        (vec![(7, "3600")], newest),
+        (vec![(9, "3600")], newest),
+        (vec![(24, "'{bounced}'")], newest),
+        (vec![(14, "'+44'")], newest),
+        (vec![(16, "'order'")], newest),
+        (vec![(18, r#"'{"%spring%"}'"#)], newest),
+        (vec![(17, "'order/'")], newest),
+        (vec![(11, "60")], newest),
+        (vec![(15, "'^[+]33'")], newest),
         (vec![(25, "'30005'"), (26, "'30005'")], newest),
         (vec![(1, "array[gen_random_uuid()]")], "entry_pkey"),
     ] {
@@ -455,11 +452,7 @@ async fn a_claim_needs_no_sequential_scan() {
         .execute(&mut session)
         .await
         .expect("set");
-    for part in [
-        "select at from ordinary",
-        "select at as",
-        "null::bigint as plain",
-    ] {
+    for part in ["select at from ordinary", "null::bigint as plain"] {
         let plan = plan(&mut session, &statement(part), 200).await;
         // With `enable_seqscan = off`, a sequential scan costs 10,000,000,000.
         let cost = plan["Total Cost"].as_f64().expect("a cost");

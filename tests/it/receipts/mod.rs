@@ -1,5 +1,6 @@
 //! Delivery receipts: how they are received and recorded, and how they resolve doubt.
 
+mod codes;
 mod consent;
 mod gateway;
 mod listener;

@@ -1,0 +1,158 @@
+//! Inserts rows that no worker may send yet: they wait for their turn in a stream, or may have been sent in a gap.
+
+use std::collections::HashSet;
+
+use uuid::Uuid;
+
+use super::insert::{ClaimColumns, Inserted, InsertedBatch};
+use super::{Claim, ClaimTerms, NewClaim};
+use crate::domain::gap::FENCE;
+use crate::domain::phase::Phase;
+use crate::ledger::{Ledger, LedgerError, seconds};
+
+/// Why rows are inserted without a claim.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Deferral {
+    /// Rows are queued, and those with a stream wait in line.
+    Strict,
+    /// Rows that are due go to the resolver, and with `latest` advance their streams.
+    InDoubt { latest: bool },
+}
+
+impl Ledger {
+    /// Like [`Ledger::claim`], but rows with a stream wait in line, and the others are queued. A row that may have
+    /// been sent in a gap goes to the resolver when its turn comes.
+    pub async fn enqueue_strict(
+        &self,
+        terms: &ClaimTerms,
+        batch: &[NewClaim],
+        token: Uuid,
+    ) -> Result<Vec<Claim>, LedgerError> {
+        let new = ClaimColumns::of(batch);
+        let inserted = self.insert_deferred(terms, batch, &new, Deferral::Strict);
+        let queued = Inserted {
+            phase: Phase::Queued,
+            expires: None,
+        };
+        let written = InsertedBatch {
+            exceptions: inserted.await?.into_iter().map(|id| (id, queued)).collect(),
+            ..InsertedBatch::default()
+        };
+        self.claim_results(batch, &new, &written, token).await
+    }
+
+    /// Like [`Ledger::claim`], but new rows are in doubt, for the resolver. With `latest` they advance their streams,
+    /// so that no older message is sent after them.
+    pub async fn claim_in_doubt(
+        &self,
+        terms: &ClaimTerms,
+        batch: &[NewClaim],
+        token: Uuid,
+        latest: bool,
+    ) -> Result<Vec<Claim>, LedgerError> {
+        let new = ClaimColumns::of(batch);
+        let inserted = self.insert_deferred(terms, batch, &new, Deferral::InDoubt { latest });
+        let mut inserted: HashSet<Uuid> = inserted.await?.into_iter().collect();
+        let none = InsertedBatch::default();
+        let mut results = self.claim_results(batch, &new, &none, token).await?;
+        for (claim, result) in batch.iter().zip(&mut results) {
+            if inserted.remove(&claim.notification.id) {
+                *result = Claim::InDoubt;
+            }
+        }
+        Ok(results)
+    }
+
+    /// Returns the ids of the rows that are new.
+    async fn insert_deferred(
+        &self,
+        terms: &ClaimTerms,
+        batch: &[NewClaim],
+        new: &ClaimColumns<'_>,
+        deferral: Deferral,
+    ) -> Result<Vec<Uuid>, LedgerError> {
+        let known = self.verified().await?;
+        let (since, sends_end) = known.when_sent(batch);
+        let is_strict = deferral == Deferral::Strict;
+        let in_gap = batch.iter().filter(|c| !is_strict || self.may_have_lost(c));
+        let in_gap: Vec<Uuid> = in_gap.map(|claim| claim.notification.id).collect();
+        let query = sqlx::query_scalar!(
+            r#"
+            with inserted as (
+                insert into entry (
+                    id, channel, key, recipient, content, stream, seq, send_at, expires_at, provider, request_hash,
+                    phase, attempt, sends, owner, due_at, waits_since,
+                    first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation)
+                select u.id, $10, u.key, u.recipient, u.content, u.stream, u.seq, u.send_at,
+                    u.expires_at, $11, u.request_hash,
+                    case when to_resolver then 'sending' else 'queued' end::phase,
+                    case when to_resolver then $20 + 1 else 0 end, to_resolver::int,
+                    case when to_resolver then gen_random_uuid() end,
+                    case when not waits then greatest(u.send_at, now()) end,
+                    case when waits then now() end,
+                    case when in_gap then $18::timestamptz end,
+                    case when in_gap then $19::timestamptz end,
+                    case when in_gap then now() end,
+                    case when in_gap then 'ledger_restored' end,
+                    case when in_gap then gap_generation() end
+                from unnest($1::uuid[], $2::text[], $3::text[], $4::bytea[], $5::text[], $6::bigint[],
+                            $7::timestamptz[], $8::timestamptz[], $9::bytea[], $12::timestamptz[])
+                    as u(id, key, recipient, content, stream, seq, send_at, expires_at, request_hash, occurred_at),
+                    lateral (select u.id = any($17) as in_gap, $15 and u.stream is not null as waits,
+                        not $15 and coalesce(u.send_at <= now(), true) as to_resolver) state
+                where (u.occurred_at is null or u.occurred_at > greatest(
+                        now() - make_interval(secs => $13), (select before from forgotten where one_row)))
+                    and (select ledger_is($14))
+                on conflict (id) do nothing
+                returning id, stream, seq, attempt, send_at, waits_since, doubt_since
+            ), releasable as (
+                insert into gap_row (notification_id, since, scheduled, last_request_at)
+                select id, $18, (send_at > (select max(until) from gap)) is true, $19
+                from inserted where doubt_since is not null
+                on conflict do nothing
+            ), polled as (
+                insert into stream as s (channel, name, look_at)
+                select distinct $10, stream, now() from inserted where waits_since is not null order by 2
+                on conflict (channel, name) do update set look_at = now()
+            ), advanced as (
+                insert into stream as s (channel, name, seq, taken_by)
+                select distinct on (stream) $10, stream, seq, id
+                from inserted where $16 and stream is not null and attempt > 0
+                order by stream, seq desc, id
+                on conflict (name, channel) do update set
+                    seq = greatest(s.seq, excluded.seq),
+                    taken_by = case when s.seq >= excluded.seq then s.taken_by else excluded.taken_by end,
+                    taken_at = now(),
+                    before = s.seq
+            ), logged as (
+                insert into history (notification_id, attempt, actor, event, detail)
+                select id, attempt, 'ledger', 'decision',
+                    'the message dates from a gap in the ledger, in which it may have been sent: in doubt'
+                from inserted where not $15
+            )
+            select id from inserted
+            "#,
+            &new.ids,
+            &new.keys as &[&str],
+            &new.recipients as &[&str],
+            &new.contents,
+            &new.streams as &[Option<&str>],
+            &new.seqs as &[Option<i64>],
+            &new.send_ats as _,
+            &new.expires_ats as _,
+            &new.hashes as &[&[u8]],
+            &*terms.channel,
+            &*terms.provider,
+            &new.occurred_ats as _,
+            seconds(terms.retention),
+            known.heartbeat.identity,
+            is_strict,
+            deferral == Deferral::InDoubt { latest: true },
+            &in_gap,
+            since,
+            sends_end,
+            FENCE,
+        );
+        self.fetch_all(query).await
+    }
+}

@@ -1,0 +1,101 @@
+//! Receipts are deduplicated and found by their codes, or by their text if an earlier release wrote none.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use nuncio::domain::outcome::Doubt;
+use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::ledger::query::notifications::Filter;
+use nuncio::ledger::receipt::IncomingReceipt;
+use nuncio::receipts::record::ReceiptRecorder;
+use nuncio::telemetry::metrics::Metrics;
+use uuid::Uuid;
+
+use crate::ops::harness::{Harness, on_a_fresh_ledger};
+
+const REWORD: &str = "update history set detail = replace(detail, 'reports: bounced', 'failed')";
+const DELETE_CODES: &str = "delete from receipt_code";
+
+async fn bounce(h: &Harness, id: Uuid, text: &str) {
+    let recorder = ReceiptRecorder {
+        ledger: h.ledger.clone(),
+        metrics: Arc::new(Metrics::new()),
+    };
+    let receipt = Receipt {
+        reference: Some(id),
+        provider_id: None,
+        delivery: Delivery::Bounced,
+        opted_out: false,
+        at: None,
+        text: text.into(),
+        error_code: None,
+        beyond: ReceiptScope::Nothing,
+    };
+    let provider = "gateway".into();
+    let batch = [IncomingReceipt { provider, receipt }];
+    recorder.record(&batch).await.unwrap();
+}
+
+/// Returns the number of affected rows.
+async fn execute(h: &Harness, statement: &'static str) -> u64 {
+    let done = sqlx::query(statement).execute(&h.pool).await;
+    done.unwrap().rows_affected()
+}
+
+async fn receipt_lines(h: &Harness, id: Uuid) -> Vec<String> {
+    let history = h.ledger.history(id).await.unwrap().into_iter();
+    let receipts = history.filter(|line| line.event == "receipt");
+    receipts.map(|line| line.detail).collect()
+}
+
+#[test]
+fn a_repeated_receipt_is_recognized_by_its_codes_or_its_text() {
+    for change in [REWORD, DELETE_CODES] {
+        on_a_fresh_ledger(async |h| {
+            let id = h.sent("k").await;
+            bounce(&h, id, "no such user").await;
+            let released = "gateway reports: bounced (no such user)";
+            assert_eq!(receipt_lines(&h, id).await, [released]);
+            assert_eq!(execute(&h, change).await, 1);
+            bounce(&h, id, "no such user").await;
+            assert_eq!(receipt_lines(&h, id).await.len(), 1, "{change}");
+            bounce(&h, id, "no such domain").await;
+            assert_eq!(receipt_lines(&h, id).await.len(), 2, "{change}");
+        });
+    }
+}
+
+#[test]
+fn failed_deliveries_are_found_by_their_codes_or_their_text() {
+    for change in [REWORD, DELETE_CODES] {
+        on_a_fresh_ledger(async |h| {
+            let sent = h.sent("sent").await;
+            let settled = h.parked("settled by its receipt", Doubt::Timeout).await;
+            h.sent("without a receipt").await;
+            for id in [sent, settled] {
+                bounce(&h, id, "").await;
+            }
+            execute(&h, change).await;
+            let bounced = Filter {
+                deliveries: vec![Delivery::Bounced],
+                ..Filter::default()
+            };
+            let rows = h.ledger.rows(&bounced, 10).await.unwrap();
+            let ids: Vec<Uuid> = rows.iter().map(|row| row.id).collect();
+            assert_eq!(ids, [settled, sent], "{change}");
+        });
+    }
+}
+
+#[test]
+fn receipt_codes_are_pruned_after_their_notification() {
+    on_a_fresh_ledger(async |h| {
+        for id in [h.sent("pruned").await, h.sent("kept").await] {
+            bounce(&h, id, "").await;
+        }
+        execute(&h, "delete from entry where key = 'pruned'").await;
+        let pruned = h.ledger.prune_error_details(Duration::ZERO, 10).await;
+        assert!(!pruned.unwrap());
+        assert_eq!(execute(&h, DELETE_CODES).await, 1);
+    });
+}
