@@ -2,6 +2,7 @@
 
 mod deploy;
 mod examples;
+mod ledger_page;
 mod queries;
 pub mod references;
 mod runbook;
