@@ -1,7 +1,7 @@
 //! The send gate: which guard applies on which path to a provider, and what becomes of a blocked notification.
 //!
-//! To add a guard, add a row to [`GUARDS`] and have [`crate::worker::gate`] collect its fact. The sender and the
-//! resolver both act on this table.
+//! The sender and the resolver both act on [`GUARDS`], and [`crate::worker::gate`] collects the facts.
+//! `docs/internals/gate.md` lists the steps to add a guard.
 
 use std::time::Duration;
 
