@@ -54,8 +54,7 @@ impl PruneArgs {
 /// Runs one pass, or with `--every` repeats until a signal arrives.
 pub async fn run(outline: &Outline, args: &PruneArgs) -> ExitCode {
     telemetry::start(outline.log.format);
-    let database = &outline.database;
-    let ledger = match Ledger::open(&database.url, 1, database.pgbouncer) {
+    let ledger = match Ledger::open(outline) {
         Ok(ledger) => ledger,
         Err(error) => return fail(&error, COULD_NOT),
     };

@@ -88,7 +88,7 @@ pub async fn run(config: &Config, args: &ReconcileArgs) -> ExitCode {
 }
 
 fn resolver(config: &Config) -> anyhow::Result<Resolver> {
-    let ledger = Ledger::from_config(config, config.database.pool)?;
+    let ledger = Ledger::open(config)?;
     let metrics = Arc::new(Metrics::new());
     let breakers = Arc::new(Breakers::new(ledger.clone(), metrics.clone()));
     let limiters = Limiters::new(config, &ledger, &metrics);

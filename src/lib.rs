@@ -61,7 +61,7 @@
 //! - infrastructure: [`http`], [`telemetry`], [`ledger`]
 //! - configuration: [`config`], [`provider`], [`section`], [`output`]
 //! - decisions: [`domain`]
-//! - no dependencies: [`reconnect`], [`signals`], [`duration`], [`time_zone`]
+//! - no dependencies: [`reconnect`], [`periodic`], [`signals`], [`duration`], [`time_zone`]
 
 #![recursion_limit = "256"] // The futures of commands nest too deeply for the default.
 #![warn(clippy::print_stdout, clippy::print_stderr)] // They panic on a closed pipe: use `output::terminal`.
@@ -85,6 +85,7 @@ pub mod ledger;
 pub mod ops;
 pub mod outbox;
 pub mod output;
+pub mod periodic;
 pub mod preview;
 pub mod provider;
 pub mod receipts;

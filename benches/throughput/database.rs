@@ -39,7 +39,7 @@ impl Database {
 
     /// Adds 100,000 addresses, none of them a recipient, to a new ledger's suppression list.
     pub(crate) async fn fill_suppression_list(&self) -> anyhow::Result<()> {
-        let ledger = Ledger::open(&self.url.clone().into(), 1, false)?;
+        let ledger = Ledger::open(self.url.as_str())?;
         ledger.migrate().await?;
         ledger.close().await;
         let mut connection = self.connect().await?;

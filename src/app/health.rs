@@ -1,98 +1,138 @@
-//! Keeps the gauges of queue depths and delivery health current.
+//! Keeps readiness and the gauges current.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use futures_util::FutureExt;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-use super::periodic::COUNT_SHARE;
+use super::RunningProcess;
 use crate::broker::pool::{ConnectionPool, release};
-use crate::config::Channel;
-use crate::ledger::Ledger;
 use crate::ledger::query::notifications::Filter;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::status::queues::{QueueDepths, measure};
 use crate::ops::status::{StatusSection, StatusSnapshot};
-use crate::telemetry::metrics::{self, Metrics};
+use crate::periodic::repeat;
+use crate::telemetry::metrics;
+
+/// How often the heartbeat is written and readiness is updated.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How soon the first count follows the first heartbeat.
+const READINESS_POLL: Duration = Duration::from_millis(100);
+
+/// Refreshing the gauges takes at most 1/`COUNT_SHARE` of the time.
+const COUNT_SHARE: u32 = 20;
+
+/// Orphans appear only after a change of configuration, and Postgres plans their query again each time.
+const ORPHANS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A common scrape interval: more frequent updates would not be seen.
-const POLL_INTERVAL: Duration = Duration::from_secs(15);
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Evaluates the health rules until `stop`. Only a worker knows the depths of its queues.
-pub(super) async fn monitor_health(
-    ledger: Ledger,
-    names: ConfiguredNames,
-    metrics: Arc<Metrics>,
-    queues: watch::Receiver<QueueDepths>,
-    stop: CancellationToken,
-) {
-    let (all, sections) = (
-        Filter::default(),
-        [StatusSection::Outages, StatusSection::Health],
-    );
-    let evaluating = async {
-        loop {
-            let began = Instant::now();
-            match StatusSnapshot::read(&ledger, &names, &all, &sections).await {
-                Ok(mut status) => {
-                    status.queues = queues.borrow().clone();
-                    update_gauges(&metrics, &status, &names);
+impl RunningProcess {
+    /// Separate tasks, so that heartbeats never wait for a count: if they stop, other processes conclude that this one
+    /// has lost the ledger.
+    pub(super) fn start_monitors(&self) {
+        self.spawn_periodic(self.clone(), |this| this.evaluate_health().boxed());
+        self.spawn_periodic(self.clone(), |this| this.beat().boxed());
+        self.spawn_periodic((self.clone(), None), |(this, no_orphans_at)| {
+            this.count_rows(no_orphans_at).boxed()
+        });
+    }
+
+    /// Measures the channels' queues until shutdown begins, for the dead-letter gauge and the health rules.
+    pub(super) fn start_queue_monitor(&self, connections: Arc<ConnectionPool>) {
+        let (stop, state) = (self.stop.clone(), (self.clone(), connections));
+        self.spawn_background(repeat(stop, Duration::ZERO, state, |(this, pool)| {
+            this.measure_queues(pool).boxed()
+        }));
+    }
+
+    async fn beat(&self) -> Duration {
+        let heartbeat = self.ledger.beat().await;
+        let is_ready = heartbeat.is_ok();
+        self.metrics.ledger_ready.set(is_ready.into());
+        if self.health.ledger.swap(is_ready, Ordering::Relaxed)
+            && let Err(error) = heartbeat
+        {
+            tracing::error!(%error, "cannot write to the database");
+        }
+        HEARTBEAT_INTERVAL
+    }
+
+    /// The counts fail independently, so one slow query does not hide the other's gauges. `no_orphans_at` is when the
+    /// last count of orphans found none.
+    async fn count_rows(&self, no_orphans_at: &mut Option<Instant>) -> Duration {
+        let (ledger, metrics) = (&self.ledger, &self.metrics);
+        if !self.health.ledger.load(Ordering::Relaxed) {
+            metrics.update_ledger_gauges(None, &[]);
+            return READINESS_POLL;
+        }
+        // The counts would otherwise read every row of these batches. Not timed: a stalled commit must not prolong the
+        // pause.
+        ledger.delete_finished_batches(true).await;
+        let began = Instant::now();
+        let open_rows = (ledger.open_rows().await)
+            .inspect_err(|error| tracing::warn!(%error, "cannot count open notifications"));
+        let mut orphans = Vec::new();
+        if no_orphans_at.is_none_or(|at| at.elapsed() >= ORPHANS_INTERVAL) {
+            match ledger.orphans(&self.config.names, &Filter::default()).await {
+                Ok(found) => {
+                    *no_orphans_at = found.is_empty().then(Instant::now);
+                    orphans = found;
                 }
                 Err(error) => {
-                    metrics.health.clear();
-                    tracing::warn!(%error, "cannot evaluate delivery health");
+                    tracing::warn!(%error, "cannot count notifications of channels that are not configured");
                 }
             }
-            // A statement that timed out must not suspend the alerts for long.
-            let pause = began.elapsed() * COUNT_SHARE;
-            tokio::time::sleep(pause.clamp(POLL_INTERVAL, 4 * POLL_INTERVAL)).await;
         }
-    };
-    stop.run_until_cancelled(evaluating).await;
-}
+        metrics.update_ledger_gauges(open_rows.ok().as_ref(), &orphans);
+        HEARTBEAT_INTERVAL.max(began.elapsed() * COUNT_SHARE)
+    }
 
-fn update_gauges(metrics: &Metrics, status: &StatusSnapshot, names: &ConfiguredNames) {
-    let (gauges, data) = (&metrics.health, &status.health);
-    gauges.set_findings(status.findings(names).iter().map(|one| {
-        let scope = [&one.channel, &one.provider, &one.country, &one.outbox];
-        (one.code, one.level, scope.map(Option::as_deref))
-    }));
-    gauges.set_recent(&data.cohorts, data.now.unwrap_or_default());
-    gauges.set_outboxes(&data.outboxes);
-    gauges.set_reconciliations(&data.reconciliations);
-}
-
-/// Measures the channels' queues until `stop`, for the dead-letter gauge and for [`monitor_health`].
-pub(super) async fn monitor_queues(
-    connections: Arc<ConnectionPool>,
-    channels: Vec<Arc<Channel>>,
-    metrics: Arc<Metrics>,
-    latest: watch::Sender<QueueDepths>,
-    stop: CancellationToken,
-) {
-    let Some(first) = channels.first() else {
-        return;
-    };
-    let measuring = async {
-        loop {
-            let measured = async {
-                let connection = connections.get(0, &first.name).await?;
-                let queues = measure(&connection, &channels).await;
-                release(connection).await;
-                queues
-            };
-            let depths = QueueDepths::from(measured.await.map_err(|error| error.to_string()));
-            if let Some(error) = &depths.error {
-                tracing::warn!(%error, "cannot count dead letters");
+    /// Evaluates the health rules. Only a worker knows the depths of its queues.
+    async fn evaluate_health(&self) -> Duration {
+        let (names, gauges, began) = (&self.config.names, &self.metrics.health, Instant::now());
+        let sections = [StatusSection::Outages, StatusSection::Health];
+        match StatusSnapshot::read(&self.ledger, names, &Filter::default(), &sections).await {
+            Ok(mut status) => {
+                status.queues = self.queues.borrow().clone();
+                gauges.set_findings(status.findings(names).iter().map(|one| {
+                    let scope = [&one.channel, &one.provider, &one.country, &one.outbox];
+                    (one.code, one.level, scope.map(Option::as_deref))
+                }));
+                let data = &status.health;
+                gauges.set_recent(&data.cohorts, data.now.unwrap_or_default());
+                gauges.set_outboxes(&data.outboxes);
+                gauges.set_reconciliations(&data.reconciliations);
             }
-            let dead = depths.queues.iter().map(|queue| &queue.dead);
-            let dead = dead.map(|one| (metrics::channel(&one.channel), one.messages.into()));
-            metrics.dead_letters.replace(dead);
-            latest.send_replace(depths);
-            tokio::time::sleep(POLL_INTERVAL).await;
+            Err(error) => {
+                gauges.clear();
+                tracing::warn!(%error, "cannot evaluate delivery health");
+            }
         }
-    };
-    stop.run_until_cancelled(measuring).await;
+        // A statement that timed out must not suspend the alerts for long.
+        (began.elapsed() * COUNT_SHARE).clamp(SCRAPE_INTERVAL, 4 * SCRAPE_INTERVAL)
+    }
+
+    async fn measure_queues(&self, connections: &ConnectionPool) -> Duration {
+        let channels = &self.config.channels;
+        let measured = async {
+            // A configuration has at least one channel.
+            let connection = connections.get(0, &channels[0].name).await?;
+            let queues = measure(&connection, channels).await;
+            release(connection).await;
+            queues
+        };
+        let depths = QueueDepths::from(measured.await.map_err(|error| error.to_string()));
+        if let Some(error) = &depths.error {
+            tracing::warn!(%error, "cannot count dead letters");
+        }
+        let dead = depths.queues.iter().map(|queue| &queue.dead);
+        let dead = dead.map(|one| (metrics::channel(&one.channel), one.messages.into()));
+        self.metrics.dead_letters.replace(dead);
+        self.queues.send_replace(depths);
+        SCRAPE_INTERVAL
+    }
 }

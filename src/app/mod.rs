@@ -1,4 +1,4 @@
-//! `nuncio run`: starts the configured roles (`start`, `workers`, `periodic`), supervises them (`supervisor`) and shuts
+//! `nuncio run`: starts the configured roles (`start`, `workers`), supervises them (`supervisor`) and shuts
 //! them down gracefully (`drain`).
 
 mod counters;
@@ -12,6 +12,7 @@ mod supervisor;
 mod workers;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::ValueEnum;
 use thiserror::Error;
@@ -24,9 +25,11 @@ use self::start::Listeners;
 use crate::broker::connection::BrokerError;
 use crate::broker::topology::ARGUMENT_MISMATCH_HELP;
 use crate::config::Config;
+use crate::http::probes::Health;
 use crate::http::server::BindError;
-use crate::ledger::{Ledger, LedgerError};
+use crate::ledger::{Ledger, LedgerError, LedgerSettings};
 use crate::ops::status::queues::QueueDepths;
+use crate::periodic::{Pass, repeat};
 use crate::provider::client::{Client, ClientBuildError};
 use crate::telemetry::metrics::Metrics;
 use supervisor::Supervisor;
@@ -82,10 +85,13 @@ pub struct ShutdownReport {
 }
 
 /// The state that all roles share.
+#[derive(Clone)]
 struct RunningProcess {
+    config: Arc<Config>,
     ledger: Ledger,
     client: Client,
     metrics: Arc<Metrics>,
+    health: Arc<Health>,
     /// The latest queue depths. Empty without the `worker` role.
     queues: watch::Sender<QueueDepths>,
     supervisor: Supervisor,
@@ -98,8 +104,14 @@ struct RunningProcess {
 }
 
 impl RunningProcess {
-    fn spawn_background<T>(&self, task: impl Future<Output = T> + Send + 'static) {
+    fn spawn_background<T: 'static>(&self, task: impl Future<Output = T> + Send + 'static) {
         self.supervisor.spawn(&self.background, task);
+    }
+
+    /// Repeats `pass` from now until the workers have drained.
+    fn spawn_periodic<S: Send + 'static>(&self, state: S, pass: Pass<S>) {
+        let stop = self.background_stop.clone();
+        self.spawn_background(repeat(stop, Duration::ZERO, state, pass));
     }
 }
 
@@ -114,10 +126,15 @@ pub async fn run(
 ) -> Result<ShutdownReport, StartError> {
     let metrics = Arc::new(Metrics::new());
     let listeners = Listeners::bind(&config, roles, &metrics)?;
+    counters::initialize(&metrics, &config);
     let process = RunningProcess {
-        ledger: Ledger::from_config(&config, config.database.pool)?
-            .with_segment_counter(metrics.clone()),
+        ledger: Ledger::open(LedgerSettings {
+            segment_counter: Some(metrics.clone()),
+            ..LedgerSettings::from(&config)
+        })?,
         client: Client::new()?,
+        health: Arc::new(start::health(&config, roles, &listeners, &stop)),
+        config: Arc::new(config),
         metrics,
         queues: watch::Sender::default(),
         supervisor: Supervisor::new(stop.clone()),
@@ -125,27 +142,17 @@ pub async fn run(
         stop: stop.clone(),
         background_stop: CancellationToken::new(),
     };
-    counters::initialize(&process.metrics, &config);
-    let grace = config.shutdown_grace;
-    let started = process.start(&config, roles, listeners).await?;
-    let (workers, consumers) = match started {
-        Some(started) => (Some(started.workers), started.consumers),
-        None => (None, Vec::new()),
-    };
+    let workers = process.start(roles, listeners).await?;
     let reading = match &workers {
         // Messages from the API and outboxes are sent while this waits for the broker.
-        Some(workers) if !consumers.is_empty() => {
-            process.read_queues(config, consumers, workers).await
-        }
+        Some(workers) if roles.contains(&Role::Worker) => process.read_queues(workers).await,
         Some(_) | None => Ok(()),
     };
     match &reading {
         Ok(()) => stop.cancelled().await,
         Err(_) => stop.cancel(),
     }
-    let is_orderly = reading.is_ok();
-    let left = process
-        .shut_down(workers, Instant::now() + grace, is_orderly)
-        .await;
-    reading.map(|()| left)
+    let deadline = Instant::now() + process.config.shutdown_grace;
+    let report = process.shut_down(workers, deadline, reading.is_ok()).await;
+    reading.map(|()| report)
 }

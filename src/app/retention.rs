@@ -4,11 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::sync::Notify;
-use tokio::time::sleep;
 
 use super::RunningProcess;
-use crate::config::Config;
 use crate::ledger::{Ledger, LedgerError};
 
 /// How soon `keep_content = "0s"` takes effect.
@@ -18,86 +17,94 @@ const QUARANTINE_INTERVAL: Duration = Duration::from_secs(60);
 const QUARANTINE_BATCH: u32 = 1000;
 const ERROR_INTERVAL: Duration = Duration::from_secs(10);
 
-impl RunningProcess {
-    /// Starts a task for each of these settings that is in use, and one for the backlog.
-    pub(super) fn spawn_retention(&self, config: &Config) {
-        self.spawn_content_erasure(config);
-        let scrub = |ledger: Ledger| async move { ledger.scrub_backlog().await };
-        self.repeat("scrub erased notifications", BACKLOG_INTERVAL, scrub);
-        if let Some(age) = config.retention.quarantine {
-            let prune = move |ledger: Ledger| async move {
-                let deleted = ledger.prune_quarantined(age, QUARANTINE_BATCH).await?;
-                if deleted > 0 {
-                    tracing::warn!(
-                        deleted,
-                        "deleted quarantined messages after retention.quarantine"
-                    );
-                }
-                Ok(deleted == u64::from(QUARANTINE_BATCH))
-            };
-            self.repeat("prune the quarantine", QUARANTINE_INTERVAL, prune);
-        }
-    }
+/// A channel with `keep_content`.
+struct ExpiringContent {
+    channel: Arc<str>,
+    keep: Duration,
+    has_work: Notify,
+}
 
-    /// Starts a task for each channel with `keep_content`, and one that polls for all of them.
-    fn spawn_content_erasure(&self, config: &Config) {
-        let channels = config.channels.iter();
-        let channels =
-            channels.filter_map(|of| Some((of.name.clone(), of.keep_content?, Notify::new())));
-        let channels: Arc<[(Arc<str>, Duration, Notify)]> = channels.collect();
-        if channels.is_empty() {
-            return;
-        }
-        for index in 0..channels.len() {
-            let channels = channels.clone();
-            self.repeat("erase expired content", Duration::ZERO, move |ledger| {
-                let channels = channels.clone();
-                async move {
-                    let (name, keep, has_work) = &channels[index];
-                    has_work.notified().await;
-                    while ledger.erase_expired_content(name, *keep).await? {}
-                    Ok(true)
-                }
+impl RunningProcess {
+    /// Starts a task for the backlog, and tasks for the settings that are in use.
+    pub(super) async fn start_retention(&self) {
+        // Before the first claim, which its lock would delay. The backlog's task retries.
+        let _ = self.ledger.track_erasures().await;
+        let mut expiring = Vec::new();
+        for channel in &self.config.channels {
+            let Some(keep) = channel.keep_content else {
+                continue;
+            };
+            let content = Arc::new(ExpiringContent {
+                channel: channel.name.clone(),
+                keep,
+                has_work: Notify::new(),
+            });
+            expiring.push(content.clone());
+            self.spawn_periodic((self.ledger.clone(), content), |(ledger, content)| {
+                erase_content(ledger, content).boxed()
             });
         }
-        self.repeat("find expired content", CONTENT_INTERVAL, move |ledger| {
-            let channels = channels.clone();
-            async move {
-                let keeps = channels.iter().map(|(name, keep, _)| (&**name, *keep));
-                let keeps: Vec<_> = keeps.collect();
-                let found = ledger.has_expired_content(&keeps).await?;
-                for ((.., has_work), found) in channels.iter().zip(found) {
-                    if found {
-                        has_work.notify_one();
-                    }
-                }
-                Ok(false)
-            }
-        });
+        if !expiring.is_empty() {
+            self.spawn_periodic((self.ledger.clone(), expiring), |(ledger, expiring)| {
+                find_expired_content(ledger, expiring).boxed()
+            });
+        }
+        self.spawn_periodic(self.ledger.clone(), |ledger| scrub(ledger).boxed());
+        if let Some(age) = self.config.retention.quarantine {
+            self.spawn_periodic((self.ledger.clone(), age), |(ledger, age)| {
+                prune_quarantine(ledger, *age).boxed()
+            });
+        }
     }
+}
 
-    /// Repeats `step` until shutdown: at once if it returns `true`, and otherwise after `interval`.
-    fn repeat<F>(
-        &self,
-        what: &'static str,
-        interval: Duration,
-        step: impl Fn(Ledger) -> F + Send + 'static,
-    ) where
-        F: Future<Output = Result<bool, LedgerError>> + Send,
-    {
-        let (ledger, stop) = (self.ledger.clone(), self.background_stop.clone());
-        self.spawn_background(stop.run_until_cancelled_owned(async move {
-            loop {
-                let step = step(ledger.clone());
-                match step.await {
-                    Ok(true) => {}
-                    Ok(false) => sleep(interval).await,
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot {what}");
-                        sleep(ERROR_INTERVAL).await;
-                    }
-                }
-            }
-        }));
+/// Polls once for all channels, and wakes those that have work.
+async fn find_expired_content(ledger: &Ledger, all: &[Arc<ExpiringContent>]) -> Duration {
+    let keeps: Vec<_> = all.iter().map(|it| (&*it.channel, it.keep)).collect();
+    let found = ledger.has_expired_content(&keeps).await;
+    for (content, has_work) in all.iter().zip(found.iter().flatten()) {
+        if *has_work {
+            content.has_work.notify_one();
+        }
+    }
+    let result = found.map(|_| false);
+    pause_after("find expired content", result, CONTENT_INTERVAL)
+}
+
+async fn erase_content(ledger: &Ledger, content: &ExpiringContent) -> Duration {
+    content.has_work.notified().await;
+    let (channel, mut result) = (&content.channel, Ok(true));
+    while let Ok(true) = result {
+        result = ledger.erase_expired_content(channel, content.keep).await;
+    }
+    pause_after("erase expired content", result, Duration::ZERO)
+}
+
+async fn scrub(ledger: &Ledger) -> Duration {
+    let result = ledger.scrub_backlog().await;
+    pause_after("scrub erased notifications", result, BACKLOG_INTERVAL)
+}
+
+async fn prune_quarantine(ledger: &Ledger, age: Duration) -> Duration {
+    let deleted = ledger.prune_quarantined(age, QUARANTINE_BATCH).await;
+    if let Ok(deleted @ 1..) = deleted {
+        tracing::warn!(
+            deleted,
+            "deleted quarantined messages after retention.quarantine"
+        );
+    }
+    let result = deleted.map(|deleted| deleted == u64::from(QUARANTINE_BATCH));
+    pause_after("prune the quarantine", result, QUARANTINE_INTERVAL)
+}
+
+/// The pause after a step that returned whether more work is waiting.
+fn pause_after(step: &str, result: Result<bool, LedgerError>, interval: Duration) -> Duration {
+    match result {
+        Ok(true) => Duration::ZERO,
+        Ok(false) => interval,
+        Err(error) => {
+            tracing::warn!(%error, "cannot {step}");
+            ERROR_INTERVAL
+        }
     }
 }

@@ -1,29 +1,29 @@
 //! Startup order: probes and the console first, then the database, then the roles that need it.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
-use clap::ValueEnum;
+use futures_util::FutureExt;
 use tokio_util::sync::CancellationToken;
 
 use super::drain::WorkerTasks;
-use super::health::monitor_health;
-use super::periodic::{monitor_ledger, report_presence, resolve_every};
-use super::{Role, RunningProcess, StartError, stats};
+use super::periodic::resolve_every;
+use super::{Role, RunningProcess, StartError};
 use crate::api::Api;
 use crate::config::Config;
+use crate::config::outbox::Outbox;
 use crate::console::Console;
 use crate::events::EventDispatcher;
 use crate::http::capacity::ListenerKind;
-use crate::http::probes::{self, ConsumerState, Health};
+use crate::http::probes::{self, Health};
 use crate::http::server::{BoundSocket, HttpListener};
+use crate::intake::submit::Submissions;
+use crate::ledger::LedgerError;
 use crate::ledger::query::notifications::Filter;
-use crate::ledger::status::orphans::{self, ConfiguredNames};
+use crate::ledger::status::orphans;
 use crate::ledger::transition::templates::StoredTemplate;
-use crate::ledger::{Ledger, LedgerError};
 use crate::outbox::{OutboxMonitor, OutboxRelay, OutboxTable};
 use crate::receipts::ReceiptService;
-use crate::reconnect::Reconnect;
+use crate::reconnect::retry;
 use crate::resolver::Resolver;
 use crate::resolver::reconcile::Reconciler;
 use crate::telemetry::metrics::Metrics;
@@ -40,12 +40,6 @@ pub(super) struct Listeners {
     console: Option<HttpListener>,
 }
 
-pub(super) struct StartedWorkers {
-    pub(super) workers: WorkerTasks,
-    /// One per channel. Empty without the `worker` role.
-    pub(super) consumers: Vec<Arc<ConsumerState>>,
-}
-
 impl Listeners {
     pub(super) fn bind(
         config: &Config,
@@ -58,12 +52,12 @@ impl Listeners {
         let intake = intake.filter(|_| roles.contains(&Role::Intake));
         let console = config.console.as_ref();
         let console = console.filter(|_| roles.contains(&Role::Console));
-        let relays = roles.contains(&Role::Outbox) && !config.outboxes.is_empty();
+        let relays = !outboxes(config, roles).is_empty();
         let events = roles.contains(&Role::Events) && config.events.is_some();
         let needs_no_section = |role: &Role| matches!(role, Role::Worker | Role::Resolver);
-        let has_a_section =
+        let has_section =
             receipts.is_some() || intake.is_some() || console.is_some() || relays || events;
-        if !has_a_section && !roles.iter().any(needs_no_section) {
+        if !has_section && !roles.iter().any(needs_no_section) {
             return Err(StartError::NothingToDo);
         }
         let intake =
@@ -81,233 +75,230 @@ impl Listeners {
     }
 }
 
+/// The outboxes that this process relays.
+fn outboxes<'a>(config: &'a Config, roles: &[Role]) -> &'a [Outbox] {
+    match roles.contains(&Role::Outbox) {
+        true => &config.outboxes,
+        false => &[],
+    }
+}
+
+/// The inputs of readiness for these roles, with nothing ready yet.
+pub(super) fn health(
+    config: &Config,
+    roles: &[Role],
+    listeners: &Listeners,
+    stop: &CancellationToken,
+) -> Health {
+    let outboxes = outboxes(config, roles).iter();
+    let consumed = (config.channels.iter()).filter(|_| roles.contains(&Role::Worker));
+    let balanced = [
+        listeners.intake.is_some().then_some("intake"),
+        listeners.receipts.is_some().then_some("receipts"),
+    ];
+    let balanced = balanced.into_iter().flatten();
+    Health {
+        outboxes: (outboxes.map(|it| (it.name.clone(), Arc::default()))).collect(),
+        ledger: false.into(),
+        consumers: (consumed.map(|it| (it.name.clone(), Arc::default()))).collect(),
+        listeners: balanced.map(|name| (name, false.into())).collect(),
+        stop: stop.clone(),
+    }
+}
+
 impl RunningProcess {
     /// Starts everything except the queue consumers. Returns `None` if no role accepts messages, or if shutdown began
     /// before the database was ready.
     pub(super) async fn start(
         &self,
-        config: &Config,
         roles: &[Role],
         listeners: Listeners,
-    ) -> Result<Option<StartedWorkers>, StartError> {
+    ) -> Result<Option<WorkerTasks>, StartError> {
         let is_worker = roles.contains(&Role::Worker);
-        let consumers: Vec<Arc<ConsumerState>> = match is_worker {
-            true => config.channels.iter().map(|_| Arc::default()).collect(),
-            false => Vec::new(),
-        };
-        let outboxes = match roles.contains(&Role::Outbox) {
-            true => &config.outboxes[..],
-            false => &[],
-        };
-        let relays: Vec<Arc<AtomicBool>> = outboxes.iter().map(|_| Arc::default()).collect();
-        let outbox_names = outboxes.iter().map(|outbox| outbox.name.clone());
-        let names = config.channels.iter().map(|channel| channel.name.clone());
-        let balanced = [
-            listeners.intake.is_some().then_some("intake"),
-            listeners.receipts.is_some().then_some("receipts"),
-        ];
-        let balanced = balanced.into_iter().flatten();
-        let health = Arc::new(Health {
-            outboxes: outbox_names.zip(relays.iter().cloned()).collect(),
-            ledger: AtomicBool::new(false),
-            consumers: names.zip(consumers.iter().cloned()).collect(),
-            listeners: balanced.map(|name| (name, false.into())).collect(),
-            stop: self.stop.clone(),
-        });
-        let address = listeners.probes.address;
-        let routes = probes::routes(health.clone(), self.metrics.clone());
-        self.spawn_background(listeners.probes.serve(routes, self.background_stop.clone()));
-        tracing::info!(%address, ?roles, "started");
+        self.start_probes(listeners.probes, roles);
         // The console is needed most during startup and shutdown.
-        if let Some(listener) = listeners.console
-            && let Some(console) = Console::new(config, &self.client)?
-        {
-            tracing::info!(address = %listener.address, "console listening");
-            self.spawn_background(console.serve(listener, self.background_stop.clone()));
+        if let Some(listener) = listeners.console {
+            self.start_console(listener)?;
         }
 
-        let request_templates = match is_worker {
-            true => templates::in_use(&config.channels),
+        let templates = match is_worker {
+            true => templates::in_use(&self.config.channels),
             false => Vec::new(),
         };
-        if !prepare_ledger(&self.ledger, &request_templates, &self.stop).await? {
+        if self.prepare_ledger(&templates).await.transpose()?.is_none() {
             return Ok(None);
         }
-        let (ledger, background_stop) = (self.ledger.clone(), self.background_stop.clone());
-        self.spawn_background(report_presence(ledger, role_names(roles), background_stop));
+        self.start_presence(roles);
         if roles.contains(&Role::Events) {
-            // Enabled before the first claim and stopped after the drain, so that no event is missed.
-            let (ledger, client) = (self.ledger.clone(), self.client.clone());
-            let events = EventDispatcher::new(config, ledger, client, self.metrics.clone());
-            events.enable().await;
-            self.spawn_background(events.run(self.background_stop.clone()));
+            self.start_events().await;
         }
-        let names = ConfiguredNames::of(config);
-        // Before the first claim, which its lock would delay. The collector retries, and reports a failure.
-        let _ = self.ledger.enable_stats(1).await;
-        let (ledger, background_stop) = (self.ledger.clone(), self.background_stop.clone());
-        self.spawn_background(stats::collect(
-            ledger,
-            names.channels.clone(),
-            background_stop,
-        ));
-        warn_of_orphans(&self.ledger, &names).await;
+        self.start_stats().await;
+        self.warn_of_orphans().await;
         if is_worker {
-            // Like the statistics' trigger, before the first claim. The backlog's task retries.
-            let _ = self.ledger.track_erasures().await;
-            self.spawn_retention(config);
-            let (ledger, background_stop) = (self.ledger.clone(), self.background_stop.clone());
-            self.spawn_background(templates::keep_in_use(
-                ledger,
-                request_templates,
-                background_stop,
-            ));
+            self.start_retention().await;
+            let (ledger, stop) = (self.ledger.clone(), self.background_stop.clone());
+            self.spawn_background(templates::keep_in_use(ledger, templates, stop));
         }
-        self.spawn_background(monitor_health(
-            self.ledger.clone(),
-            names.clone(),
-            self.metrics.clone(),
-            self.queues.subscribe(),
-            self.background_stop.clone(),
-        ));
-        let (ledger, metrics) = (self.ledger.clone(), self.metrics.clone());
-        self.spawn_background(monitor_ledger(
-            ledger,
-            names,
-            metrics,
-            health.clone(),
-            self.background_stop.clone(),
-        ));
+        self.start_monitors();
+
         let breakers = Arc::new(Breakers::new(self.ledger.clone(), self.metrics.clone()));
         if !breakers.poll_first(&self.stop).await {
             return Ok(None);
         }
         self.spawn_background(breakers.clone().keep_polling(self.background_stop.clone()));
-        let limiters = Limiters::new(config, &self.ledger, &self.metrics);
+        let limiters = Limiters::new(&self.config, &self.ledger, &self.metrics);
         if roles.contains(&Role::Resolver) {
-            let resolver = Resolver::new(
-                self.ledger.clone(),
-                self.client.clone(),
-                breakers.clone(),
-                limiters.clone(),
-                self.metrics.clone(),
-                config,
-            );
-            for provider in &config.providers {
-                if let Some(schedule) = provider.reconcile {
-                    let reconciler = Reconciler::new(
-                        self.ledger.clone(),
-                        self.client.clone(),
-                        limiters.clone(),
-                        self.metrics.clone(),
-                        &config.channels,
-                    );
-                    let (provider, stop) = (provider.clone(), self.stop.clone());
-                    self.spawn_background(reconciler.run_continuously(provider, schedule, stop));
-                }
-            }
-            let every = config.resolver.every;
-            self.spawn_background(resolve_every(resolver, every, self.stop.clone()));
+            self.start_resolver(&breakers, &limiters);
         }
         if let Some(listener) = listeners.receipts {
-            let (ledger, client) = (self.ledger.clone(), self.client.clone());
-            if let Some(receipts) =
-                ReceiptService::new(config, ledger, client, self.metrics.clone())
-            {
-                tracing::info!(address = %listener.address, "listening for receipts");
-                self.spawn_background(receipts.serve(listener, self.stop.clone()));
-                health.set_serving("receipts");
-            }
+            self.start_receipts(listener);
         }
-        let intake = listeners.intake.zip(config.intake.as_ref());
-        if !is_worker && intake.is_none() && outboxes.is_empty() {
-            return Ok(None);
-        }
+
         // All fallible steps precede the first claim, which a failed start would leave unfinished.
-        let intake = match intake {
-            Some((socket, intake)) => Some((socket.listen()?, intake)),
-            None => None,
-        };
-        let tables = outboxes.iter().map(OutboxTable::new);
+        let intake = listeners.intake.map(BoundSocket::listen).transpose()?;
+        let tables = outboxes(&self.config, roles).iter().map(OutboxTable::new);
         let tables: Result<Vec<OutboxTable>, sqlx::Error> = tables.collect();
         let tables = tables.map_err(LedgerError::from)?;
-        let workers = self.start_channels(config, &breakers, limiters);
-        let submissions = match intake.is_some() || !outboxes.is_empty() {
+        let takes_submissions = intake.is_some() || !tables.is_empty();
+        if !is_worker && !takes_submissions {
+            return Ok(None);
+        }
+        let workers = self.start_channels(breakers, limiters);
+        let submissions = match takes_submissions {
             true => self.start_submissions(&workers, is_worker),
             false => Vec::new(),
         };
-        for ((outbox, table), is_ready) in outboxes.iter().zip(tables).zip(relays) {
-            let submissions = workers
-                .lanes
-                .iter()
-                .cloned()
-                .zip(submissions.iter().cloned());
-            let monitor =
-                OutboxMonitor::new(outbox, self.ledger.clone(), self.metrics.clone(), is_ready);
-            let relay = OutboxRelay::new(outbox, table, submissions, self.intake(true), monitor);
-            self.supervisor
-                .spawn(&workers.intake, relay.run(self.stop.clone()));
-        }
+        self.start_outboxes(tables, &workers, &submissions);
         if is_worker {
             self.start_sending(&workers);
         }
-        if let Some((listener, intake)) = intake {
-            let routes =
-                Api::new(intake, self.ledger.clone(), submissions).routes(&self.metrics.http);
-            tracing::info!(address = %listener.address, "listening for notifications");
-            self.spawn_background(listener.serve(routes, self.stop.clone()));
-            health.set_serving("intake");
+        if let Some(listener) = intake {
+            self.start_intake(listener, submissions);
         }
-        Ok(Some(StartedWorkers { workers, consumers }))
+        Ok(Some(workers))
     }
-}
 
-/// The roles as `--role` spells them.
-fn role_names(roles: &[Role]) -> String {
-    let values = roles.iter().filter_map(ValueEnum::to_possible_value);
-    let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
-    names.join(",")
-}
+    fn start_probes(&self, listener: HttpListener, roles: &[Role]) {
+        let address = listener.address;
+        let routes = probes::routes(self.health.clone(), self.metrics.clone());
+        self.spawn_background(listener.serve(routes, self.background_stop.clone()));
+        tracing::info!(%address, ?roles, "started");
+    }
 
-/// Waits for the database, migrates it, verifies the suppression key and records the request templates in use. Returns
-/// `false` if shutdown began first.
-async fn prepare_ledger(
-    ledger: &Ledger,
-    request_templates: &[StoredTemplate],
-    stop: &CancellationToken,
-) -> Result<bool, LedgerError> {
-    let mut reconnect = Reconnect::default();
-    let ready = async || {
-        ledger.migrate().await?;
-        ledger.seal_suppression_list().await?;
-        // Before anything is claimed: the ledger may have been restored.
-        ledger.beat().await?;
-        ledger.record_templates(request_templates).await
-    };
-    loop {
-        match ready().await {
-            Ok(()) => return Ok(true),
-            Err(error) if !error.is_transient() => return Err(error),
-            Err(error) => {
+    fn start_console(&self, listener: HttpListener) -> Result<(), LedgerError> {
+        if let Some(console) = Console::new(&self.config, &self.client)? {
+            tracing::info!(address = %listener.address, "console listening");
+            self.spawn_background(console.serve(listener, self.background_stop.clone()));
+        }
+        Ok(())
+    }
+
+    /// Waits for the database, migrates it, verifies the suppression key and records the request templates in use.
+    /// Returns `None` if shutdown began first.
+    async fn prepare_ledger(
+        &self,
+        templates: &[StoredTemplate],
+    ) -> Option<Result<(), LedgerError>> {
+        let prepare = || async {
+            self.ledger.migrate().await?;
+            self.ledger.seal_suppression_list().await?;
+            // Before anything is claimed: the ledger may have been restored.
+            self.ledger.beat().await?;
+            self.ledger.record_templates(templates).await
+        };
+        let should_retry = |error: &LedgerError| {
+            if error.is_transient() {
                 tracing::warn!(%error, "waiting for the database");
-                if !reconnect.pause(stop).await {
-                    return Ok(false);
+            }
+            error.is_transient()
+        };
+        retry(&self.stop, || prepare().boxed_local(), should_retry).await
+    }
+
+    /// Events are enabled before the first claim and stopped after the drain, so that none is missed.
+    async fn start_events(&self) {
+        let (ledger, client) = (self.ledger.clone(), self.client.clone());
+        let events = EventDispatcher::new(&self.config, ledger, client, self.metrics.clone());
+        events.enable().await;
+        self.spawn_background(events.run(self.background_stop.clone()));
+    }
+
+    /// Warns about open notifications whose channel or provider is not configured.
+    async fn warn_of_orphans(&self) {
+        let names = &self.config.names;
+        match self.ledger.orphans(names, &Filter::default()).await {
+            Ok(found) => {
+                for summary in orphans::summarize(&found) {
+                    tracing::warn!("{summary}");
                 }
             }
-        }
-    }
-}
-
-/// Warns about open notifications whose channel or provider is not configured.
-async fn warn_of_orphans(ledger: &Ledger, names: &ConfiguredNames) {
-    match ledger.orphans(names, &Filter::default()).await {
-        Ok(left) => {
-            for summary in orphans::summarize(&left) {
-                tracing::warn!("{summary}");
+            Err(error) => {
+                tracing::warn!(%error, "cannot check for notifications on unconfigured channels");
             }
         }
-        Err(error) => {
-            tracing::warn!(%error, "cannot check for notifications on unconfigured channels");
+    }
+
+    fn start_resolver(&self, breakers: &Arc<Breakers>, limiters: &Limiters) {
+        for provider in &self.config.providers {
+            if let Some(schedule) = provider.reconcile {
+                let reconciler = Reconciler::new(
+                    self.ledger.clone(),
+                    self.client.clone(),
+                    limiters.clone(),
+                    self.metrics.clone(),
+                    &self.config.channels,
+                );
+                let (provider, stop) = (provider.clone(), self.stop.clone());
+                self.spawn_background(reconciler.run_continuously(provider, schedule, stop));
+            }
+        }
+        let resolver = Resolver::new(
+            self.ledger.clone(),
+            self.client.clone(),
+            breakers.clone(),
+            limiters.clone(),
+            self.metrics.clone(),
+            &self.config,
+        );
+        let every = self.config.resolver.every;
+        self.spawn_background(resolve_every(resolver, every, self.stop.clone()));
+    }
+
+    fn start_receipts(&self, listener: HttpListener) {
+        let (ledger, client) = (self.ledger.clone(), self.client.clone());
+        let receipts = ReceiptService::new(&self.config, ledger, client, self.metrics.clone());
+        if let Some(receipts) = receipts {
+            tracing::info!(address = %listener.address, "listening for receipts");
+            self.spawn_background(receipts.serve(listener, self.stop.clone()));
+            self.health.set_serving("receipts");
+        }
+    }
+
+    fn start_outboxes(
+        &self,
+        tables: Vec<OutboxTable>,
+        workers: &WorkerTasks,
+        submissions: &[Submissions],
+    ) {
+        let outboxes = self.config.outboxes.iter().zip(&self.health.outboxes);
+        for ((outbox, (_, is_ready)), table) in outboxes.zip(tables) {
+            let lanes = workers.lanes.iter().cloned();
+            let channels = lanes.zip(submissions.iter().cloned());
+            let (ledger, metrics) = (self.ledger.clone(), self.metrics.clone());
+            let monitor = OutboxMonitor::new(outbox, ledger, metrics, is_ready.clone());
+            let relay = OutboxRelay::new(outbox, table, channels, self.ingester(true), monitor);
+            let relaying = relay.run(self.stop.clone());
+            self.supervisor.spawn(&workers.intake, relaying);
+        }
+    }
+
+    fn start_intake(&self, listener: HttpListener, submissions: Vec<Submissions>) {
+        if let Some(intake) = &self.config.intake {
+            let api = Api::new(intake, self.ledger.clone(), submissions);
+            let routes = api.routes(&self.metrics.http);
+            tracing::info!(address = %listener.address, "listening for notifications");
+            self.spawn_background(listener.serve(routes, self.stop.clone()));
+            self.health.set_serving("intake");
         }
     }
 }

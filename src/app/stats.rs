@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use futures_util::FutureExt;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
+use super::RunningProcess;
 use crate::domain::stats::period::{self, HOUR, MINUTE};
 use crate::ledger::stats::StatsPass;
 use crate::ledger::{Ledger, LedgerError};
@@ -25,60 +26,75 @@ const MAX_BACKFILL_PAUSE: Duration = Duration::from_secs(3);
 /// How often a missing trigger is created. Each attempt may block writers for 200 ms.
 const ENABLE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Collects statistics, and samples the backlog of `channels` once a minute, until `stop`.
-pub(super) async fn collect(ledger: Ledger, channels: Vec<String>, stop: CancellationToken) {
-    let collecting = async {
-        let (mut min_age, mut failures, mut last_current) = (MIN_AGE, 0_u32, None);
-        loop {
-            let began = Instant::now();
-            let pass = run_once(&ledger, &channels, min_age, &mut last_current).await;
-            failures = match pass {
-                Ok(StatsPass::Disabled) | Err(_) => failures.saturating_add(1),
-                Ok(_) => 0,
-            };
-            // A single failure is usually a restart or a restore of the database, which others report.
-            match (&pass, failures) {
-                (Err(error), 2) => tracing::warn!(%error, "cannot collect statistics"),
-                (Ok(_), 2) => tracing::warn!(
-                    "statistics are not collected, because their trigger is missing: run `nuncio migrate` as the schema's owner"
-                ),
-                (_, _) => {}
-            }
-            let pause;
-            (pause, min_age) = match pass {
-                Ok(StatsPass::Backfilling) => {
-                    let pause = began.elapsed() * BACKFILL_PAUSE_FACTOR;
-                    let pause = pause.clamp(MIN_BACKFILL_PAUSE, MAX_BACKFILL_PAUSE);
-                    (pause, Duration::ZERO)
-                }
-                Ok(StatsPass::Disabled) => (ENABLE_INTERVAL, MIN_AGE),
-                Ok(StatsPass::Current(_) | StatsPass::Skipped) | Err(_) => (INTERVAL, MIN_AGE),
-            };
-            tokio::time::sleep(pause).await;
-        }
-    };
-    stop.run_until_cancelled(collecting).await;
+impl RunningProcess {
+    /// Collects statistics, and samples the channels' backlog once a minute.
+    pub(super) async fn start_stats(&self) {
+        // Before the first claim, which its lock would delay. The collector retries, and reports a failure.
+        let _ = self.ledger.enable_stats(1).await;
+        let collector = Collector {
+            ledger: self.ledger.clone(),
+            channels: self.config.names.channels.clone(),
+            min_age: MIN_AGE,
+            failures: 0,
+            last_current: None,
+        };
+        self.spawn_periodic(collector, |collector| collector.run_once().boxed());
+    }
 }
 
-async fn run_once(
-    ledger: &Ledger,
-    channels: &[String],
+struct Collector {
+    ledger: Ledger,
+    channels: Vec<String>,
     min_age: Duration,
-    last_current: &mut Option<DateTime<Utc>>,
-) -> Result<StatsPass, LedgerError> {
-    let mut pass = ledger.collect_stats(min_age).await?;
-    if pass == StatsPass::Disabled && ledger.enable_stats(1).await? {
-        pass = ledger.collect_stats(min_age).await?;
-    }
-    if let StatsPass::Current(as_of) = pass {
-        let last = last_current.replace(as_of);
-        let began = |seconds| last < Some(period::floor(as_of, seconds));
-        if began(MINUTE.seconds) {
-            ledger.record_samples(channels).await?;
+    /// Consecutive passes that failed.
+    failures: u32,
+    last_current: Option<DateTime<Utc>>,
+}
+
+impl Collector {
+    async fn run_once(&mut self) -> Duration {
+        let began = Instant::now();
+        let pass = self.collect().await;
+        self.failures = match pass {
+            Ok(StatsPass::Disabled) | Err(_) => self.failures.saturating_add(1),
+            Ok(_) => 0,
+        };
+        // A single failure is usually a restart or a restore of the database, which others report.
+        match (&pass, self.failures) {
+            (Err(error), 2) => tracing::warn!(%error, "cannot collect statistics"),
+            (Ok(_), 2) => tracing::warn!(
+                "statistics are not collected, because their trigger is missing: run `nuncio migrate` as the schema's owner"
+            ),
+            (_, _) => {}
         }
-        if began(HOUR.seconds) {
-            ledger.prune_stats().await?;
+        self.min_age = MIN_AGE;
+        match pass {
+            Ok(StatsPass::Backfilling) => {
+                self.min_age = Duration::ZERO;
+                let pause = began.elapsed() * BACKFILL_PAUSE_FACTOR;
+                pause.clamp(MIN_BACKFILL_PAUSE, MAX_BACKFILL_PAUSE)
+            }
+            Ok(StatsPass::Disabled) => ENABLE_INTERVAL,
+            Ok(StatsPass::Current(_) | StatsPass::Skipped) | Err(_) => INTERVAL,
         }
     }
-    Ok(pass)
+
+    async fn collect(&mut self) -> Result<StatsPass, LedgerError> {
+        let ledger = &self.ledger;
+        let mut pass = ledger.collect_stats(self.min_age).await?;
+        if pass == StatsPass::Disabled && ledger.enable_stats(1).await? {
+            pass = ledger.collect_stats(self.min_age).await?;
+        }
+        if let StatsPass::Current(as_of) = pass {
+            let last = self.last_current.replace(as_of);
+            let began = |seconds| last < Some(period::floor(as_of, seconds));
+            if began(MINUTE.seconds) {
+                ledger.record_samples(&self.channels).await?;
+            }
+            if began(HOUR.seconds) {
+                ledger.prune_stats().await?;
+            }
+        }
+        Ok(pass)
+    }
 }

@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::drain::WorkerTasks;
-use super::health::monitor_queues;
 use super::{RunningProcess, StartError};
+use crate::broker::connection::BrokerError;
 use crate::broker::consumer::QueueConsumer;
 use crate::broker::disabled::track_channels;
 use crate::broker::pool::ConnectionPool;
 use crate::broker::topology::verify;
-use crate::config::{Broker, Config};
-use crate::http::probes::ConsumerState;
+use crate::config::Broker;
 use crate::intake::batch::Ingester;
 use crate::intake::log_throttle::LogThrottle;
 use crate::intake::submit::Submissions;
-use crate::reconnect::Reconnect;
+use crate::reconnect::retry;
 use crate::worker::breakers::Breakers;
 use crate::worker::due::claim_due_rows;
 use crate::worker::lane::{Lane, LaneContext};
@@ -32,21 +32,20 @@ impl RunningProcess {
     /// Creates the lanes, and starts the outcome writer. These do not need the broker.
     pub(super) fn start_channels(
         &self,
-        config: &Config,
-        breakers: &Arc<Breakers>,
+        breakers: Arc<Breakers>,
         limiters: Limiters,
     ) -> WorkerTasks {
-        let (ledger, supervisor) = (&self.ledger, &self.supervisor);
+        let (config, ledger) = (&self.config, &self.ledger);
         let abort = CancellationToken::new();
         let (settler, writer) = Settler::new(ledger.clone(), self.metrics.clone(), abort.clone());
         let [intake, sending, writing] = [(); 3].map(|()| TaskTracker::new());
-        supervisor.spawn(&writing, writer);
+        self.supervisor.spawn(&writing, writer);
         let shared = LaneContext {
             limiters,
             settler,
             ledger: ledger.clone(),
             client: self.client.clone(),
-            breakers: breakers.clone(),
+            breakers,
             metrics: self.metrics.clone(),
         };
         let lanes = config.channels.iter().map(|channel| {
@@ -81,11 +80,11 @@ impl RunningProcess {
         supervisor.spawn(&workers.intake, polling);
     }
 
-    pub(super) fn intake(&self, gives_up: bool) -> Ingester {
+    pub(super) fn ingester(&self, fails_fast: bool) -> Ingester {
         Ingester {
             ledger: self.ledger.clone(),
             log_throttle: LogThrottle::default(),
-            fails_fast: gives_up,
+            fails_fast,
         }
     }
 
@@ -95,7 +94,7 @@ impl RunningProcess {
         workers: &WorkerTasks,
         is_worker: bool,
     ) -> Vec<Submissions> {
-        let intake = || self.intake(true);
+        let intake = || self.ingester(true);
         let all = workers.lanes.iter().map(|lane| {
             let (submissions, claimers) = Submissions::new(lane, is_worker, intake);
             for claimer in claimers {
@@ -108,31 +107,22 @@ impl RunningProcess {
     }
 
     /// Waits for the broker, if there is one, then starts the consumers.
-    pub(super) async fn read_queues(
-        &self,
-        config: Config,
-        consumers: Vec<Arc<ConsumerState>>,
-        workers: &WorkerTasks,
-    ) -> Result<(), StartError> {
-        let (lanes, stop) = (&workers.lanes, &self.stop);
+    pub(super) async fn read_queues(&self, workers: &WorkerTasks) -> Result<(), StartError> {
+        let (config, lanes, stop) = (&self.config, &workers.lanes, &self.stop);
+        let consumers = self.health.consumers.iter().map(|(_, state)| state.clone());
         if !config.broker.is_enabled() {
             let channels = lanes.iter().cloned().zip(consumers).collect();
             self.supervisor
                 .spawn(&workers.intake, track_channels(channels, stop.clone()));
             return Ok(());
         }
-        let broker = Arc::new(config.broker);
-        let Some(available) = wait_for_topology(&broker, lanes, stop).await? else {
+        let broker = Arc::new(config.broker.clone());
+        let Some(available) = wait_for_topology(&broker, lanes, stop).await else {
             return Ok(());
         };
+        let available = available.map_err(StartError::Topology)?;
         let connections = Arc::new(ConnectionPool::new(broker.clone(), lanes.len()));
-        self.spawn_background(monitor_queues(
-            connections.clone(),
-            config.channels,
-            self.metrics.clone(),
-            self.queues.clone(),
-            stop.clone(),
-        ));
+        self.start_queue_monitor(connections.clone());
         let declared = Instant::now();
         let each = lanes.iter().zip(consumers).zip(available);
         for (index, ((lane, state), is_declared)) in each.enumerate() {
@@ -141,7 +131,7 @@ impl RunningProcess {
                 broker: broker.clone(),
                 connections: connections.clone(),
                 index,
-                intake: self.intake(false),
+                intake: self.ingester(false),
                 state,
                 declared: is_declared.then_some(declared),
             };
@@ -152,29 +142,21 @@ impl RunningProcess {
     }
 }
 
-/// Retries [`verify`] until the broker responds. Returns `None` if shutdown began first.
+/// Retries [`verify`] until the broker responds. Fails only on a mismatch. Returns `None` if shutdown began first.
 async fn wait_for_topology(
     broker: &Broker,
     lanes: &[Arc<Lane>],
     stop: &CancellationToken,
-) -> Result<Option<Vec<bool>>, StartError> {
-    let mut reconnect = Reconnect::default();
-    loop {
-        let Some(verified) = stop.run_until_cancelled(verify(broker, lanes)).await else {
-            return Ok(None);
-        };
-        match verified {
-            Ok(available) => return Ok(Some(available)),
-            Err(error) if error.is_mismatch() => return Err(StartError::Topology(error)),
-            Err(error) => {
-                tracing::warn!(%error, "waiting for the broker");
-                for lane in lanes {
-                    lane.watermark.set_broker_reachable(false);
-                }
-                if !reconnect.pause(stop).await {
-                    return Ok(None);
-                }
+) -> Option<Result<Vec<bool>, BrokerError>> {
+    let should_retry = |error: &BrokerError| {
+        if !error.is_mismatch() {
+            tracing::warn!(%error, "waiting for the broker");
+            for lane in lanes {
+                lane.watermark.set_broker_reachable(false);
             }
         }
-    }
+        !error.is_mismatch()
+    };
+    let verified = retry(stop, || verify(broker, lanes).boxed_local(), should_retry);
+    stop.run_until_cancelled(verified).await?
 }

@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 
 use crate::config::{Channel, Config, describe_copies, max_copies};
 use crate::ledger::control::pauses::Pause;
-use crate::ledger::{Ledger, LedgerError};
+use crate::ledger::{Ledger, LedgerError, LedgerSettings};
 use crate::ops::status::outages::PauseJson;
 use crate::outbox;
 use crate::provider::guarantees::describe_capability;
@@ -159,9 +159,12 @@ fn settings_since_releases(config: &Config) -> Vec<&'static str> {
 }
 
 async fn database(config: &Config, report: &mut CheckReport) -> Result<(), String> {
-    let database = &config.database;
-    let ledger = Ledger::open(&database.url, 1, database.pgbouncer).map_err(|e| e.to_string())?;
-    let ledger = ledger.with_suppression_key(config.suppression_key.clone());
+    let settings = LedgerSettings {
+        // A check writes nothing.
+        marks_sessions: false,
+        ..LedgerSettings::with_pool(config, 1)
+    };
+    let ledger = Ledger::open(settings).map_err(|e| e.to_string())?;
     ledger.check_reachable().await?;
     ledger.connect().await.map_err(|e| e.to_string())?;
     match ledger.writable().await {

@@ -44,9 +44,7 @@ pub(super) async fn run(
     json: bool,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
-    let database = &config.database;
-    let ledger =
-        Ledger::open(&database.url, database.pool, database.pgbouncer)?.with_config(config);
+    let ledger = Ledger::open(config)?;
     ledger
         .check_reachable()
         .await

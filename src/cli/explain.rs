@@ -6,11 +6,11 @@ use serde::Serialize;
 
 use crate::cli::exit::{DONE, NOT_FOUND};
 use crate::cli::terminal::Terminal;
+use crate::config::ConfiguredNames;
 use crate::domain::notification::Content;
 use crate::ledger::Ledger;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::query::row::{HistoryEntry, Row};
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::explain::elsewhere::{Elsewhere, ElsewhereJson};
 use crate::ops::explain::status::{actions, status_lines};
 use crate::ops::explain::timeline::{details, timeline};

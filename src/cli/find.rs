@@ -13,12 +13,12 @@ use rlibphonenumber::Region;
 
 use crate::cli::exit::{DONE, NOT_FOUND};
 use crate::cli::terminal::Terminal;
+use crate::config::ConfiguredNames;
 use crate::import::region::{Regions, region};
 use crate::ledger::Ledger;
 use crate::ledger::query::notifications::Moment;
 use crate::ledger::query::recipient::Erasure;
 use crate::ledger::query::row::{HistoryEntry, Row};
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::find::{FindRequest, FoundNotification, RecipientReport, find};
 use crate::ops::suppress::SUPPRESSED;
 use crate::ops::{OpsError, time};

@@ -190,7 +190,7 @@ async fn command(cli: Cli) -> ExitCode {
     macro_rules! on_ledger {
         ($run:path, $($argument:expr),+) => {
             with_ledger(outline(), async |ledger, outline, terminal| {
-                $run(ledger, &outline.into(), $($argument),+, terminal).await
+                $run(ledger, &outline.names, $($argument),+, terminal).await
             })
             .await
         };
@@ -239,7 +239,7 @@ async fn command(cli: Cli) -> ExitCode {
                 let queues = async |channels: &[&str]| {
                     ops::status::queues::fetch(&for_queues, channels).await
                 };
-                list::run(ledger, &outline.into(), queues, &args, terminal).await
+                list::run(ledger, &outline.names, queues, &args, terminal).await
             })
             .await
         }
@@ -254,7 +254,7 @@ async fn command(cli: Cli) -> ExitCode {
             with_ledger(outline(), async |ledger, outline, terminal| {
                 let context = quarantine::QuarantineContext {
                     ledger,
-                    names: &outline.into(),
+                    names: &outline.names,
                     config: &for_queues,
                     stop: &stop_on_signal,
                 };
@@ -373,9 +373,8 @@ async fn with_terminal(
         Ok(outline) => outline,
         Err(errors) => return fail(&errors, USAGE),
     };
-    let database = &outline.database;
-    let ledger = match Ledger::open(&database.url, 1, database.pgbouncer) {
-        Ok(ledger) => ledger.with_suppression_key(outline.suppression_key.clone()),
+    let ledger = match Ledger::open(&outline) {
+        Ok(ledger) => ledger,
         Err(error) => return fail(&error, exit::COULD_NOT),
     };
     on_terminal(async |terminal| run(&ledger, &outline, terminal).await).await

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 
-use crate::config::PreviewConfig;
+use crate::config::Config;
 use crate::intake::manual::{self, MessageArgs};
 use crate::output::terminal::print_result;
 use crate::preview::{self, Preview, PreviewInput, ResponsePreview};
@@ -38,7 +38,7 @@ pub(super) struct PreviewArgs {
     json: bool,
 }
 
-pub(super) fn run(config: &PreviewConfig, args: &PreviewArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run(config: &Config, args: &PreviewArgs) -> anyhow::Result<ExitCode> {
     let preview = build(config, args)?;
     let output = match args.json {
         true => serde_json::to_string(&preview)?,
@@ -48,7 +48,7 @@ pub(super) fn run(config: &PreviewConfig, args: &PreviewArgs) -> anyhow::Result<
     Ok(print_result(&output, u8::from(is_unclassified)))
 }
 
-fn build(config: &PreviewConfig, args: &PreviewArgs) -> anyhow::Result<Preview> {
+fn build(config: &Config, args: &PreviewArgs) -> anyhow::Result<Preview> {
     let options = &args.options;
     ensure!(
         !(options.is_piped() && args.answer.as_deref() == Some("-")),

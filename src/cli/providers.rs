@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use crate::cli::exit::{DONE, NOT_CHANGED, NOT_FOUND};
 use crate::cli::terminal::Terminal;
+use crate::config::ConfiguredNames;
 use crate::ledger::Ledger;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::OpsError;
 use crate::ops::providers::{self, ProviderTest};
 use crate::ops::status::outages::ProviderOutage;

@@ -14,8 +14,8 @@ use crate::intake::envelope::Envelope;
 use crate::intake::manual::{self, MessageArgs};
 use crate::intake::prepare::render;
 use crate::intake::raw::RawMessage;
-use crate::ledger::Ledger;
 use crate::ledger::claim::Claim;
+use crate::ledger::{Ledger, LedgerSettings};
 use crate::output::terminal::shell_quote;
 use crate::provider::client::Client;
 
@@ -98,9 +98,9 @@ async fn to_ledger(
     body: &[u8],
     time: Option<DateTime<Utc>>,
 ) -> anyhow::Result<String> {
-    let ledger = Ledger::from_config(config, 1)?;
+    let ledger = Ledger::open(LedgerSettings::with_pool(config, 1))?;
     ledger.check_reachable().await.map_err(anyhow::Error::msg)?;
-    let intake = DirectIntake::new(config, &ledger, Client::new()?);
+    let intake = DirectIntake::new(config, ledger, Client::new()?);
     intake.prepare().await?;
     let envelope = Envelope {
         time,

@@ -8,7 +8,6 @@ use crate::cli::exit::{COULD_NOT, DONE};
 use crate::cli::terminal::Terminal;
 use crate::config::Config;
 use crate::ledger::Ledger;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::filter::QUEUE;
 use crate::ops::redrive::{self, RedriveReport, RedriveRequest};
 use crate::ops::{OpsError, names, operator, require_broker};
@@ -51,11 +50,7 @@ pub(super) async fn run(
     )?;
     let request = RedriveRequest {
         channel: names::channel(config, &args.channel)?,
-        filter: (args.filter).for_messages(
-            Some(&args.channel),
-            &ConfiguredNames::of(config),
-            terminal,
-        )?,
+        filter: (args.filter).for_messages(Some(&args.channel), &config.names, terminal)?,
         limit: args.limit,
         dry_run: args.dry_run,
     };

@@ -2,6 +2,8 @@
 //!
 //! [`parse`] turns text into a [`Config`] without I/O; [`load`] reads the file first. Rules that span several keys are
 //! checked here, before any port is bound or queue declared. `docs/reference/configuration.md` lists every key.
+//!
+//! Commands that only use the ledger get an [`Outline`], which needs no secret but the database's URL.
 
 mod broker;
 mod channel;
@@ -12,9 +14,9 @@ mod events;
 mod file;
 pub mod intake;
 pub mod limits;
+mod names;
 pub mod outbox;
 mod outline;
-mod preview;
 mod process;
 mod retention;
 #[cfg(test)]
@@ -28,10 +30,8 @@ use std::time::Duration;
 
 pub use copies::{describe_copies, max_copies};
 pub use events::{EventsConfig, WebhookConfig};
-pub use outline::{NamedChannel, Outline};
-pub use preview::PreviewConfig;
-#[cfg(test)]
-pub(crate) use preview::parse as parse_shown;
+pub use names::ConfiguredNames;
+pub use outline::Outline;
 pub use retention::MAX_PRODUCER_CLOCK_SKEW;
 pub use types::{
     Broker, Channel, Config, Database, HttpConfig, LEASE_MARGIN, LogConfig, LogFormat,
@@ -60,12 +60,14 @@ pub fn load_outline(path: &Path, env: Env<'_>) -> Result<Outline, ConfigErrors> 
     outline::parse(&path.display().to_string(), &file::text(path)?, env)
 }
 
-/// Like [`load`], for previews. No secret is required, and the result contains none.
+/// Like [`load`], for previews. No secret is required. Those of providers are replaced by their names, so that requests
+/// are safe to print, and the URLs of the database and the broker are empty.
 ///
 /// # Errors
 /// See [`load`].
-pub fn load_for_preview(path: &Path, env: Env<'_>) -> Result<PreviewConfig, ConfigErrors> {
-    preview::parse(&path.display().to_string(), &file::text(path)?, env)
+pub fn load_for_preview(path: &Path, env: Env<'_>) -> Result<Config, ConfigErrors> {
+    let name = path.display().to_string();
+    parse_with(&name, &file::text(path)?, env, RequiredSecrets::Names)
 }
 
 /// Like [`load`], for commands that use queues but call no provider. Only the URLs of the database and the broker are
@@ -74,14 +76,8 @@ pub fn load_for_preview(path: &Path, env: Env<'_>) -> Result<PreviewConfig, Conf
 /// # Errors
 /// See [`load`].
 pub fn load_for_queues(path: &Path, env: Env<'_>) -> Result<Config, ConfigErrors> {
-    let reading = ParseContext {
-        needs: RequiredSecrets::Queues,
-        ..ParseContext::new(env)
-    };
-    let text = file::text(path)?;
-    section::parse(&path.display().to_string(), &text, reading, |file| {
-        read(file).config()
-    })
+    let name = path.display().to_string();
+    parse_with(&name, &file::text(path)?, env, RequiredSecrets::Queues)
 }
 
 /// Validates a configuration. `name` is the file name for errors.
@@ -89,8 +85,26 @@ pub fn load_for_queues(path: &Path, env: Env<'_>) -> Result<Config, ConfigErrors
 /// # Errors
 /// Every error in the text.
 pub fn parse(name: &str, text: &str, env: Env<'_>) -> Result<Config, ConfigErrors> {
-    section::parse(name, text, ParseContext::new(env), |file| {
-        read(file).config()
+    parse_with(name, text, env, RequiredSecrets::All)
+}
+
+pub(crate) fn parse_with(
+    name: &str,
+    text: &str,
+    env: Env<'_>,
+    needs: RequiredSecrets,
+) -> Result<Config, ConfigErrors> {
+    let context = ParseContext {
+        needs,
+        ..ParseContext::new(env)
+    };
+    section::parse(name, text, context, |file| {
+        let mut sections = read(file);
+        if needs == RequiredSecrets::Names {
+            sections.database = Some(Database::default());
+            sections.broker = Some(Broker::default());
+        }
+        sections.config()
     })
 }
 
@@ -111,11 +125,13 @@ struct ParsedSections {
     events: Option<EventsConfig>,
     channels: Vec<Arc<Channel>>,
     providers: ProviderEntries,
+    names: ConfiguredNames,
     warnings: Vec<String>,
 }
 
 fn read(mut file: Section<'_, '_>) -> ParsedSections {
-    let reading = file.context;
+    let context = file.context;
+    let mut names = ConfiguredNames::read(&file);
     let database = process::database(&mut file);
     let has_broker = broker::is_enabled(&file);
     let broker = broker::broker(&mut file);
@@ -130,6 +146,9 @@ fn read(mut file: Section<'_, '_>) -> ParsedSections {
         ..events
     });
     let providers = settings::read_all(&mut file, |name| Some(receipts.as_ref()?.url_of(name)));
+    let capabilities = providers.iter();
+    let capabilities = capabilities.filter_map(|(name, it)| Some((name.clone(), it.capability?)));
+    names.capabilities = capabilities.collect();
     let channels = channel::read_all(&mut file, &providers, receipts.as_ref());
     let intake = intake::intake(&mut file, &channels);
     let console = console::console(&mut file);
@@ -160,9 +179,10 @@ fn read(mut file: Section<'_, '_>) -> ParsedSections {
         console,
         outboxes,
         events,
-        warnings: reading.warnings.take(),
+        warnings: context.warnings.take(),
         channels,
         providers,
+        names,
     }
 }
 
@@ -186,12 +206,13 @@ impl ParsedSections {
             events: self.events,
             channels: self.channels,
             providers: settings::all(self.providers),
+            names: self.names,
         })
     }
 }
 
 /// Warnings for unused providers. They are not errors, because a provider may be configured ahead of use.
-pub(crate) fn unused(providers: &ProviderEntries, channels: &[Arc<Channel>]) -> Vec<String> {
+fn unused(providers: &ProviderEntries, channels: &[Arc<Channel>]) -> Vec<String> {
     providers
         .iter()
         .filter(|(name, _)| {

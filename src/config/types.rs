@@ -11,6 +11,7 @@ use url::Url;
 use super::console::ConsoleConfig;
 use super::events::EventsConfig;
 use super::intake::IntakeConfig;
+use super::names::ConfiguredNames;
 use super::outbox::Outbox;
 use crate::domain::attachment::max_body_bytes;
 use crate::domain::limit::Priority;
@@ -53,6 +54,7 @@ pub struct Config {
     pub channels: Vec<Arc<Channel>>,
     /// Every provider, by name. Unused ones still serve lookups and receipts for earlier messages.
     pub providers: Vec<Provider>,
+    pub names: ConfiguredNames,
     /// Logged at every start.
     pub warnings: Vec<String>,
 }
@@ -67,6 +69,7 @@ impl Config {
 }
 
 /// `[database]`.
+#[derive(Default)]
 pub struct Database {
     /// Postgres URL.
     pub url: SecretString,
@@ -79,7 +82,7 @@ pub struct Database {
 }
 
 /// `[broker]`.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Broker {
     /// One AMQP URL for each host; they differ in nothing else. Empty if the broker is disabled.
     pub urls: Vec<SecretString>,

@@ -9,9 +9,9 @@ use super::decide::invalid;
 use super::links;
 use super::page::ConsoleError;
 use super::retry::form_values;
+use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::ledger::query::notifications::{Filter, Moment};
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::filter::{self, FilterField, NOTIFICATIONS};
 
 /// The default period for final notifications, of which there can be millions a day.

@@ -58,12 +58,11 @@ use self::guard::{ICON, LOGIN, SCRIPT, STYLE, guard};
 use self::page::ConsoleError;
 use self::queues::QueuePoller;
 use self::session::SigningKey;
-use crate::config::Config;
+use crate::config::{Config, ConfiguredNames};
 use crate::http::limits::timeout_layer;
 use crate::http::server::HttpListener;
 use crate::intake::direct::DirectIntake;
-use crate::ledger::status::orphans::ConfiguredNames;
-use crate::ledger::{Ledger, LedgerError};
+use crate::ledger::{Ledger, LedgerError, LedgerSettings};
 use crate::provider::client::Client;
 use auth::Authenticator;
 
@@ -101,14 +100,12 @@ impl Console {
         let Some(own) = &config.console else {
             return Ok(None);
         };
-        let ledger = Ledger::from_config(config, POOL_SIZE)?;
-        let mut names = ConfiguredNames::of(config);
-        names.channels.sort();
+        let ledger = Ledger::open(LedgerSettings::with_pool(config, POOL_SIZE))?;
         Ok(Some(Self {
-            names,
+            names: config.names.clone(),
             queues: QueuePoller::new(config.broker.clone(), config.channels.clone()),
             direct: (!config.broker.is_enabled())
-                .then(|| DirectIntake::new(config, &ledger, client.clone())),
+                .then(|| DirectIntake::new(config, ledger.clone(), client.clone())),
             auth: Authenticator(own.clone()),
             signing_key: SigningKey::new(ledger.clone()),
             ledger,

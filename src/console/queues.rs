@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use lapin::Connection;
 use tokio_util::sync::CancellationToken;
 
@@ -10,6 +11,7 @@ use crate::broker::connection::{BrokerError, connect};
 use crate::broker::pool::close_connection;
 use crate::config::{Broker, Channel};
 use crate::ops::status::queues::{ChannelQueues, QueueDepths, measure};
+use crate::periodic::repeat;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -41,26 +43,29 @@ impl QueuePoller {
             return;
         }
         let mut connection = None;
-        let polling = async {
-            loop {
-                let was_connected = connection.is_some();
-                let result = self.poll_once(&mut connection).await;
-                if result.is_err() {
-                    connection = None;
-                    // The broker may have closed this connection and still accept a new one.
-                    if was_connected {
-                        continue;
-                    }
-                }
-                *self.latest.lock().unwrap_or_else(PoisonError::into_inner) =
-                    result.map_err(|error| error.to_string()).into();
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
-        stop.run_until_cancelled(polling).await;
+        let state = (self, &mut connection);
+        let polling = repeat(stop, Duration::ZERO, state, |(this, connection)| {
+            this.refresh(connection).boxed()
+        });
+        polling.await;
         if let Some(connection) = connection {
             close_connection(&connection).await;
         }
+    }
+
+    async fn refresh(&self, connection: &mut Option<Connection>) -> Duration {
+        let was_connected = connection.is_some();
+        let result = self.poll_once(connection).await;
+        if result.is_err() {
+            *connection = None;
+            // The broker may have closed this connection and still accept a new one.
+            if was_connected {
+                return Duration::ZERO;
+            }
+        }
+        *self.latest.lock().unwrap_or_else(PoisonError::into_inner) =
+            result.map_err(|error| error.to_string()).into();
+        POLL_INTERVAL
     }
 
     async fn poll_once(

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{EventDispatcher, label};
 use crate::domain::event::Destination;
 use crate::ledger::event::EventBacklog;
+use crate::periodic::repeat;
 use crate::section::values::format_duration;
 
 /// The interval grows so that counting takes at most 1/`COUNT_SHARE` of the time.
@@ -19,36 +21,38 @@ const WARN_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Counts until `stop`. Returns at once if events are neither configured nor recorded.
 pub(super) async fn watch(events: &EventDispatcher, stop: &CancellationToken) {
-    let wanted = events.destinations();
-    if wanted.is_empty() {
-        match events.ledger.enabled_destinations().await {
-            Ok(noted) if noted.is_empty() => return,
-            _ => {}
+    if events.destinations().is_empty() {
+        let enabled = events.ledger.enabled_destinations().await;
+        if enabled.is_ok_and(|enabled| enabled.is_empty()) {
+            return;
         }
     }
-    let mut warned: Option<Instant> = None;
-    while !stop.is_cancelled() {
-        let began = Instant::now();
-        match events.ledger.event_backlog().await {
-            Ok(waiting) => {
-                update_gauges(events, &waiting);
-                let late = waiting.iter().filter(|one| one.oldest > WARN_AFTER);
-                let late: Vec<&EventBacklog> = late.collect();
-                if !late.is_empty() && warned.is_none_or(|warned| warned.elapsed() > WARN_INTERVAL)
-                {
-                    late.into_iter().for_each(|one| warn(one, &wanted));
-                    warned = Some(Instant::now());
+    let (stop, state) = (stop.clone(), (events, None));
+    let counting = repeat(stop, Duration::ZERO, state, |(events, warned_at)| {
+        count(events, warned_at).boxed()
+    });
+    counting.await;
+}
+
+async fn count(events: &EventDispatcher, warned_at: &mut Option<Instant>) -> Duration {
+    let began = Instant::now();
+    match events.ledger.event_backlog().await {
+        Ok(waiting) => {
+            update_gauges(events, &waiting);
+            if warned_at.is_none_or(|at| at.elapsed() > WARN_INTERVAL) {
+                for late in waiting.iter().filter(|one| one.oldest > WARN_AFTER) {
+                    warn(late, &events.destinations());
+                    *warned_at = Some(Instant::now());
                 }
             }
-            Err(error) => {
-                events.metrics.events.waiting.clear();
-                events.metrics.events.oldest.clear();
-                tracing::warn!(%error, "cannot count pending events");
-            }
         }
-        let pause = COUNT_INTERVAL.max(began.elapsed() * COUNT_SHARE);
-        let _ = stop.run_until_cancelled(tokio::time::sleep(pause)).await;
+        Err(error) => {
+            events.metrics.events.waiting.clear();
+            events.metrics.events.oldest.clear();
+            tracing::warn!(%error, "cannot count pending events");
+        }
     }
+    COUNT_INTERVAL.max(began.elapsed() * COUNT_SHARE)
 }
 
 fn update_gauges(events: &EventDispatcher, waiting: &[EventBacklog]) {

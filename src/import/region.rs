@@ -12,8 +12,8 @@
 use rlibphonenumber::Region;
 
 use super::recipients::addresses::canonical;
+use crate::config::ConfiguredNames;
 use crate::domain::recipient;
-use crate::ledger::status::orphans::ConfiguredNames;
 
 /// The candidate regions of a command.
 pub(crate) struct Regions(Vec<Region>);

@@ -1,6 +1,5 @@
 //! Decodes and claims a batch of messages, and dispatches the claims to the send tasks.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,13 +8,15 @@ use uuid::Uuid;
 
 use super::decode::Rejection;
 use super::log_throttle::LogThrottle;
-use super::prepare::{PreparedMessage, quarantined, read};
+use super::persist::Writer;
+use super::place::{Candidate, ChannelState, Placement, place};
+use super::prepare::{PreparedMessage, prepare, quarantined};
 use super::raw::RawMessage;
 use crate::domain::gate::Path;
 use crate::domain::notification::Notification;
-use crate::ledger::Ledger;
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::claim::{Claim, ClaimTerms, NewClaim};
+use crate::ledger::{Ledger, LedgerError};
 use crate::provider::Request;
 use crate::section::values::format_duration;
 use crate::telemetry::metrics::{self, result};
@@ -95,7 +96,7 @@ impl Ingester {
         };
         let rejected = batch.iter().zip(results).filter_map(|(message, outcome)| {
             let rejection = match outcome {
-                Ok(taken) => taken.rejection(lane.terms.retention)?,
+                Ok(ingested) => ingested.rejection(lane.terms.retention)?,
                 Err(rejection) => rejection,
             };
             Some(quarantined(&lane.channel, message, rejection))
@@ -115,144 +116,116 @@ impl Ingester {
         stop: &CancellationToken,
     ) -> Option<Vec<IngestResult>> {
         let label = metrics::channel(&lane.channel.name);
-        lane.metrics
-            .received
-            .get_or_create(&label)
-            .inc_by(batch.len() as u64);
+        let rows = batch.len() as u64;
+        lane.metrics.received.get_or_create(&label).inc_by(rows);
+        let writer = Writer::new(&self.ledger, lane, stop);
         let provider = match lane.route() {
             Route::Available(provider) | Route::Probe(provider) => provider,
             Route::Unavailable(_) => 0,
         };
-        // The expiry is part of the request, which is rendered before the claim.
-        let now = match lane.channel.expires_after {
-            _ if self.fails_fast => Some(self.ledger.now().await.ok()?),
-            Some(_) => Some(self.now(lane, batch.len(), stop).await?),
-            None => None,
-        };
-        let key = match lane.channel.consent.unsubscribe_url {
-            Some(_) if self.fails_fast => Some(self.ledger.list_key().await.ok()?),
-            Some(_) => Some(self.list_key(lane, batch.len(), stop).await?),
-            None => None,
+
+        let (now, key) = writer.render_inputs(batch.len(), self.fails_fast).await?;
+        let channel = ChannelState {
+            slots_provider: (!lane.channel.routes_by_region()).then_some(provider),
+            is_catching_up: lane.watermark.is_catching_up(),
         };
         let mut results = Vec::with_capacity(batch.len());
-        // By whether they are only queued for the due-row poller, and by provider.
-        let mut groups: BTreeMap<(bool, usize), Vec<(usize, PreparedMessage)>> = BTreeMap::new();
-        // A `reschedule` for it may be further back in the queue.
-        let is_catching_up = lane.watermark.is_catching_up();
-        let may_move = |readable: &PreparedMessage| {
-            let times = readable.times.as_ref();
-            is_catching_up && times.is_some_and(|times| times.send_at.is_some() || times.reschedule)
-        };
-        for (index, message) in batch.iter().enumerate() {
-            match run_blocking(message.body.len(), || {
-                read(lane, provider, message, now, key.as_deref())
-            }) {
-                Ok(readable) => {
-                    // Slots may hold reservations at the limiter of `provider`.
-                    let has_slot = readable.provider == provider || lane.channel.routes_by_region();
-                    // The due-row poller sends these within its memory budget.
-                    let has_files = !readable.claim.notification.content.attachments.is_empty();
-                    let is_queued = !has_slot || has_files || may_move(&readable);
-                    let group = groups.entry((is_queued, readable.provider)).or_default();
-                    group.push((index, readable));
-                }
+        let mut prepared = Vec::with_capacity(batch.len());
+        for (index, raw) in batch.iter().enumerate() {
+            let prepare = || prepare(lane, provider, raw, now, key.as_deref());
+            match run_blocking(raw.body.len(), prepare) {
+                Ok(message) => prepared.push((Candidate::of(&message), (index, message))),
                 Err(rejection) => results.push((index, Err(rejection))),
             }
         }
-        let mut claimed = Vec::new();
-        for ((is_queued, provider), mut readable) in groups {
-            let mut slots = slots.as_mut().filter(|_| !is_queued);
+
+        for (placement, mut group) in place(channel, prepared) {
+            let (provider, mut slots) = match placement {
+                Placement::Send(provider) => (provider, slots.as_mut()),
+                Placement::Queue(provider) => (provider, None),
+            };
             let mut surplus = Vec::new();
             if let Some(slots) = &mut slots {
-                slots.unreserved = lane.unreserved.for_new(provider, readable.len());
+                slots.unreserved = lane.unreserved.for_new(provider, group.len());
                 if let Some(permits) = &slots.unreserved {
-                    surplus = readable.split_off(permits.num_permits());
+                    surplus = group.split_off(permits.num_permits());
                 }
             }
-            if !readable.is_empty() {
-                claimed.push(self.claim_for(lane, provider, readable, slots, stop).await);
-            }
+            results.extend(claim_and_dispatch(&writer, provider, group, slots).await?);
             if !surplus.is_empty() {
-                claimed.push(self.claim_for(lane, provider, surplus, None, stop).await);
+                results.extend(claim_and_dispatch(&writer, provider, surplus, None).await?);
                 lane.due.notify_one();
             }
-        }
-        for claimed in claimed {
-            results.extend(claimed?);
         }
         if lane.channel.max_attachments.is_some() {
             lane.due.notify_one();
         }
         results.sort_by_key(|(index, _)| *index);
-        Some(results.into_iter().map(|(_, outcome)| outcome).collect())
+        Some(results.into_iter().map(|(_, result)| result).collect())
     }
+}
 
-    /// Claims and dispatches the messages rendered for one provider, each with its index in the batch.
-    async fn claim_for(
-        &self,
-        lane: &Lane,
-        provider: usize,
-        readable: Vec<(usize, PreparedMessage)>,
-        slots: Option<&mut Slots>,
-        stop: &CancellationToken,
-    ) -> Option<Vec<(usize, IngestResult)>> {
-        let label = metrics::channel(&lane.channel.name);
-        let began = Instant::now();
-        let terms = ClaimTerms {
-            provider: lane.channel.providers[provider].name.clone(),
-            queued: slots.is_none(),
-            ..lane.terms.clone()
+/// Claims messages for one provider, each given with its index in the batch. With `slots`, dispatches the claims.
+///
+/// A group that the database rejects is bisected. Each part has its own token, because a row from the left half must
+/// count as a duplicate in the right one.
+async fn claim_and_dispatch(
+    writer: &Writer<'_>,
+    provider: usize,
+    group: Vec<(usize, PreparedMessage)>,
+    mut slots: Option<&mut Slots>,
+) -> Option<Vec<(usize, IngestResult)>> {
+    let lane = writer.lane;
+    let terms = ClaimTerms {
+        provider: lane.channel.providers[provider].name.clone(),
+        queued: slots.is_none(),
+        ..lane.terms.clone()
+    };
+    let (claims, details): (Vec<NewClaim>, Vec<_>) = group
+        .into_iter()
+        .map(|(index, it)| (it.claim, (index, it.request, it.times)))
+        .unzip();
+    // Parts end from left to right, so each takes the next of these.
+    let mut details = details.into_iter();
+    let mut pending = Vec::from_iter((!claims.is_empty()).then_some(&claims[..]));
+    let (mut results, mut new_times) = (Vec::with_capacity(claims.len()), Vec::new());
+    while let Some(part) = pending.pop() {
+        let (token, began) = (writer.ledger.token(), Instant::now());
+        let claimed = match writer.claim(&terms, part, token).await? {
+            Ok(claimed) => claimed.into_iter().map(Ok).collect(),
+            Err(error) if part.len() == 1 => vec![Err(unstorable(&error))],
+            Err(_) => {
+                let (left, right) = part.split_at(part.len() / 2);
+                pending.extend([right, left]);
+                continue;
+            }
         };
-        let token = self.ledger.token();
-        let (claims, others): (Vec<NewClaim>, Vec<_>) = readable
-            .into_iter()
-            .map(|(index, of)| (of.claim, (index, of.request, of.times)))
-            .unzip();
-        let claimed = self.claim(lane, &terms, &claims, token, stop).await?;
-        let mut results = Vec::with_capacity(claims.len());
-        let mut jobs = Vec::with_capacity(claims.len());
-        let mut new_times = Vec::new();
-        let claims = claims.into_iter().map(|claim| claim.notification);
-        for ((notification, other), claim) in claims.zip(others).zip(claimed) {
-            let (index, request, times) = other;
-            let name = &lane.channel.name;
-            lane.metrics
-                .claims
-                .get_or_create(&result(name, result_label(&claim)))
-                .inc();
+        let mut jobs = Vec::with_capacity(part.len());
+        for ((new, claim), (index, request, times)) in part.iter().zip(claimed).zip(&mut details) {
+            count_claim(lane, &claim);
+            let notification = new.notification.clone();
             match &claim {
                 Ok(Claim::Claimed { expires }) => {
                     jobs.push((notification.clone(), request, *expires));
                 }
                 // Record its times, so that an older message arriving later cannot reset them.
                 Ok(Claim::Queued) => new_times.extend(times.filter(|t| t.reschedule)),
-                Ok(Claim::Duplicate(_)) => {
-                    lane.metrics.duplicates_dropped.get_or_create(&label).inc();
-                    new_times.extend(times);
-                }
-                Ok(
-                    Claim::InDoubt
-                    | Claim::Expired
-                    | Claim::Superseded
-                    | Claim::Suppressed
-                    | Claim::TooOldToKnow
-                    | Claim::Conflict { .. },
-                )
-                | Err(_) => {}
+                Ok(Claim::Duplicate(_)) => new_times.extend(times),
+                Ok(_) | Err(_) => {}
             }
-            let taken = claim.map(|claim| Ingested {
+            let ingested = claim.map(|claim| Ingested {
                 notification,
                 claim,
             });
-            results.push((index, taken));
+            results.push((index, ingested));
         }
-        // Dispatch first: the leases are already running.
-        if let Some(slots) = slots {
+        // Before any other statement: the leases are already running.
+        if let Some(slots) = &mut slots {
             dispatch(lane, provider, jobs, token, began, slots).await;
         }
-        let rescheduled = self.reschedule(lane, new_times, stop).await;
-        rescheduled.then_some(results)
     }
+    writer.reschedule(new_times).await?;
+    Some(results)
 }
 
 async fn dispatch(
@@ -263,10 +236,7 @@ async fn dispatch(
     began: Instant,
     slots: &mut Slots,
 ) {
-    let ids: Vec<Uuid> = claimed
-        .iter()
-        .map(|(notification, ..)| notification.id)
-        .collect();
+    let ids: Vec<Uuid> = claimed.iter().map(|job| job.0.id).collect();
     let claims = OwnClaim::first_claims(token, ids.into_iter());
     for ((notification, request, expires), claim) in claimed.into_iter().zip(claims) {
         let Some(slot) = slots.take() else {
@@ -284,6 +254,22 @@ async fn dispatch(
         };
         // The receiver lives as long as the lane.
         let _ = lane.work.send(job).await;
+    }
+}
+
+fn unstorable(error: &LedgerError) -> Rejection {
+    let code = error.sqlstate().unwrap_or_default();
+    let detail = format!("the database rejected it (SQLSTATE {code})");
+    Rejection::new("unstorable", detail)
+}
+
+fn count_claim(lane: &Lane, claim: &Result<Claim, Rejection>) {
+    let name = &lane.channel.name;
+    let label = result(name, result_label(claim));
+    lane.metrics.claims.get_or_create(&label).inc();
+    if matches!(claim, Ok(Claim::Duplicate(_))) {
+        let label = metrics::channel(name);
+        lane.metrics.duplicates_dropped.get_or_create(&label).inc();
     }
 }
 

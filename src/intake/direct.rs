@@ -43,10 +43,9 @@ pub struct DirectIntake {
 }
 
 impl DirectIntake {
-    /// Creates the intake for every channel. Nothing is connected or started.
+    /// Creates the intake for every channel. Nothing is connected or started. `ledger` must be opened with `config`.
     #[must_use]
-    pub fn new(config: &Config, ledger: &Ledger, client: Client) -> Self {
-        let ledger = ledger.clone().with_config(config);
+    pub fn new(config: &Config, ledger: Ledger, client: Client) -> Self {
         let metrics = Arc::new(Metrics::new());
         let (settler, _) = Settler::new(ledger.clone(), metrics.clone(), CancellationToken::new());
         let context = LaneContext {

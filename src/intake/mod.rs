@@ -2,7 +2,7 @@
 //!
 //! The broker passes batches to [`batch`]; the HTTP API and outboxes go through [`submit`], and commands without
 //! a broker through [`direct`]. A [`raw`] message is
-//! [`decode`]d, [`prepare`]d with its first request, and written by [`persist`].
+//! [`decode`]d, [`prepare`]d with its first request, `place`d, and written by [`persist`].
 
 pub mod batch;
 pub mod decode;
@@ -12,6 +12,7 @@ pub mod log_throttle;
 pub mod manual;
 pub mod peek;
 pub mod persist;
+mod place;
 pub mod prepare;
 pub mod quarantined_key;
 pub mod raw;

@@ -5,64 +5,74 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use chrono::{DateTime, Utc};
+use futures_util::FutureExt;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::batch::Ingester;
-use super::decode::Rejection;
 use crate::domain::stream::Ordering;
 use crate::ledger::claim::reschedule::RequestedTimes;
 use crate::ledger::claim::{Claim, ClaimTerms, NewClaim};
 use crate::ledger::quarantine::Quarantined;
 use crate::ledger::suppression::key::ListKey;
 use crate::ledger::{Ledger, LedgerError};
-use crate::reconnect::Reconnect;
+use crate::reconnect::retry;
 use crate::telemetry::metrics::{self, ByReason};
 use crate::worker::lane::Lane;
 
-impl Ingester {
-    /// Claims a batch. Retries use the same token, so an unconfirmed commit is recognized as ours. A batch that the
-    /// database rejects is bisected, with a new token for each half: a row from the left half must count as a
-    /// duplicate in the right one.
+/// The ledger calls for one batch. They return `None` if stopped before the database responded.
+pub(super) struct Writer<'a> {
+    pub(super) ledger: &'a Ledger,
+    pub(super) lane: &'a Lane,
+    stop: &'a CancellationToken,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) fn new(ledger: &'a Ledger, lane: &'a Lane, stop: &'a CancellationToken) -> Self {
+        Self { ledger, lane, stop }
+    }
+
+    /// Reads what the channel needs to render requests: the database's clock for `expires_after`, and the key that signs
+    /// unsubscribe links. With `fails_fast`, nothing is retried, and reading the clock tests the connection.
+    pub(super) async fn render_inputs(
+        &self,
+        rows: usize,
+        fails_fast: bool,
+    ) -> Option<(Option<DateTime<Utc>>, Option<Arc<ListKey>>)> {
+        let channel = &self.lane.channel;
+        let (mut now, mut key) = (None, None);
+        if fails_fast || channel.expires_after.is_some() {
+            let failure = "could not read the database clock";
+            let report = |error: &LedgerError| !fails_fast && self.report(error, failure, rows);
+            let read = retry(self.stop, || self.ledger.now().boxed(), report);
+            now = Some(read.await?.ok()?);
+        }
+        if channel.consent.unsubscribe_url.is_some() {
+            let failure = "could not read the suppression key";
+            let report = |error: &LedgerError| !fails_fast && self.report(error, failure, rows);
+            let read = retry(self.stop, || self.ledger.list_key().boxed(), report);
+            key = Some(read.await?.ok()?);
+        }
+        Some((now, key))
+    }
+
+    /// Claims messages. Retries use the same token, so an unconfirmed commit is recognized as ours. Fails only with a
+    /// data error.
     pub(super) async fn claim(
         &self,
-        lane: &Lane,
         terms: &ClaimTerms,
         claims: &[NewClaim],
         token: Uuid,
-        stop: &CancellationToken,
-    ) -> Option<Vec<Result<Claim, Rejection>>> {
-        if claims.is_empty() {
-            return Some(Vec::new());
+    ) -> Option<Result<Vec<Claim>, LedgerError>> {
+        let claim = || self.try_to_claim(terms, claims, token).boxed();
+        let should_retry = |error: &LedgerError| {
+            !error.is_data_error() && self.report(error, "claim failed", claims.len())
+        };
+        let claimed = retry(self.stop, claim, should_retry).await?;
+        if let Ok(results) = &claimed {
+            self.release_unused_files(claims, results).await;
         }
-        let claimed = self.retry(
-            lane,
-            "claim failed, retrying",
-            claims.len(),
-            stop,
-            || async move {
-                match self.try_to_claim(lane, terms, claims, token).await {
-                    Err(error) if error.is_data_error() => Ok(Err(error)),
-                    claimed => claimed.map(Ok),
-                }
-            },
-        );
-        match claimed.await? {
-            Ok(results) => {
-                self.release_unused_files(claims, &results).await;
-                Some(results.into_iter().map(Ok).collect())
-            }
-            Err(error) if claims.len() == 1 => Some(vec![Err(unstorable(&error))]),
-            Err(_) => {
-                let (left, right) = claims.split_at(claims.len() / 2);
-                let half = async |claims| {
-                    Box::pin(self.claim(lane, terms, claims, self.ledger.token(), stop)).await
-                };
-                let mut results = half(left).await?;
-                results.extend(half(right).await?);
-                Some(results)
-            }
-        }
+        Some(claimed)
     }
 
     /// Deletes files that were stored for a key whose row has other content, or was erased.
@@ -80,36 +90,67 @@ impl Ingester {
     /// One try. Messages that may have been sent in a gap are inserted as in doubt.
     async fn try_to_claim(
         &self,
-        lane: &Lane,
         terms: &ClaimTerms,
         claims: &[NewClaim],
         token: Uuid,
     ) -> Result<Vec<Claim>, LedgerError> {
-        let ledger = self.ledger.pin().await?;
+        let (ledger, lane) = (self.ledger.pin().await?, self.lane);
         ledger.store_attachments(claims).await?;
         // Rows with strict ordering go to the resolver when their turn comes.
-        let has_a_line = matches!(lane.channel.ordering, Some(Ordering::Strict { .. }));
-        let comes_into_doubt = |claim: &NewClaim| {
-            ledger.may_have_lost(claim) && !(has_a_line && claim.notification.stream.is_some())
+        let is_strict = matches!(lane.channel.ordering, Some(Ordering::Strict { .. }));
+        let is_in_doubt = |claim: &NewClaim| {
+            ledger.may_have_lost(claim) && !(is_strict && claim.notification.stream.is_some())
         };
         let (old, new): (Vec<usize>, Vec<usize>) =
-            (0..claims.len()).partition(|&index| comes_into_doubt(&claims[index]));
+            (0..claims.len()).partition(|&index| is_in_doubt(&claims[index]));
         if old.is_empty() {
             return claim_new(&ledger, lane, terms, claims, token).await;
         }
-        let these = |indexes: &[usize]| -> Vec<NewClaim> {
+        let select = |indexes: &[usize]| -> Vec<NewClaim> {
             indexes.iter().map(|&index| claims[index].clone()).collect()
         };
         let latest = lane.channel.ordering == Some(Ordering::Latest);
         let mut results = ledger
-            .claim_in_doubt(terms, &these(&old), token, latest)
+            .claim_in_doubt(terms, &select(&old), token, latest)
             .await?;
         if !new.is_empty() {
-            results.extend(claim_new(&ledger, lane, terms, &these(&new), token).await?);
+            results.extend(claim_new(&ledger, lane, terms, &select(&new), token).await?);
         }
         let mut in_order: Vec<_> = old.into_iter().chain(new).zip(results).collect();
         in_order.sort_by_key(|(index, _)| *index);
         Ok(in_order.into_iter().map(|(_, result)| result).collect())
+    }
+
+    /// Applies or records the times of repeated messages.
+    pub(super) async fn reschedule(&self, mut times: Vec<RequestedTimes>) -> Option<()> {
+        let (channel, changed) = (&self.lane.channel.name, &self.lane.metrics.changed_times);
+        while !times.is_empty() {
+            // Repeats of one notification are applied in order of arrival.
+            let mut seen = HashSet::new();
+            let (firsts, others): (Vec<_>, _) =
+                times.into_iter().partition(|times| seen.insert(times.id));
+            times = others;
+            let reschedule = || self.ledger.reschedule(&firsts).boxed();
+            let should_retry = |error: &LedgerError| {
+                !error.is_data_error() && self.report(error, "reschedule failed", firsts.len())
+            };
+            let results = retry(self.stop, reschedule, should_retry).await?;
+            let results = results.inspect_err(|error| {
+                tracing::error!(%channel, %error, "dropped duplicates whose times the database rejected");
+            });
+            for result in results.unwrap_or_default() {
+                let label = metrics::result(channel, result);
+                changed.get_or_create(&label).inc();
+            }
+        }
+        Some(())
+    }
+
+    /// Counts and logs an error before its retry. Returns `true`, as [`retry`] expects.
+    fn report(&self, error: &LedgerError, failure: &str, rows: usize) -> bool {
+        self.lane.metrics.ledger_errors.inc();
+        tracing::warn!(channel = %self.lane.channel.name, %error, rows, "{failure}, retrying");
+        true
     }
 }
 
@@ -121,15 +162,15 @@ async fn claim_new(
     claims: &[NewClaim],
     token: Uuid,
 ) -> Result<Vec<Claim>, LedgerError> {
-    let has_a_stream = |claim: &NewClaim| claim.notification.stream.is_some();
+    let has_stream = |claim: &NewClaim| claim.notification.stream.is_some();
     match lane.channel.ordering {
-        Some(Ordering::Latest) if claims.iter().any(has_a_stream) => {
+        Some(Ordering::Latest) if claims.iter().any(has_stream) => {
             let claimed = ledger.claim_latest(terms, claims, token).await;
             let (results, gaps) = claimed?;
             lane.count_gaps(gaps);
             Ok(results)
         }
-        Some(Ordering::Strict { .. }) if claims.iter().any(has_a_stream) => {
+        Some(Ordering::Strict { .. }) if claims.iter().any(has_stream) => {
             let results = ledger.enqueue_strict(terms, claims, token).await?;
             let streams = claims
                 .iter()
@@ -143,84 +184,6 @@ async fn claim_new(
 }
 
 impl Ingester {
-    /// Reads the database's clock for a batch of `rows` deliveries.
-    pub(super) async fn now(
-        &self,
-        lane: &Lane,
-        rows: usize,
-        stop: &CancellationToken,
-    ) -> Option<DateTime<Utc>> {
-        let now = || self.ledger.now();
-        self.retry(
-            lane,
-            "could not read the database clock, retrying",
-            rows,
-            stop,
-            now,
-        )
-        .await
-    }
-
-    /// The key that signs unsubscribe links. `None`: stopped before the database responded.
-    pub(super) async fn list_key(
-        &self,
-        lane: &Lane,
-        rows: usize,
-        stop: &CancellationToken,
-    ) -> Option<Arc<ListKey>> {
-        let key = || self.ledger.list_key();
-        self.retry(
-            lane,
-            "could not read the suppression key, retrying",
-            rows,
-            stop,
-            key,
-        )
-        .await
-    }
-
-    /// Applies or records the times of repeated messages. `false`: stopped before the database responded.
-    pub(super) async fn reschedule(
-        &self,
-        lane: &Lane,
-        mut times: Vec<RequestedTimes>,
-        stop: &CancellationToken,
-    ) -> bool {
-        while !times.is_empty() {
-            // Repeats of one notification are applied in order of arrival.
-            let mut seen = HashSet::new();
-            let (firsts, others): (Vec<_>, _) =
-                times.into_iter().partition(|times| seen.insert(times.id));
-            times = others;
-            let reschedule = || async {
-                match self.ledger.reschedule(&firsts).await {
-                    Err(error) if error.is_data_error() => {
-                        tracing::error!(channel = %lane.channel.name, %error, "dropped duplicates whose times the database rejected");
-                        Ok(Vec::new())
-                    }
-                    results => results,
-                }
-            };
-            let results = self.retry(
-                lane,
-                "reschedule failed, retrying",
-                firsts.len(),
-                stop,
-                reschedule,
-            );
-            let Some(results) = results.await else {
-                return false;
-            };
-            for result in results {
-                lane.metrics
-                    .changed_times
-                    .get_or_create(&metrics::result(&lane.channel.name, result))
-                    .inc();
-            }
-        }
-        true
-    }
-
     /// Quarantines messages that cannot become rows. `false`: stopped before the database responded.
     pub async fn quarantine(
         &self,
@@ -228,18 +191,14 @@ impl Ingester {
         rejected: &[Quarantined],
         stop: &CancellationToken,
     ) -> bool {
-        let keep = || async {
+        let writer = Writer::new(&self.ledger, lane, stop);
+        let store = || async {
             self.ledger.quarantine(rejected).await?;
             super::quarantined_key::link(&self.ledger, &lane.channel.name, rejected).await
         };
-        let kept = self.retry(
-            lane,
-            "quarantine write failed, retrying",
-            rejected.len(),
-            stop,
-            keep,
-        );
-        if kept.await.is_none() {
+        let report =
+            |error: &LedgerError| writer.report(error, "quarantine write failed", rejected.len());
+        if retry(stop, || store().boxed(), report).await.is_none() {
             return false;
         }
         let mut kinds: BTreeMap<&str, (&Quarantined, u64)> = BTreeMap::new();
@@ -267,36 +226,4 @@ impl Ingester {
         }
         true
     }
-
-    /// Retries a ledger call until it succeeds, logging each failure. `None`: stopped first.
-    async fn retry<T, F: Future<Output = Result<T, LedgerError>>>(
-        &self,
-        lane: &Lane,
-        failure: &str,
-        rows: usize,
-        stop: &CancellationToken,
-        call: impl Fn() -> F,
-    ) -> Option<T> {
-        let mut reconnect = Reconnect::default();
-        loop {
-            match call().await {
-                Ok(result) => return Some(result),
-                Err(error) => {
-                    lane.metrics.ledger_errors.inc();
-                    tracing::warn!(channel = %lane.channel.name, %error, rows, "{failure}");
-                    if !reconnect.pause(stop).await {
-                        return None;
-                    }
-                }
-            }
-        }
-    }
-}
-
-fn unstorable(error: &LedgerError) -> Rejection {
-    let code = error.sqlstate().unwrap_or_default();
-    Rejection::new(
-        "unstorable",
-        format!("the database rejected it (SQLSTATE {code})"),
-    )
 }

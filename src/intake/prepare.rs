@@ -34,7 +34,7 @@ pub(super) struct PreparedMessage {
 
 /// Decodes a message and [`render`]s its request. `now` is the database's clock, for channels with `expires_after`.
 /// `key` signs the link on channels with `one_click_unsubscribe`.
-pub(super) fn read(
+pub(super) fn prepare(
     lane: &Lane,
     provider: usize,
     message: &RawMessage,

@@ -31,7 +31,7 @@ pub struct SubmitError;
 
 struct Submission {
     messages: Vec<RawMessage>,
-    came: Instant,
+    submitted_at: Instant,
     reply: oneshot::Sender<Vec<IngestResult>>,
 }
 
@@ -90,7 +90,7 @@ impl Submissions {
         let (reply, receiver) = oneshot::channel();
         let submission = Submission {
             messages,
-            came: Instant::now(),
+            submitted_at: Instant::now(),
             reply,
         };
         self.inbox.send(submission).await.map_err(|_| SubmitError)?;
@@ -103,16 +103,16 @@ impl Claimer {
     pub async fn run(self, stop: CancellationToken) {
         while let Some(Ok(first)) = stop.run_until_cancelled(self.inbox.recv()).await {
             let mut count = first.messages.len();
-            let mut together = vec![first];
+            let mut batch = vec![first];
             while count < MAX_BATCH
                 && let Ok(next) = self.inbox.try_recv()
             {
                 count += next.messages.len();
-                together.push(next);
+                batch.push(next);
             }
             // Their callers have given up, and would not expect them to be sent much later.
-            together.retain(|submission| submission.came.elapsed() < MAX_WAIT);
-            self.claim(together, &stop).await;
+            batch.retain(|submission| submission.submitted_at.elapsed() < MAX_WAIT);
+            self.claim(batch, &stop).await;
         }
         self.inbox.close();
         while self.inbox.try_recv().is_ok() {}
@@ -141,13 +141,13 @@ impl Claimer {
                 .as_ref()
                 .map_or(limit, |slots| slots.count().min(limit));
             let (part, rest) = left.split_at(now);
-            let is_kept = slots.is_none();
+            let is_queued = slots.is_none();
             match self.intake.ingest(&self.lane, part, slots, stop).await {
                 Some(of_part) => results.extend(of_part),
                 // The remaining submissions fail, and can be retried.
                 None => break,
             }
-            if is_kept {
+            if is_queued {
                 self.lane.due.notify_one();
             }
             left = rest;

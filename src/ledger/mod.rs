@@ -38,6 +38,7 @@ pub mod reconcile;
 pub mod restore;
 pub mod retention;
 pub mod schema;
+mod settings;
 mod statement;
 pub mod stats;
 pub mod status;
@@ -50,15 +51,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
-use secrecy::SecretString;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{PgConnection, PgPool};
 
-use crate::config::Config;
 use crate::domain::consent::ConsentRules;
 use claim::batch::FinishedBatches;
 pub use error::LedgerError;
 use restore::detection::{RestoreDetector, VerifiedLedger};
+pub use settings::LedgerSettings;
 use status::processes::ProcessId;
 use suppression::key::KeyRing;
 pub use transition::apply::SegmentCounter;
@@ -88,37 +88,31 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Opens the configured ledger with [all its settings](Ledger::with_config), and a pool of this size.
-    pub fn from_config(config: &Config, pool: u32) -> Result<Self, LedgerError> {
-        let database = &config.database;
-        Ok(Self::open(&database.url, pool, database.pgbouncer)?.with_config(config))
-    }
-
     /// Creates a pool that connects on first use. Fails only if the URL is invalid.
-    pub fn open(url: &SecretString, pool: u32, pgbouncer: bool) -> Result<Self, LedgerError> {
-        let life = Arc::<RestoreDetector>::default();
-        let shared = life.clone();
+    pub fn open(settings: impl Into<LedgerSettings>) -> Result<Self, LedgerError> {
+        let settings = settings.into();
+        let marks_sessions = settings.marks_sessions;
         let pool = PgPoolOptions::new()
-            .after_connect(move |connection, _| match shared.marks_sessions() {
+            .after_connect(move |connection, _| match marks_sessions {
                 true => Box::pin(restore::switchover::mark_session(connection)),
                 false => Box::pin(std::future::ready(Ok(()))),
             })
-            .max_connections(pool)
+            .max_connections(settings.pool)
             .acquire_timeout(ACQUIRE_TIMEOUT)
             // A ping would cost a round trip per statement. A dead connection fails the statement, which is retried.
             .test_before_acquire(false)
-            .connect_lazy_with(schema::session::options(url, pgbouncer)?);
+            .connect_lazy_with(schema::session::options(&settings.url, settings.pgbouncer)?);
         Ok(Self {
             pool,
-            pgbouncer,
-            key_ring: Arc::default(),
-            consent: Arc::default(),
+            pgbouncer: settings.pgbouncer,
+            key_ring: Arc::new(KeyRing::new(settings.suppression_key)),
+            consent: Arc::new(settings.consent),
             done_records: Arc::default(),
-            detector: life,
+            detector: Arc::new(RestoreDetector::new(settings.synchronous_replication)),
             pinned: None,
-            longest_lease: Duration::ZERO,
+            longest_lease: settings.longest_lease,
             process: ProcessId::new(),
-            segment_counter: None,
+            segment_counter: settings.segment_counter,
         })
     }
 
@@ -126,16 +120,6 @@ impl Ledger {
     pub async fn now(&self) -> Result<DateTime<Utc>, LedgerError> {
         let query = sqlx::query_scalar!(r#"select now() as "now!""#);
         self.fetch_one(query).await
-    }
-
-    /// Applies the settings on which claims depend.
-    #[must_use]
-    pub fn with_config(self, config: &Config) -> Self {
-        let leases = config.channels.iter().map(|channel| channel.lease);
-        self.with_suppression_key(config.suppression_key.clone())
-            .with_consent(config.consent_rules())
-            .with_switchovers(config.database.synchronous_replication)
-            .with_longest_lease(leases.max().unwrap_or_default())
     }
 
     /// Closes the pool once its connections are idle.

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, HashSet};
 use serde::Serialize;
 use uuid::Uuid;
 
+use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::query::notifications::Filter;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::status::queues::{self, BrokerConfigLoader};
 use crate::ops::{OpsError, bulk};
 use crate::output::format;

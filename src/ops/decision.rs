@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use crate::config::ConfiguredNames;
 use crate::domain::outcome::Doubt;
 use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::settle::Source;
 use crate::ledger::control::decisions::Action;
 use crate::ledger::query::row::Row;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::transition::{DoubtAfter, Move};
 use crate::output::format;
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::{OpsError, names};
+use crate::config::ConfiguredNames;
 use crate::domain::event::Destination;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::event::failed::{FailedEvent, FailedEventFilter};
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::{Ledger, LedgerError};
 
 /// The most events that one plan holds, about 15 MB.

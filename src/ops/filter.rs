@@ -5,6 +5,7 @@
 //! `console/pages/list.html`.
 
 use super::{OpsError, time};
+use crate::config::ConfiguredNames;
 use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
@@ -12,7 +13,6 @@ use crate::domain::{country, failure};
 use crate::import::region::Regions;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::query::notifications::{Filter, Moment};
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::output::format;
 use crate::section::values::unknown_name;
 

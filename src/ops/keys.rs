@@ -5,10 +5,10 @@ use std::collections::{BTreeSet, HashSet};
 use uuid::Uuid;
 
 use super::OpsError;
+use crate::config::ConfiguredNames;
 use crate::domain::identity::{notification_id, notification_of};
 use crate::import::keys::{KeyFile, KnownKeys, spellings};
 use crate::import::sheet::rows::is_rounded;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;
 

@@ -1,12 +1,11 @@
 //! Rejects unknown names. Otherwise a typo would return an empty result, which reads as good news.
 
 use super::OpsError;
-use crate::config::{Channel, Config};
+use crate::config::{Channel, Config, ConfiguredNames};
 use crate::domain::event;
 use crate::intake::REASONS;
 use crate::ledger::Ledger;
 use crate::ledger::query::notifications::Filter;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::section::values::unknown_name;
 
 /// Checks that the channel and provider exist in the configuration or in the ledger. Only needed for an empty result.

@@ -4,8 +4,8 @@ use chrono::{DateTime, Utc};
 
 use super::time::TimeSpec;
 use super::{OpsError, names};
+use crate::config::ConfiguredNames;
 use crate::ledger::control::pauses::PauseTarget;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;
 

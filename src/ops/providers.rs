@@ -6,10 +6,10 @@ use tokio::time::{Instant, sleep};
 
 use super::status::outages::{Outages, describe_pause_with_command, describe_provider};
 use super::{OpsError, names};
+use crate::config::ConfiguredNames;
 use crate::ledger::Ledger;
 use crate::ledger::control::breakers::UnavailableProvider;
 use crate::ledger::control::pauses::PauseTarget;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::status::processes::ProcessRecord;
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};

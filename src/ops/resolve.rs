@@ -9,10 +9,10 @@ use super::decision::{
 };
 use super::suppress::{SUPPRESSED, is_suppressed};
 use super::{OpsError, applications};
+use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::query::row::Row;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::transition::Move;
 use crate::ledger::transition::resend::UndeliveredResend;
 use crate::output::format;

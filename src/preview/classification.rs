@@ -51,7 +51,7 @@ impl ResponsePreview {
             reasons: provider.adapter.reasons(response),
             next: next(channel, provider, outcome),
             is_accepted: matches!(outcome, Outcome::Accepted { .. }),
-            is_unclassified: result.unread.is_some(),
+            is_unclassified: result.unclassified.is_some(),
         }
     }
 }

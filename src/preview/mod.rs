@@ -12,7 +12,7 @@ use chrono::Utc;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::config::{Channel, PreviewConfig};
+use crate::config::{Channel, Config};
 use crate::domain::gate::NOT_IN_ONLY_TO;
 use crate::domain::notification::Notification;
 use crate::intake::manual;
@@ -56,7 +56,7 @@ pub struct Preview {
 /// # Errors
 /// If the message would be quarantined, or the input cannot be parsed.
 pub fn run(
-    config: &PreviewConfig,
+    config: &Config,
     channel: &Channel,
     input: &PreviewInput<'_>,
 ) -> anyhow::Result<Preview> {
@@ -139,11 +139,7 @@ fn without_files(
 }
 
 /// Finds a provider that supports the channel's kind, even if the channel does not list it.
-fn find<'c>(
-    config: &'c PreviewConfig,
-    channel: &Channel,
-    name: &str,
-) -> anyhow::Result<&'c Provider> {
+fn find<'c>(config: &'c Config, channel: &Channel, name: &str) -> anyhow::Result<&'c Provider> {
     let mut providers = config.providers.iter();
     let found = providers.find(|provider| *provider.name == *name);
     let provider = found.with_context(|| {

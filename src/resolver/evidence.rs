@@ -137,7 +137,8 @@ impl Resolver {
                     let outcome = tried.outcome.of_replay(&case.capability.dedupe);
                     case.learn(&outcome);
                     if case.cause == Doubt::Unclassified && case.replay_exhausted {
-                        self.keep_unread(row, provider, tried.unread).await?;
+                        self.store_unclassified(row, provider, tried.unclassified)
+                            .await?;
                     }
                     Evidence::Replay(outcome)
                 }
@@ -206,7 +207,7 @@ impl Resolver {
     }
 
     /// Stores a replay's unclassified response, which prevents further replays and can be classified by a later rule.
-    async fn keep_unread(
+    async fn store_unclassified(
         &self,
         row: &StaleRow,
         provider: &Provider,
@@ -215,7 +216,7 @@ impl Resolver {
         if let Some(unclassified) = &unclassified {
             report_unclassified(&self.metrics, provider, unclassified, &row.notification);
         }
-        let unread = NewUnclassified {
+        let unclassified = NewUnclassified {
             notification: row.notification.id,
             provider: provider.name.clone(),
             sends: row.sends,
@@ -223,7 +224,7 @@ impl Resolver {
             older_doubt: row.older_key_in_doubt,
             response: unclassified.map(|unclassified| *unclassified),
         };
-        self.ledger.store_unclassified(&[unread]).await
+        self.ledger.store_unclassified(&[unclassified]).await
     }
 
     /// Suppresses a recipient who has opted out or does not exist, according to the response to a replay.

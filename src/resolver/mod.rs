@@ -13,13 +13,13 @@ use futures_util::{StreamExt, stream};
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Channel;
+use crate::config::{Channel, ConfiguredNames};
 use crate::domain::resolve::{Evidence, Verdict, hold_back, resolve};
 use crate::domain::stream::Ordering;
 use crate::ledger::query::notifications::Filter;
 use crate::ledger::receipt::IncomingReceipt;
 use crate::ledger::status::backlog::Backlog;
-use crate::ledger::status::orphans::{ConfiguredNames, Orphans};
+use crate::ledger::status::orphans::Orphans;
 use crate::ledger::transition::takeover::{StaleRow, WatchedChannel};
 use crate::ledger::{Ledger, LedgerError};
 use crate::provider::Provider;
@@ -360,11 +360,11 @@ impl Resolver {
 
     /// Proof of a send counts even if another decision was written meanwhile.
     async fn record_proof(&self, proof: IncomingReceipt) -> Result<(), LedgerError> {
-        let hearing = ReceiptRecorder {
+        let recorder = ReceiptRecorder {
             ledger: self.ledger.clone(),
             metrics: self.metrics.clone(),
         };
-        hearing.record(&[proof]).await?;
+        recorder.record(&[proof]).await?;
         Ok(())
     }
 

@@ -69,12 +69,15 @@ impl Gate<'_> {
             {
                 self.snapshot.budget = BudgetState::Spent;
             }
-            let AttemptResult { outcome, unread } = tried.redacted(self.notification);
+            let AttemptResult {
+                outcome,
+                unclassified,
+            } = tried.redacted(self.notification);
             let breakers = self.breakers;
             let recorded = breakers.record_request(self, provider, admission.breaker, outcome);
             AttemptResult {
                 outcome: recorded.await,
-                unread,
+                unclassified,
             }
         })
     }

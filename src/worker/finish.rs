@@ -29,11 +29,11 @@ pub(super) async fn finish(
 ) {
     let AttemptResult {
         mut outcome,
-        unread,
+        unclassified,
     } = tried;
     let channel = &lane.channel;
     let provider = &channel.providers[index];
-    if let Some(unclassified) = &unread {
+    if let Some(unclassified) = &unclassified {
         report_unclassified(&lane.metrics, provider, unclassified, notification);
     }
     let (mut another, mut first) = (None, 0);
@@ -67,7 +67,7 @@ pub(super) async fn finish(
         provider: index - first,
         another: another.map(|another| another - first),
     };
-    let unread = unread.map(|unclassified| {
+    let unclassified = unclassified.map(|unclassified| {
         Box::new(NewUnclassified {
             notification: claim.id,
             provider: provider.name.clone(),
@@ -79,7 +79,6 @@ pub(super) async fn finish(
     });
     let suppression = suppression_reason(provider, &outcome).map(|reason| RefusedRecipient {
         kind: channel.kind,
-        provider: provider.name.clone(),
         reason,
         address: notification.to.clone(),
     });
@@ -91,7 +90,7 @@ pub(super) async fn finish(
             let settled = Settled {
                 channel: channel.name.clone(),
                 provider: provider.name.clone(),
-                unread,
+                unclassified,
                 suppression,
                 change,
                 slot,

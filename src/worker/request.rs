@@ -19,14 +19,14 @@ pub struct AttemptResult {
     /// The classified result.
     pub outcome: Outcome,
     /// Boxed, since it is rare.
-    pub unread: Option<Box<UnclassifiedResponse>>,
+    pub unclassified: Option<Box<UnclassifiedResponse>>,
 }
 
 impl From<Outcome> for AttemptResult {
     fn from(outcome: Outcome) -> Self {
         Self {
             outcome,
-            unread: None,
+            unclassified: None,
         }
     }
 }
@@ -100,7 +100,7 @@ pub fn attempt(
 #[must_use]
 pub fn classify(provider: &Provider, response: &Response) -> AttemptResult {
     let outcome = provider.outcome(response);
-    let unread = matches!(
+    let unclassified = matches!(
         outcome,
         Outcome::Unknown {
             cause: Doubt::Unclassified,
@@ -109,7 +109,7 @@ pub fn classify(provider: &Provider, response: &Response) -> AttemptResult {
     );
     AttemptResult {
         outcome,
-        unread: unread.then(|| Box::new(response.to_stored())),
+        unclassified: unclassified.then(|| Box::new(response.to_stored())),
     }
 }
 

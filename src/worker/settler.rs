@@ -6,8 +6,12 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -18,13 +22,18 @@ use crate::ledger::transition::Move;
 use crate::ledger::transition::unclassified::NewUnclassified;
 use crate::ledger::{Ledger, LedgerError};
 use crate::receipts::record::ReceiptRecorder;
-use crate::reconnect::Reconnect;
+use crate::reconnect::retry;
 use crate::telemetry::metrics::{Metrics, result};
 use crate::worker::linger::{ExpectedOutcome, ExpectedOutcomes};
 use crate::worker::streams::StreamGuard;
 
 /// The maximum number of moves in one statement.
 const MAX_BATCH: usize = 500;
+
+/// How often suppressions that the database rejected are tried again, and how many at a time. Each costs a statement or
+/// two, for which other outcomes wait.
+const DEFERRED_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_DEFERRED_BATCH: usize = 20;
 
 /// A decision, and the slot that it frees once it is written.
 pub struct Settled {
@@ -37,7 +46,7 @@ pub struct Settled {
     /// A recipient to suppress before the outcome is written, since a written outcome is never revisited.
     pub suppression: Option<RefusedRecipient>,
     /// A response that no rule matched. Stored before the outcome, so that a row in doubt because of it always has it.
-    pub unread: Option<Box<NewUnclassified>>,
+    pub unclassified: Option<Box<NewUnclassified>>,
     /// Released on commit, so that every claim without a written outcome holds a slot and a stalled database stops new
     /// claims.
     pub slot: OwnedSemaphorePermit,
@@ -49,7 +58,6 @@ pub struct Settled {
 pub struct RefusedRecipient {
     /// The kind of the channel.
     pub kind: Kind,
-    pub provider: Arc<str>,
     /// Why the recipient is suppressed.
     pub reason: SuppressionReason,
     /// The recipient in canonical form.
@@ -77,6 +85,7 @@ impl Settler {
             metrics,
             abort,
             expected: Arc::clone(&expected),
+            deferred: Vec::new(),
         };
         (Self { inbox, expected }, writer.run(receiver))
     }
@@ -112,15 +121,30 @@ struct OutcomeWriter {
     metrics: Arc<Metrics>,
     abort: CancellationToken,
     expected: Arc<ExpectedOutcomes>,
+    /// Outcomes whose suppression the database rejected, oldest try first. They are written only once it is stored, so
+    /// if this process ends first, their rows come into doubt as after a crash.
+    deferred: Vec<Settled>,
 }
 
+/// The result of one part of a batch: what its statement returned, or the item that the database rejected.
+type Part<'a, I, T> = Result<T, (&'a I, LedgerError)>;
+
 impl OutcomeWriter {
-    async fn run(self, mut inbox: mpsc::Receiver<Settled>) {
+    async fn run(mut self, mut inbox: mpsc::Receiver<Settled>) {
         let mut batch = Vec::with_capacity(MAX_BATCH);
-        while inbox.recv_many(&mut batch, MAX_BATCH).await > 0 {
-            self.expected
-                .linger(&mut inbox, &mut batch, MAX_BATCH)
-                .await;
+        let mut retries = interval(DEFERRED_INTERVAL);
+        retries.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                received = inbox.recv_many(&mut batch, MAX_BATCH) => match received {
+                    0 => break,
+                    _ => self.expected.linger(&mut inbox, &mut batch, MAX_BATCH).await,
+                },
+                _ = retries.tick(), if !self.deferred.is_empty() => {
+                    let count = self.deferred.len().min(MAX_DEFERRED_BATCH);
+                    batch.extend(self.deferred.drain(..count));
+                }
+            }
             // The few moves with history entries would slow the statement for all the others.
             let (plain, other): (Vec<Settled>, Vec<Settled>) = batch
                 .drain(..)
@@ -130,92 +154,110 @@ impl OutcomeWriter {
             self.ledger.delete_finished_batches(false).await;
         }
         if !self.abort.is_cancelled() {
+            let deferred = std::mem::take(&mut self.deferred);
+            self.settle(deferred).await;
             self.ledger.delete_finished_batches(true).await;
         }
     }
 
-    async fn settle(&self, batch: Vec<Settled>) {
-        if batch.is_empty() {
-            return;
-        }
-        let (mut refused, mut unread) = (Vec::new(), Vec::new());
-        let mut slots = Vec::with_capacity(batch.len());
-        let mut streams = Vec::new();
-        let mut channels = Vec::with_capacity(batch.len());
-        let mut providers = Vec::with_capacity(batch.len());
-        let mut moves = Vec::with_capacity(batch.len());
-        for settled in batch {
-            refused.extend(
-                settled
-                    .suppression
-                    .map(|one| (settled.channel.clone(), one)),
+    async fn settle(&mut self, batch: Vec<Settled>) {
+        let rows = batch.len();
+        if rows > 0 && self.try_to_settle(batch).await.is_none() {
+            tracing::warn!(
+                rows,
+                "could not write outcomes before shutdown; the resolver will settle them"
             );
-            unread.extend(settled.unread.map(|unclassified| *unclassified));
-            providers.push(settled.provider);
+        }
+    }
+
+    /// Writes suppressions, unclassified responses and outcomes, in this order. Returns `None` if aborted.
+    async fn try_to_settle(&mut self, batch: Vec<Settled>) -> Option<()> {
+        let unsuppressed = self.suppress(&batch).await?;
+        let (mut unclassified, mut streams) = (Vec::new(), Vec::new());
+        let mut slots = Vec::with_capacity(batch.len());
+        let mut origins = Vec::with_capacity(batch.len());
+        let mut moves = Vec::with_capacity(batch.len());
+        for mut settled in batch {
+            if unsuppressed.contains(&settled.change.id()) {
+                // Its slot is released, or a few such recipients would stop the channel.
+                slots.extend(settled.slot.split(1));
+                self.deferred.push(settled);
+                continue;
+            }
+            unclassified.extend(settled.unclassified.map(|response| *response));
+            origins.push((settled.channel, settled.provider));
             moves.push(settled.change);
-            channels.push(settled.channel);
             slots.push(settled.slot);
             streams.extend(settled.stream);
         }
-        if self.suppress(&refused).await
-            && self.store_unclassified(&unread).await
-            && let Some(applied) = self.write(&moves).await
-        {
-            self.count(&channels, &moves, &applied);
-            let late = moves.iter().zip(&providers);
-            let late = late.filter(|(change, _)| !applied.contains(&change.id()));
-            let late: Vec<IncomingReceipt> = late
-                .filter_map(|(change, provider)| change.as_evidence(provider))
-                .collect();
-            self.record_late_acceptances(&late).await;
+        let store = |part| self.ledger.store_unclassified(part).boxed();
+        self.write("provider responses", &unclassified, store)
+            .await?;
+        let applied = self.apply(&moves).await?;
+        let mut late = Vec::new();
+        for (change, (channel, provider)) in moves.iter().zip(&origins) {
+            if applied.contains(&change.id()) {
+                let label = result(channel, change.to().as_str());
+                self.metrics.settled.get_or_create(&label).inc();
+            } else {
+                self.metrics.moves_lost.inc();
+                late.extend(change.as_evidence(provider));
+            }
         }
+        self.record_late_acceptances(&late).await;
         drop(streams);
         release_together(slots.into_iter());
+        Some(())
     }
 
-    /// Suppresses recipients, given with their channels, in one statement per list, provider and reason. Returns `false`
-    /// if aborted; the outcomes must then not be written, or the suppressions would be lost.
-    async fn suppress(&self, refused: &[(Arc<str>, RefusedRecipient)]) -> bool {
-        let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
-        for (channel, one) in refused {
-            let category = self.ledger.consent().scope(channel, one.reason);
-            let list = SuppressionList {
-                kind: one.kind,
-                category,
+    /// Suppresses the refused recipients, in one statement per list, provider and reason. Returns the rows whose
+    /// recipient the database rejected. Their outcomes must not be written, or the suppressions would be lost.
+    async fn suppress(&self, batch: &[Settled]) -> Option<Vec<Uuid>> {
+        let mut groups: BTreeMap<_, Vec<(Uuid, String)>> = BTreeMap::new();
+        for settled in batch {
+            let Some(refused) = &settled.suppression else {
+                continue;
             };
-            let group = groups.entry((list, &*one.provider, one.reason));
-            group.or_default().push(one.address.clone());
+            let (kind, reason) = (refused.kind, refused.reason);
+            let category = self.ledger.consent().scope(&settled.channel, reason);
+            let list = SuppressionList { kind, category };
+            let group = groups.entry((list, &*settled.provider, reason));
+            let recipient = (settled.change.id(), refused.address.clone());
+            group.or_default().push(recipient);
         }
-        let mut reconnect = Reconnect::default();
-        for ((list, told_by, reason), addresses) in groups {
+        let mut rejected = Vec::new();
+        for ((list, told_by, reason), recipients) in groups {
             let cause = SuppressionCause {
                 reason,
                 told_by,
                 detail: "refused a message",
             };
-            while let Err(error) = self.ledger.suppress(list, &addresses, cause).await {
-                self.metrics.ledger_errors.inc();
-                tracing::error!(%error, people = addresses.len(), "cannot add refused recipients to the suppression list; retrying");
-                if !reconnect.pause(&self.abort).await {
-                    return false;
+            let parts = self.write("suppressions", &recipients, |part| {
+                let addresses: Vec<_> = part.iter().map(|(_, address)| address.clone()).collect();
+                async move { self.ledger.suppress(list, &addresses, cause).await }.boxed()
+            });
+            for ((id, _), error) in parts.await?.into_iter().filter_map(Result::err) {
+                tracing::error!(%error, %id, "cannot add a refused recipient to the suppression list; the outcome is withheld until a retry succeeds");
+                rejected.push(*id);
+            }
+        }
+        Some(rejected)
+    }
+
+    /// Returns the moves that took effect. One that an unconfirmed try had written may count as lost, which is the safe
+    /// error. A row that the database rejects stays in `sending` until its lease expires, and the resolver settles it.
+    async fn apply(&self, moves: &[Move]) -> Option<HashSet<Uuid>> {
+        let parts = self.write("outcomes", moves, |part| self.ledger.apply(part).boxed());
+        let mut applied = HashSet::new();
+        for part in parts.await? {
+            match part {
+                Ok(ids) => applied.extend(ids),
+                Err((change, error)) => {
+                    tracing::error!(%error, id = %change.id(), "cannot write an outcome");
                 }
             }
         }
-        true
-    }
-
-    /// Stores unclassified responses. Returns `false` if aborted.
-    async fn store_unclassified(&self, unread: &[NewUnclassified]) -> bool {
-        if unread.is_empty() {
-            return true;
-        }
-        let mut reconnect = Reconnect::default();
-        while let Err(error) = self.ledger.store_unclassified(unread).await {
-            if !self.should_retry(&error, &mut reconnect).await {
-                return error.is_data_error();
-            }
-        }
-        true
+        Some(applied)
     }
 
     /// An acceptance proves the send even if its claim was taken over meanwhile, so it is recorded like a receipt.
@@ -223,87 +265,39 @@ impl OutcomeWriter {
         if late.is_empty() {
             return;
         }
-        let hearing = ReceiptRecorder {
+        let recorder = ReceiptRecorder {
             ledger: self.ledger.clone(),
             metrics: self.metrics.clone(),
         };
-        let mut reconnect = Reconnect::default();
-        while let Err(error) = hearing.record(late).await {
-            if !self.should_retry(&error, &mut reconnect).await {
-                return;
-            }
-        }
+        let record = |part| recorder.record(part).boxed();
+        self.write("provider responses", late, record).await;
     }
 
-    /// Returns whether to retry a failed write.
-    async fn should_retry(&self, error: &LedgerError, reconnect: &mut Reconnect) -> bool {
-        self.metrics.ledger_errors.inc();
-        tracing::warn!(%error, "cannot write provider responses yet");
-        !error.is_data_error() && reconnect.pause(&self.abort).await
-    }
-
-    /// Retries until the write is confirmed. A move that an unconfirmed try had written may count as lost, which is the
-    /// safe error.
-    async fn write(&self, moves: &[Move]) -> Option<HashSet<Uuid>> {
-        let mut reconnect = Reconnect::default();
-        loop {
-            match self.ledger.apply(moves).await {
-                Ok(applied) => return Some(applied),
-                Err(error) if error.is_data_error() => {
-                    return Some(self.write_individually(moves).await);
-                }
-                Err(error) => {
-                    self.metrics.ledger_errors.inc();
-                    tracing::warn!(%error, rows = moves.len(), "cannot write outcomes yet");
-                    if !reconnect.pause(&self.abort).await {
-                        tracing::warn!(
-                            rows = moves.len(),
-                            "could not write outcomes before shutdown; the resolver will settle them"
-                        );
-                        return None;
-                    }
-                }
-            }
-        }
-    }
-
-    /// Keeps a row that the database rejects from blocking the others. That row stays in `sending` until its lease
-    /// expires, and the resolver settles it.
-    async fn write_individually(&self, moves: &[Move]) -> HashSet<Uuid> {
-        let mut applied = HashSet::new();
-        let mut reconnect = Reconnect::default();
-        for change in moves {
-            loop {
-                let error = match self.ledger.apply(std::slice::from_ref(change)).await {
-                    Ok(done) => {
-                        applied.extend(done);
-                        break;
-                    }
-                    Err(error) => error,
-                };
+    /// Retries a write until it is confirmed. A batch that the database rejects is bisected, so that one bad item does
+    /// not block the others. Returns `None` if aborted.
+    async fn write<'a, I, T>(
+        &self,
+        what: &str,
+        items: &'a [I],
+        call: impl Fn(&'a [I]) -> BoxFuture<'a, Result<T, LedgerError>>,
+    ) -> Option<Vec<Part<'a, I, T>>> {
+        let mut pending = Vec::from_iter((!items.is_empty()).then_some(items));
+        let mut parts = Vec::new();
+        while let Some(part) = pending.pop() {
+            let should_retry = |error: &LedgerError| {
                 self.metrics.ledger_errors.inc();
-                if error.is_data_error() {
-                    tracing::error!(%error, id = %change.id(), "cannot write an outcome");
-                    break;
-                }
-                if !reconnect.pause(&self.abort).await {
-                    return applied;
+                tracing::warn!(%error, rows = part.len(), "cannot write {what} yet");
+                !error.is_data_error()
+            };
+            match (retry(&self.abort, || call(part), should_retry).await?, part) {
+                (Ok(result), _) => parts.push(Ok(result)),
+                (Err(error), [item]) => parts.push(Err((item, error))),
+                (Err(_), _) => {
+                    let (left, right) = part.split_at(part.len() / 2);
+                    pending.extend([right, left]);
                 }
             }
         }
-        applied
-    }
-
-    fn count(&self, channels: &[Arc<str>], moves: &[Move], applied: &HashSet<Uuid>) {
-        for (channel, change) in channels.iter().zip(moves) {
-            if applied.contains(&change.id()) {
-                self.metrics
-                    .settled
-                    .get_or_create(&result(channel, change.to().as_str()))
-                    .inc();
-            } else {
-                self.metrics.moves_lost.inc();
-            }
-        }
+        Some(parts)
     }
 }

@@ -79,7 +79,7 @@ async fn advance(
     }
     let decided: Vec<(StreamStep<'_>, Option<Dispatch>)> = standings
         .iter()
-        .filter_map(|standing| decide(standing, gap_timeout))
+        .filter_map(|snapshot| decide(snapshot, gap_timeout))
         .collect();
     if decided.is_empty() {
         return Ok(());
@@ -104,18 +104,18 @@ async fn advance(
 }
 
 fn decide(
-    standing: &StreamSnapshot,
+    snapshot: &StreamSnapshot,
     gap_timeout: Duration,
 ) -> Option<(StreamStep<'_>, Option<Dispatch>)> {
-    let Some(waiting) = &standing.waiting else {
+    let Some(waiting) = &snapshot.waiting else {
         let empty = StreamStep {
-            snapshot: standing,
+            snapshot,
             leaves: false,
             takes: false,
             again: None,
             detail: None,
         };
-        return standing.has_poll_scheduled().then_some((empty, None));
+        return snapshot.has_poll_scheduled().then_some((empty, None));
     };
     let decided = dispatch(&waiting.line, gap_timeout);
     let (takes, description) = match decided {
@@ -144,7 +144,7 @@ fn decide(
         | Dispatch::Skip => waiting.more.then_some(STREAM_POLL_INTERVAL),
     };
     let step = StreamStep {
-        snapshot: standing,
+        snapshot,
         leaves: !matches!(decided, Dispatch::Wait(_)),
         takes,
         again,

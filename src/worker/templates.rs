@@ -17,6 +17,7 @@ use crate::domain::capability::Dedupe;
 use crate::domain::notification::Notification;
 use crate::ledger::transition::templates::StoredTemplate;
 use crate::ledger::{Ledger, LedgerError};
+use crate::periodic::repeat;
 use crate::provider::log::scope;
 use crate::provider::{Message, Provider, Request};
 
@@ -49,13 +50,17 @@ pub fn in_use(channels: &[Arc<Channel>]) -> Vec<StoredTemplate> {
 }
 
 /// Periodically marks templates as in use, so that they are not pruned.
-pub async fn keep_in_use(ledger: Ledger, forms: Vec<StoredTemplate>, ending: CancellationToken) {
-    let pause = || ending.run_until_cancelled(tokio::time::sleep(REFRESH_INTERVAL));
-    while pause().await.is_some() {
-        if let Err(error) = ledger.record_templates(&forms).await {
-            tracing::warn!(%error, "cannot store the current request templates in the ledger");
-        }
-    }
+pub async fn keep_in_use(ledger: Ledger, templates: Vec<StoredTemplate>, stop: CancellationToken) {
+    let state = (ledger, templates);
+    let refreshing = repeat(stop, REFRESH_INTERVAL, state, |(ledger, templates)| {
+        Box::pin(async move {
+            if let Err(error) = ledger.record_templates(templates).await {
+                tracing::warn!(%error, "cannot store the current request templates in the ledger");
+            }
+            REFRESH_INTERVAL
+        })
+    });
+    refreshing.await;
 }
 
 /// A channel's provider as an earlier configuration had it.

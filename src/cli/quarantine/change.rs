@@ -11,6 +11,7 @@ use crate::cli::exit::{COULD_NOT, DONE, NOT_CHANGED, NOT_FOUND};
 use crate::cli::filter::FilterArgs;
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::intake::direct::DirectIntake;
+use crate::ledger::{Ledger, LedgerSettings};
 use crate::ops::decision::Remedy;
 use crate::ops::filter::QUARANTINE;
 use crate::ops::quarantine::release::{self, ReleaseOutcome, ReleaseRequest, obstacle};
@@ -134,7 +135,8 @@ pub(super) async fn release(
         true => None,
         false => {
             let client = Client::new().map_err(|error| OpsError::Unreachable(error.to_string()))?;
-            Some(DirectIntake::new(&config, context.ledger, client))
+            let ledger = Ledger::open(LedgerSettings::with_pool(&config, 1))?;
+            Some(DirectIntake::new(&config, ledger, client))
         }
     };
     let request = ReleaseRequest {

@@ -10,9 +10,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::filter::{FilterArgs, warn_if_json};
 use crate::cli::terminal::Terminal;
+use crate::config::ConfiguredNames;
 use crate::ledger::Ledger;
 use crate::ledger::quarantine::review::QuarantinedRow;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::filter::{QUARANTINE, inspects_messages};
 use crate::ops::status::queues::BrokerConfigLoader;
 use crate::ops::{OpsError, names, quarantine};

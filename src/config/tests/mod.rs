@@ -398,14 +398,16 @@ fn ledger_commands_need_no_other_secret_but_report_every_other_error() {
     let env = |name: &str| (name == "NUNCIO_DATABASE_URL").then(|| "postgres://db/nuncio".into());
     let read = |text: &str| outline::parse("nuncio.toml", text, &env);
     let outline = read(text).unwrap_or_else(|errors| panic!("{errors}"));
-    let channels = outline.channels.iter();
-    let channels =
-        channels.map(|of| format!("{} {} {}", of.name, of.queue, of.providers.join("+")));
+    let names = &outline.names;
+    let channels = names.channels.iter().map(|name| {
+        let providers = names.providers_of(name).join("+");
+        format!("{name} {} {providers}", names.queues[name])
+    });
     assert_eq!(
         channels.collect::<Vec<_>>(),
         ["otp codes bird+gateway", "sms nuncio.sms gateway"]
     );
-    assert_eq!(outline.providers, ["bird", "gateway"]);
+    assert_eq!(names.providers, ["bird", "gateway"]);
     assert!(outline.suppression_key.is_none());
 
     let error = read(&text.replace("queue =", "quene =")).err();

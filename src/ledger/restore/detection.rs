@@ -36,6 +36,8 @@ pub(crate) struct RestoreDetector {
     seen: Mutex<DetectorState>,
     /// Serializes verification.
     turn: tokio::sync::Mutex<()>,
+    /// `database.synchronous_replication`.
+    synchronous: bool,
 }
 
 #[derive(Debug, Default)]
@@ -49,9 +51,6 @@ struct DetectorState {
     marker: Option<(String, Instant)>,
     /// When a server last ended a session because it was shutting down.
     shutdown_at: Option<Instant>,
-    /// See [`Ledger::with_switchovers`].
-    marks_sessions: bool,
-    synchronous: bool,
 }
 
 /// The result of writing a heartbeat.
@@ -63,6 +62,13 @@ struct Beat {
 }
 
 impl RestoreDetector {
+    pub fn new(synchronous: bool) -> Self {
+        Self {
+            synchronous,
+            ..Self::default()
+        }
+    }
+
     fn seen(&self) -> MutexGuard<'_, DetectorState> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -87,17 +93,13 @@ impl RestoreDetector {
         }
     }
 
-    pub fn marks_sessions(&self) -> bool {
-        self.seen().marks_sessions
-    }
-
     fn witness(&self) -> Witness {
         let seen = self.seen();
         let marker = seen.marker.clone();
         Witness {
             last: seen.last.clone(),
             shut_down: marker.and_then(|(name, at)| (seen.shutdown_at > Some(at)).then_some(name)),
-            synchronous: seen.synchronous,
+            synchronous: self.synchronous,
         }
     }
 
@@ -115,23 +117,6 @@ impl RestoreDetector {
 }
 
 impl Ledger {
-    /// Sets this process's longest lease. Heartbeats publish it, to bound how long after a gap requests may have run.
-    #[must_use]
-    pub fn with_longest_lease(mut self, lease: Duration) -> Self {
-        self.longest_lease = lease;
-        self
-    }
-
-    /// Lets a process that [beats](Ledger::beat) recognise a promotion that lost nothing. `synchronous`: only standbys
-    /// that have every acknowledged commit are promoted.
-    #[must_use]
-    pub fn with_switchovers(self, synchronous: bool) -> Self {
-        // PgBouncer shares sessions, and ends them when it likes.
-        self.detector.seen().marks_sessions = !self.pgbouncer && !synchronous;
-        self.detector.seen().synchronous = synchronous;
-        self
-    }
-
     /// Writes a heartbeat and verifies that the ledger is unchanged, writable, not full, and has a readable
     /// suppression list. Call it about once a second. While it fails, nothing can be claimed.
     pub async fn beat(&self) -> Result<(), LedgerError> {

@@ -1,76 +1,21 @@
 //! Orphans: open notifications whose channel or provider is missing from the configuration, because it was removed or
 //! renamed, or belongs to another process. No process with this configuration sends or settles them.
 
-use std::collections::HashMap;
 use std::fmt;
 
 use chrono::{DateTime, Utc};
-use rlibphonenumber::Region;
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::config::{Config, Outline};
-use crate::domain::capability::Capability;
+use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
-use crate::domain::quota::Quota;
 use crate::ledger::query::notifications::{Filter, moment_params};
 use crate::ledger::query::row::Row;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;
-use crate::provider::Provider;
 
 /// A channel's rows are counted up to this number, because the count runs continuously.
 pub const MAX_ORPHANS: i64 = 10_000;
-
-/// The names in a configuration, and how they relate.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ConfiguredNames {
-    pub channels: Vec<String>,
-    /// The category of each channel that has one.
-    pub categories: HashMap<String, String>,
-    pub outboxes: Vec<String>,
-    pub providers: Vec<String>,
-    /// Each channel's providers, in failover order.
-    pub channel_providers: HashMap<String, Vec<String>>,
-    /// The queue of each channel.
-    pub queues: HashMap<String, String>,
-    /// The default region for phone numbers, for the channels that have one.
-    pub regions: HashMap<String, Region>,
-    /// The channels that have a budget.
-    pub budgets: Vec<(String, Quota)>,
-    /// Each provider's capabilities.
-    pub capabilities: HashMap<String, Capability>,
-    /// The providers whose log is reconciled continuously.
-    pub reconciled: Vec<String>,
-}
-
-impl From<&Outline> for ConfiguredNames {
-    fn from(outline: &Outline) -> Self {
-        let channels = || outline.channels.iter();
-        Self {
-            channels: channels().map(|of| of.name.clone()).collect(),
-            categories: channels()
-                .filter_map(|of| Some((of.name.clone(), of.category.clone()?)))
-                .collect(),
-            outboxes: outline.outboxes.clone(),
-            providers: outline.providers.clone(),
-            channel_providers: channels()
-                .map(|of| (of.name.clone(), of.providers.clone()))
-                .collect(),
-            queues: channels()
-                .map(|of| (of.name.clone(), of.queue.clone()))
-                .collect(),
-            regions: channels()
-                .filter_map(|of| Some((of.name.clone(), of.region?)))
-                .collect(),
-            budgets: channels()
-                .filter_map(|of| Some((of.name.clone(), of.budget?)))
-                .collect(),
-            capabilities: outline.capabilities.clone(),
-            reconciled: outline.reconciled.clone(),
-        }
-    }
-}
 
 /// What a configuration lacks for a notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,59 +27,6 @@ pub enum MissingConfig {
 }
 
 impl ConfiguredNames {
-    /// Collects the names of a configuration.
-    #[must_use]
-    pub fn of(config: &Config) -> Self {
-        let names = |providers: &[Provider]| -> Vec<String> {
-            let each = providers.iter();
-            each.map(|provider| provider.name.to_string()).collect()
-        };
-        let channels = config.channels.iter();
-        let channels = channels.map(|of| (of.name.to_string(), names(&of.providers)));
-        let of_channel: HashMap<String, Vec<String>> = channels.collect();
-        Self {
-            channels: of_channel.keys().cloned().collect(),
-            categories: (config.channels.iter())
-                .filter_map(|of| {
-                    Some((
-                        of.name.to_string(),
-                        of.consent.category.as_deref()?.to_owned(),
-                    ))
-                })
-                .collect(),
-            outboxes: config
-                .outboxes
-                .iter()
-                .map(|of| of.name.to_string())
-                .collect(),
-            providers: names(&config.providers),
-            channel_providers: of_channel,
-            queues: (config.channels.iter())
-                .map(|of| (of.name.to_string(), of.queue.clone()))
-                .collect(),
-            regions: (config.channels.iter())
-                .filter_map(|of| Some((of.name.to_string(), of.default_region?)))
-                .collect(),
-            budgets: (config.channels.iter())
-                .filter_map(|of| Some((of.name.to_string(), of.limits.budget?)))
-                .collect(),
-            capabilities: (config.providers.iter())
-                .map(|of| (of.name.to_string(), of.adapter.capability()))
-                .collect(),
-            reconciled: (config.providers.iter())
-                .filter(|of| of.reconcile.is_some())
-                .map(|of| of.name.to_string())
-                .collect(),
-        }
-    }
-
-    /// A channel's providers, in failover order.
-    pub(crate) fn providers_of(&self, channel: &str) -> &[String] {
-        self.channel_providers
-            .get(channel)
-            .map_or(&[], Vec::as_slice)
-    }
-
     /// Explains why no process with this configuration can continue with a notification.
     pub(crate) fn describe_missing(&self, row: &Row) -> Option<String> {
         let (channel, provider) = (format::name(&row.channel), format::name(&row.provider));

@@ -117,13 +117,18 @@ fn cipher(secret: &SecretString) -> Option<LessSafeKey> {
 }
 
 /// The cached key, and the secret that seals it.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct KeyRing {
     secret: Option<SecretString>,
     key: Mutex<Option<Arc<ListKey>>>,
 }
 
 impl KeyRing {
+    pub(crate) fn new(secret: Option<SecretString>) -> Self {
+        let key = Mutex::default();
+        Self { secret, key }
+    }
+
     fn key(&self) -> MutexGuard<'_, Option<Arc<ListKey>>> {
         self.key.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -135,17 +140,6 @@ impl KeyRing {
 }
 
 impl Ledger {
-    /// Sets the secret that seals the suppression list's key. All processes of a ledger need the same one.
-    #[must_use]
-    pub fn with_suppression_key(mut self, secret: Option<SecretString>) -> Self {
-        self.key_ring = KeyRing {
-            secret,
-            key: Mutex::default(),
-        }
-        .into();
-        self
-    }
-
     /// Checks, before any claim, that this process can read the suppression list. Changes nothing.
     ///
     /// # Errors

@@ -10,8 +10,6 @@ pub(crate) mod key;
 mod senders;
 pub(crate) mod unsubscribe;
 
-use std::sync::Arc;
-
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 use uuid::Uuid;
@@ -113,14 +111,7 @@ pub struct SuppressionGroup {
 }
 
 impl Ledger {
-    /// Sets the rules that select the list for a provider's report. Without them, it applies to all messages.
-    #[must_use]
-    pub fn with_consent(mut self, rules: ConsentRules) -> Self {
-        self.consent = Arc::new(rules);
-        self
-    }
-
-    /// The rules set by [`Ledger::with_consent`].
+    /// The rules that select the list for a provider's report.
     #[must_use]
     pub fn consent(&self) -> &ConsentRules {
         &self.consent

@@ -28,13 +28,6 @@ struct MovedRow {
 }
 
 impl Ledger {
-    /// Reports the SMS that become `sent` through this handle and its clones.
-    #[must_use]
-    pub fn with_segment_counter(mut self, counter: Arc<dyn SegmentCounter>) -> Self {
-        self.segment_counter = Some(counter);
-        self
-    }
-
     /// Applies a batch of moves and returns the ids of those that took effect. A move whose row is no longer at its
     /// attempt and phase changes nothing: another process decided first.
     ///

@@ -5,12 +5,12 @@ use std::collections::{HashMap, HashSet};
 use uuid::Uuid;
 
 use super::BulkPlan;
+use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::control::decisions::{Action, BulkDecision, DecisionItem, ItemResult};
 use crate::ledger::query::row::Row;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::transition::Move;
 use crate::ledger::transition::resend::UndeliveredResend;
 use crate::ops::OpsError;

@@ -6,12 +6,12 @@ use chrono::DateTime;
 
 use super::proof_file::plan_by_file;
 use super::{BulkAction, BulkPlan, BulkRequest, PlannedChange, RestAction};
+use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::decisions::Action;
 use crate::ledger::query::notifications::Filter;
 use crate::ledger::query::row::Row;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::decision::{Decision, Declined, Remedy, decide_checked};
 use crate::ops::restored::require_recorded;
 use crate::ops::{OpsError, filter};

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::evidence::{gather, settled};
 use super::{BulkPlan, BulkRequest};
+use crate::config::ConfiguredNames;
 use crate::import::proof::{
     Controls, Coverage, Covers, ExportStatus, ExportVerdict, ExportVerdicts, ProofFile,
     ProofOptions, request_period, verdicts,
@@ -17,7 +18,6 @@ use crate::import::region::Regions;
 use crate::ledger::Ledger;
 use crate::ledger::query::notifications::Moment;
 use crate::ledger::query::row::Row;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ops::OpsError;
 use crate::ops::decision::{Decision, Declined};
 use crate::output::format;

@@ -4,6 +4,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use super::{StatusSnapshot, outboxes};
+use crate::config::ConfiguredNames;
 use crate::domain::capability::ReceiptSupport;
 use crate::domain::health::backlog::Progress;
 use crate::domain::health::rates::{self, RateFinding, Sample};
@@ -13,7 +14,6 @@ use crate::domain::quota::Quota;
 use crate::domain::reconciliation::Reconciliation;
 use crate::ledger::claim::quota::BudgetUsage;
 use crate::ledger::control::log_controls::MissingControl;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::output::format::{self, number};
 
 /// A health rule that applies.

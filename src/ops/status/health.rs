@@ -4,6 +4,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::StatusSnapshot;
 use super::outages::Outages;
+use crate::config::ConfiguredNames;
 use crate::domain::health::backlog::{EXPIRY_HORIZON, Progress, WaitingMessages};
 use crate::domain::health::outbox::OutboxStatus;
 use crate::domain::health::rates::Cohort;
@@ -13,7 +14,6 @@ use crate::domain::reconciliation::Reconciliation;
 use crate::ledger::claim::quota::BudgetUsage;
 use crate::ledger::control::log_controls::MissingControl;
 use crate::ledger::status::expiry::ChannelExpiry;
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::{Ledger, LedgerError};
 
 /// Recent outcomes and reconciliations of the configured channels and providers.

@@ -3,13 +3,13 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
+use crate::config::ConfiguredNames;
 use crate::domain::attribution::RUN_DETAIL;
 use crate::domain::breaker::{PAUSED_DETAIL, TripCause};
 use crate::domain::outcome::NotSent;
 use crate::domain::sanitize::sanitize;
 use crate::ledger::control::breakers::UnavailableProvider;
 use crate::ledger::control::pauses::{Pause, PauseTarget};
-use crate::ledger::status::orphans::ConfiguredNames;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use futures_util::FutureExt;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::checkpoint::{retained_from, settle_time};
 use super::scope::{LISTING_MARGIN, before};
 use super::{Purpose, ReconcileError, ReconcileRequest, Reconciler, RecordSource};
 use crate::domain::reconciliation::Reconciliation;
+use crate::periodic::repeat;
 use crate::provider::Provider;
 use crate::provider::listing::ReconcileSchedule;
 
@@ -23,30 +25,29 @@ impl Reconciler {
         schedule: ReconcileSchedule,
         stop: CancellationToken,
     ) {
-        let name = provider.name.clone();
-        let repeat = async {
-            loop {
-                let started = Instant::now();
-                match self.run_if_due(&provider, schedule).await {
-                    Ok(Some(report)) => {
-                        let not_compared: Vec<_> =
-                            report.not_compared.iter().map(|it| it.reason).collect();
-                        tracing::info!(
-                            provider = %name, status = ?report.status, ?not_compared,
-                            messages = report.counts.log_messages, settled = report.counts.settled,
-                            deliveries = report.counts.deliveries, discrepancies = report.counts.discrepancies(),
-                            seconds = started.elapsed().as_secs(), "reconciled the provider's log"
-                        );
-                    }
-                    Ok(None) => {}
-                    Err(error) => {
-                        tracing::error!(provider = %name, %error, "a reconciliation failed")
-                    }
-                }
-                sleep(schedule.every.min(POLL_INTERVAL)).await;
+        let state = (self, provider, schedule);
+        let runs = repeat(stop, Duration::ZERO, state, |(this, provider, schedule)| {
+            this.poll(provider, *schedule).boxed()
+        });
+        runs.await;
+    }
+
+    async fn poll(&self, provider: &Provider, schedule: ReconcileSchedule) -> Duration {
+        let (name, started) = (&provider.name, Instant::now());
+        match self.run_if_due(provider, schedule).await {
+            Ok(Some(report)) => {
+                let not_compared: Vec<_> = report.not_compared.iter().map(|it| it.reason).collect();
+                tracing::info!(
+                    provider = %name, status = ?report.status, ?not_compared,
+                    messages = report.counts.log_messages, settled = report.counts.settled,
+                    deliveries = report.counts.deliveries, discrepancies = report.counts.discrepancies(),
+                    seconds = started.elapsed().as_secs(), "reconciled the provider's log"
+                );
             }
-        };
-        stop.run_until_cancelled(repeat).await;
+            Ok(None) => {}
+            Err(error) => tracing::error!(provider = %name, %error, "a reconciliation failed"),
+        }
+        schedule.every.min(POLL_INTERVAL)
     }
 
     /// Compares the window that ends the log's settle time ago, and anything earlier that a downtime has skipped.

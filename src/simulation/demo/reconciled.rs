@@ -8,7 +8,7 @@ use chrono::TimeDelta;
 use super::channels::LOG_LAG;
 use super::setup::Setup;
 use crate::domain::reconciliation::ReconciliationCounts;
-use crate::ledger::Ledger;
+use crate::ledger::{Ledger, LedgerSettings};
 use crate::provider::client::Client;
 use crate::resolver::reconcile::{ReconcileRequest, Reconciler, RecordSource};
 use crate::telemetry::metrics::Metrics;
@@ -24,7 +24,7 @@ pub(super) async fn reconcile(
 ) -> anyhow::Result<Vec<ReconciliationCounts>> {
     tokio::time::sleep(LOG_LAG).await;
     let config = &setup.config;
-    let ledger = Ledger::from_config(config, 2)?;
+    let ledger = Ledger::open(LedgerSettings::with_pool(config, 2))?;
     let metrics = Arc::new(Metrics::new());
     let limiters = Limiters::new(config, &ledger, &metrics);
     let reconciler = Reconciler::new(

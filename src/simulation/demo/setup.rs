@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use lapin::Connection;
 use lapin::options::{ExchangeDeleteOptions, QueueDeleteOptions};
-use secrecy::SecretString;
+use secrecy::{ExposeSecret, SecretString};
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, PgConnection, PgPool};
 use url::Url;
@@ -146,7 +146,7 @@ async fn to_broker(config: &Config) -> anyhow::Result<Connection> {
 }
 
 async fn migrate(url: SecretString) -> anyhow::Result<()> {
-    let ledger = Ledger::open(&url, 1, false)?;
+    let ledger = Ledger::open(url.expose_secret())?;
     ledger.migrate().await?;
     ledger.close().await;
     Ok(())

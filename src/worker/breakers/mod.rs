@@ -17,6 +17,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use tokio_util::sync::CancellationToken;
 
 use self::refusals::AcceptanceBuffer;
@@ -29,8 +30,9 @@ use crate::domain::outcome::{NotSent, Outcome, label};
 use crate::domain::schedule::Schedule;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::{Ledger, LedgerError};
+use crate::periodic::repeat;
 use crate::provider::Provider;
-use crate::reconnect::Reconnect;
+use crate::reconnect::retry;
 use crate::telemetry::metrics::{ByProvider, ByProviderCause, LabelValue, Metrics, channel};
 use pauses::PauseCache;
 
@@ -291,31 +293,27 @@ impl Breakers {
 
     /// Retries the first poll until it succeeds: nothing may be claimed before. Returns `false` on shutdown.
     pub async fn poll_first(&self, stop: &CancellationToken) -> bool {
-        let mut reconnect = Reconnect::default();
-        while let Err(error) = self.poll().await {
+        let report = |error: &LedgerError| {
             self.metrics.ledger_errors.inc();
             tracing::warn!(%error, "waiting for the database, to read provider availability");
-            if !reconnect.pause(stop).await {
-                return false;
-            }
-        }
-        true
+            true
+        };
+        retry(stop, || self.poll().boxed(), report).await.is_some()
     }
 
     /// Polls once a second until shutdown.
     pub async fn keep_polling(self: Arc<Self>, stop: CancellationToken) {
-        loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
-            }
-            // The readiness probe reports an unreachable ledger. Timed pauses still end, so update the gauges.
-            if self.poll().await.is_err() {
-                self.update_gauges();
-            } else if self.flush_acceptances().await.is_err() {
-                self.metrics.ledger_errors.inc();
-            }
+        repeat(stop, POLL_INTERVAL, self, |this| this.refresh().boxed()).await;
+    }
+
+    async fn refresh(&self) -> Duration {
+        // The readiness probe reports an unreachable ledger. Timed pauses still end, so update the gauges.
+        if self.poll().await.is_err() {
+            self.update_gauges();
+        } else if self.flush_acceptances().await.is_err() {
+            self.metrics.ledger_errors.inc();
         }
+        POLL_INTERVAL
     }
 
     /// Updates the gauges. A paused provider counts as paused only, even if it was unavailable before.

@@ -202,8 +202,8 @@ mod tests {
     /// A limiter that has learned a concurrency limit of one and does not probe, and the permit that fills it.
     fn full() -> (Arc<Limiter>, Permit) {
         // Connects when first used, which is never.
-        let nowhere = "postgres://127.0.0.1:1/none".to_owned().into();
-        let ledger = Ledger::open(&nowhere, 1, false).expect("a URL");
+        let nowhere = "postgres://127.0.0.1:1/none";
+        let ledger = Ledger::open(nowhere).expect("a URL");
         let config = "[providers.p]\nkind = \"resend\"\napi_key = \"env:KEY\"";
         let providers = crate::provider::settings::parse(config).expect("a provider");
         let limiter = Limiter::new(

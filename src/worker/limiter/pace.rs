@@ -188,8 +188,8 @@ mod tests {
     async fn what_a_standstill_has_missed_is_lost_and_a_late_claim_at_a_low_rate_is_not() {
         for (rate, left) in [("40/s", 1), ("60/m", 2)] {
             // Connects when first used, which is never.
-            let nowhere = "postgres://127.0.0.1:1/none".to_owned().into();
-            let ledger = Ledger::open(&nowhere, 1, false).expect("a URL");
+            let nowhere = "postgres://127.0.0.1:1/none";
+            let ledger = Ledger::open(nowhere).expect("a URL");
             let pace = Pace::new("p".into(), false, ledger, Arc::default());
             let now = Instant::now();
             let missed = now - Duration::from_millis(300);

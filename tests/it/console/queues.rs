@@ -12,7 +12,7 @@ async fn a_quarantined_message_goes_back_to_its_queue_and_is_sent() {
     let config = config(&world, &token_config("ann", "act"));
     let mut worker = world.start_as(&config, "worker,console").await;
     let console = ConsoleClient::new(address(&mut worker).await);
-    let ledger = Ledger::open(&world.database.url.to_string().into(), 1, false).expect("opened");
+    let ledger = Ledger::open(world.database.url.as_str()).expect("opened");
     // Quarantined by an older worker that did not support this message version.
     let quarantined = Quarantined {
         queue: config.queue("sms"),

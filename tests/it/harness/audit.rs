@@ -151,8 +151,8 @@ impl World {
         .fetch_one(&self.database.pool)
         .await
         .expect("the ledger can be read");
-        let ledger = nuncio::ledger::Ledger::open(&self.database.url.to_string().into(), 1, false)
-            .expect("the URL is valid");
+        let ledger =
+            nuncio::ledger::Ledger::open(self.database.url.as_str()).expect("the URL is valid");
         let listed = ledger.open_rows().await.expect("the ledger can be read");
         ledger.close().await;
         assert_eq!(

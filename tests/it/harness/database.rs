@@ -172,8 +172,7 @@ async fn shared_template(server: &Url) -> &'static str {
             let janitor = janitor::run_on_exit(&[&psql, "-Xq", server.as_str(), "-c", &drop]);
             let mut url = server.clone();
             url.set_path(&template);
-            let ledger = nuncio::ledger::Ledger::open(&url.to_string().into(), 1, false)
-                .expect("the URL is valid");
+            let ledger = nuncio::ledger::Ledger::open(url.as_str()).expect("the URL is valid");
             ledger.migrate().await.expect("the schema can be applied");
             ledger.close().await;
             (template, janitor)

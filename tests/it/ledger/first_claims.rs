@@ -207,7 +207,7 @@ async fn record_outcome(ledger: &Ledger, change: Move) {
     let settled = Settled {
         channel: "sms".into(),
         provider: "sms".into(),
-        unread: None,
+        unclassified: None,
         change,
         slot: slots.acquire_owned().await.expect("free"),
         suppression: None,

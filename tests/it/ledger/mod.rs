@@ -24,17 +24,18 @@ use std::time::Duration;
 
 use nuncio::domain::identity::notification_id;
 use nuncio::domain::notification::{Content, Notification};
-use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::batch::OwnClaim;
 use nuncio::ledger::claim::{ClaimTerms, NewClaim};
 use nuncio::ledger::transition::takeover::StaleRow;
+use nuncio::ledger::{Ledger, LedgerSettings};
 use uuid::Uuid;
 
 use crate::harness::{World, recipient};
 
 /// Opens a ledger with a separate connection pool.
 pub fn open(world: &World, pool: u32) -> Ledger {
-    Ledger::open(&world.database.url.to_string().into(), pool, false).expect("the URL can be read")
+    Ledger::open(LedgerSettings::with_pool(world.database.url.as_str(), pool))
+        .expect("the URL can be read")
 }
 
 /// A claim on channel `sms`.

@@ -12,7 +12,7 @@ use super::harness::{Harness, on_a_fresh_ledger};
 
 /// The kind, actor and count of each audit entry of the ledger at `url`, newest first.
 pub async fn audit_entries(url: &impl ToString) -> Vec<Value> {
-    let ledger = Ledger::open(&url.to_string().into(), 1, false).unwrap();
+    let ledger = Ledger::open(url.to_string().as_str()).unwrap();
     let log = ledger.audit_log(None, None, 1000).await.unwrap();
     ledger.close().await;
     let entries = log.into_iter();

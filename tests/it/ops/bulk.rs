@@ -71,7 +71,7 @@ fn a_bulk_resend_skips_rows_that_changed_after_the_preview() {
                     .enable_all()
                     .build();
                 runtime.unwrap().block_on(async {
-                    let ledger = nuncio::ledger::Ledger::open(&url.into(), 1, false).unwrap();
+                    let ledger = nuncio::ledger::Ledger::open(url.as_str()).unwrap();
                     let close = nuncio::ledger::transition::Move::new(
                         moved,
                         1,

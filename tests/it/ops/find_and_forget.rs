@@ -3,12 +3,12 @@
 use std::io::Read as _;
 
 use nuncio::cli::{find, forget};
+use nuncio::config::ConfiguredNames;
 use nuncio::domain::notification::Notification;
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
 use nuncio::ledger::claim::{Claim, NewClaim};
 use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
-use nuncio::ledger::status::orphans::ConfiguredNames;
 use nuncio::ops::OpsError;
 use sqlx::AssertSqlSafe;
 use uuid::Uuid;

@@ -7,17 +7,17 @@ use std::time::Duration;
 use clap::{Args, Command};
 use nuncio::cli::terminal::Terminal;
 use nuncio::cli::{explain, list, resolve};
+use nuncio::config::ConfiguredNames;
 use nuncio::domain::identity::notification_id;
 use nuncio::domain::notification::{Content, Kind, Notification};
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
-use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::{Claim, ClaimTerms, NewClaim};
 use nuncio::ledger::query::notifications::Filter;
 use nuncio::ledger::query::row::Row;
-use nuncio::ledger::status::orphans::ConfiguredNames;
 use nuncio::ledger::transition::due::DueQuery;
 use nuncio::ledger::transition::{DoubtAfter, Move};
+use nuncio::ledger::{Ledger, LedgerSettings};
 use nuncio::ops::OpsError;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection, PgPool};
 use uuid::Uuid;
@@ -54,7 +54,7 @@ pub fn on_a_fresh_ledger(test: impl AsyncFnOnce(Harness)) {
     url.set_path(&name);
     let result = catch_unwind(AssertUnwindSafe(|| {
         runtime.block_on(async {
-            let ledger = Ledger::open(&url.as_str().into(), 4, false).unwrap();
+            let ledger = Ledger::open(LedgerSettings::with_pool(url.as_str(), 4)).unwrap();
             ledger.migrate().await.unwrap();
             let pool = PgPool::connect(url.as_str()).await.unwrap();
             let url = url.to_string();

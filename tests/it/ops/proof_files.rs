@@ -7,9 +7,9 @@ use chrono::{DateTime, TimeDelta, Utc};
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::NewClaim;
 use nuncio::ledger::transition::{DoubtAfter, Move};
+use nuncio::ledger::{Ledger, LedgerSettings};
 use uuid::Uuid;
 
 use super::audit::audit_entries;
@@ -40,7 +40,8 @@ impl Outage {
     /// An hour ago the provider did not respond for eight minutes. One more request was lost ten minutes ago.
     async fn new() -> Self {
         let world = World::new().await;
-        let ledger = Ledger::open(&world.database.url.as_str().into(), 2, false).unwrap();
+        let ledger =
+            Ledger::open(LedgerSettings::with_pool(world.database.url.as_str(), 2)).unwrap();
         ledger.migrate().await.unwrap();
         let claims = (0..=IN_DOUBT).map(|n| {
             let mut notification = notification("sms", &key(n));

@@ -2,10 +2,10 @@
 
 use nuncio::cli::suppress::{self, SuppressArgs};
 use nuncio::cli::terminal::Terminal;
+use nuncio::config::ConfiguredNames;
 use nuncio::domain::notification::Kind;
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
-use nuncio::ledger::status::orphans::ConfiguredNames;
 use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
 use nuncio::ops::OpsError;
 use serde_json::{Value, json};

@@ -244,8 +244,7 @@ async fn a_running_backup_does_not_block_migrations() {
             .execute(&mut *backup)
             .await
             .expect("locked as pg_dump does");
-        let url = world.database.url.to_string().into();
-        let ledger = Ledger::open(&url, 1, false).expect("the URL can be read");
+        let ledger = Ledger::open(world.database.url.as_str()).expect("the URL can be read");
         ledger
             .migrate()
             .await

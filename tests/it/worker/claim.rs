@@ -308,8 +308,7 @@ async fn rewriting_an_outcome_after_an_unconfirmed_commit_changes_nothing() {
 #[tokio::test]
 async fn each_message_of_a_batch_is_compared_with_the_stored_row() {
     let world = World::new().await;
-    let url = world.database.url.to_string().into();
-    let ledger = Ledger::open(&url, 1, false).unwrap();
+    let ledger = Ledger::open(world.database.url.as_str()).unwrap();
     let new_claim = |text: &str| NewClaim {
         notification: Arc::new(Notification {
             id: World::reference("sms", "order-1"),

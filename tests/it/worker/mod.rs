@@ -14,6 +14,7 @@ mod ordering;
 mod orphans;
 mod panics;
 mod rate_limiter;
+mod rejected_writes;
 mod send_limits;
 mod shutdown;
 mod unclassified;

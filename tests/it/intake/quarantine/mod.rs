@@ -36,7 +36,7 @@ async fn release(world: &World, config: &Config, line: &[&str]) -> Ended {
 /// Quarantines valid messages, as an older worker does that does not know their version.
 async fn insert_held(world: &World, config: &Config, messages: Vec<StoredMessage>) {
     drop(world.publisher(config).await); // declares the queues
-    let ledger = Ledger::open(&world.database.url.to_string().into(), 1, false).expect("opened");
+    let ledger = Ledger::open(world.database.url.as_str()).expect("opened");
     // One at a time, so that their ids are consecutive.
     for message in messages {
         let quarantined = Quarantined {

@@ -27,7 +27,7 @@ async fn the_nearest_deadline_alternates_with_the_newest_doubt() {
          update entry set due_at = now() + interval '1 hour' where key = '9'",
     )
     .await;
-    let ledger = Ledger::open(&world.database.url.as_str().into(), 1, false).unwrap();
+    let ledger = Ledger::open(world.database.url.as_str()).unwrap();
     for (step, paused, keys) in [
         (ResolverStep::Lookup, false, &[4, 5, 3, 2, 1][..]),
         (ResolverStep::Replay, false, &[7, 6]),

@@ -115,7 +115,7 @@ async fn runs_are_exclusive_and_a_preempted_run_is_fenced() {
     use nuncio::ledger::reconcile::runs::{NewRun, RunResult};
 
     let world = World::new().await;
-    let ledger = Ledger::open(&world.database.url.as_str().into(), 1, false).unwrap();
+    let ledger = Ledger::open(world.database.url.as_str()).unwrap();
     ledger.migrate().await.unwrap();
     let new = NewRun {
         provider: "p",

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::harness::{World, recipient};
 
 fn open(world: &World) -> Ledger {
-    Ledger::open(&world.database.url.to_string().into(), 1, false).expect("a valid URL")
+    Ledger::open(world.database.url.as_str()).expect("a valid URL")
 }
 
 fn claim(stream: &str, seq: i64, key: &str) -> NewClaim {

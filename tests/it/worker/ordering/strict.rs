@@ -224,7 +224,7 @@ async fn a_stream_advances_after_a_missed_handover_and_skips_cancelled_messages(
 
     // Simulate a process that settles the row and dies before it advances the stream.
     let url = world.database.url.to_string();
-    let ledger = Ledger::open(&url.into(), 1, false).expect("a valid URL");
+    let ledger = Ledger::open(url.as_str()).expect("a valid URL");
     let sent = Move::new(first, 1, Sending, Sent)
         .expect("legal")
         .proof(Source::Response, None);

@@ -1,0 +1,88 @@
+//! The names of channels, providers and outboxes. They are read without any secret, so every command has them.
+
+use std::collections::HashMap;
+
+use rlibphonenumber::Region;
+use toml_span::Value;
+
+use super::limits::parse_quota;
+use super::process::queue_of;
+use crate::domain::capability::Capability;
+use crate::domain::quota::Quota;
+use crate::domain::recipient;
+use crate::section::Section;
+
+/// The names in a configuration, and how they relate.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ConfiguredNames {
+    pub channels: Vec<String>,
+    /// The category of each channel that has one.
+    pub categories: HashMap<String, String>,
+    pub outboxes: Vec<String>,
+    pub providers: Vec<String>,
+    /// Each channel's providers, in failover order.
+    pub channel_providers: HashMap<String, Vec<String>>,
+    /// The queue of each channel.
+    pub queues: HashMap<String, String>,
+    /// The default region for phone numbers, for the channels that have one.
+    pub regions: HashMap<String, Region>,
+    /// The channels that have a budget.
+    pub budgets: Vec<(String, Quota)>,
+    /// Each provider's capability, where it is known.
+    pub capabilities: HashMap<String, Capability>,
+    /// The providers whose log is reconciled continuously.
+    pub reconciled: Vec<String>,
+}
+
+impl ConfiguredNames {
+    /// Reads all but `capabilities`, before any section is consumed. Ignores values of the wrong type, which the full
+    /// parse reports.
+    pub(super) fn read(file: &Section<'_, '_>) -> Self {
+        let mut names = Self::default();
+        for (name, channel) in entries(file, "channels") {
+            names.add_channel(name, channel);
+        }
+        for (name, provider) in entries(file, "providers") {
+            names.providers.push(name.to_owned());
+            if provider.pointer("/reconcile_every").is_some() {
+                names.reconciled.push(name.to_owned());
+            }
+        }
+        let outboxes = entries(file, "outbox").map(|(name, _)| name.to_owned());
+        names.outboxes.extend(outboxes);
+        names
+    }
+
+    fn add_channel(&mut self, name: &str, channel: &Value<'_>) {
+        let key = |key: &str| channel.as_table()?.get(key);
+        let text = |name: &str| key(name).and_then(Value::as_str);
+        let providers = key("providers").and_then(Value::as_array).into_iter();
+        let providers = providers.flatten().filter_map(Value::as_str);
+        let providers = providers.map(str::to_owned).collect();
+        let queue = text("queue").map_or_else(|| queue_of(name), str::to_owned);
+        let category = text("category").map(str::to_owned);
+        let region = text("default_region").and_then(recipient::region);
+        let budget = text("budget").and_then(parse_quota);
+        self.channels.push(name.to_owned());
+        self.channel_providers.insert(name.to_owned(), providers);
+        self.queues.insert(name.to_owned(), queue);
+        (self.categories).extend(category.map(|it| (name.to_owned(), it)));
+        self.regions.extend(region.map(|it| (name.to_owned(), it)));
+        self.budgets.extend(budget.map(|it| (name.to_owned(), it)));
+    }
+
+    /// A channel's providers, in failover order.
+    pub(crate) fn providers_of(&self, channel: &str) -> &[String] {
+        self.channel_providers
+            .get(channel)
+            .map_or(&[], Vec::as_slice)
+    }
+}
+
+fn entries<'f, 'de>(
+    file: &'f Section<'_, 'de>,
+    table: &str,
+) -> impl Iterator<Item = (&'f str, &'f Value<'de>)> {
+    let entries = file.peek(table).and_then(Value::as_table).into_iter();
+    entries.flatten().map(|(key, value)| (&*key.name, value))
+}

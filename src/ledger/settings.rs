@@ -1,0 +1,86 @@
+//! What a [`Ledger`](super::Ledger) is opened with.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use secrecy::SecretString;
+
+use super::SegmentCounter;
+use crate::config::{Config, Outline};
+use crate::domain::consent::ConsentRules;
+
+/// The settings of a ledger handle. Only those from a [`Config`] are complete enough to claim and send.
+#[derive(Default)]
+pub struct LedgerSettings {
+    pub url: SecretString,
+    /// The maximum number of connections.
+    pub pool: u32,
+    /// Connections go through PgBouncer in transaction mode.
+    pub pgbouncer: bool,
+    /// Only standbys that have every acknowledged commit are promoted.
+    pub synchronous_replication: bool,
+    /// Each connection leaves a marker, by which a promotion that lost nothing is recognized.
+    pub marks_sessions: bool,
+    /// Seals the suppression list's key. All processes of a ledger need the same one.
+    pub suppression_key: Option<SecretString>,
+    /// Selects the suppression list for a provider's report. By default, it applies to all messages.
+    pub consent: ConsentRules,
+    /// Heartbeats publish it, to bound how long after a gap requests may have run.
+    pub longest_lease: Duration,
+    /// Receives the SMS that become `sent` through the handle.
+    pub segment_counter: Option<Arc<dyn SegmentCounter>>,
+}
+
+/// One direct connection to a URL.
+impl From<&str> for LedgerSettings {
+    fn from(url: &str) -> Self {
+        Self {
+            url: url.into(),
+            pool: 1,
+            ..Self::default()
+        }
+    }
+}
+
+/// One connection for an operator command.
+impl From<&Outline> for LedgerSettings {
+    fn from(outline: &Outline) -> Self {
+        Self {
+            url: outline.database.url.clone(),
+            pool: 1,
+            pgbouncer: outline.database.pgbouncer,
+            suppression_key: outline.suppression_key.clone(),
+            ..Self::default()
+        }
+    }
+}
+
+impl From<&Config> for LedgerSettings {
+    fn from(config: &Config) -> Self {
+        let database = &config.database;
+        let leases = config.channels.iter().map(|channel| channel.lease);
+        Self {
+            url: database.url.clone(),
+            pool: database.pool,
+            pgbouncer: database.pgbouncer,
+            synchronous_replication: database.synchronous_replication,
+            // PgBouncer shares sessions, and ends them when it likes.
+            marks_sessions: !database.pgbouncer && !database.synchronous_replication,
+            suppression_key: config.suppression_key.clone(),
+            consent: config.consent_rules(),
+            longest_lease: leases.max().unwrap_or_default(),
+            segment_counter: None,
+        }
+    }
+}
+
+impl LedgerSettings {
+    /// The same settings with another pool size.
+    #[must_use]
+    pub fn with_pool(settings: impl Into<Self>, pool: u32) -> Self {
+        Self {
+            pool,
+            ..settings.into()
+        }
+    }
+}
