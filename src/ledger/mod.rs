@@ -51,8 +51,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
+use futures_util::future::BoxFuture;
+use sqlx::pool::PoolConnection;
 use sqlx::postgres::PgPoolOptions;
-use sqlx::{PgConnection, PgPool};
+use sqlx::{PgConnection, PgPool, Postgres};
 
 use crate::domain::consent::ConsentRules;
 use claim::batch::FinishedBatches;
@@ -129,34 +131,66 @@ impl Ledger {
 
     /// Runs one statement with the timeout. After any error but a data error the connection is dropped, because its
     /// server may be read-only, shutting down or gone.
-    async fn run<T, F>(&self, statement: F) -> Result<T, LedgerError>
-    where
-        F: for<'c> AsyncFnOnce(&'c mut PgConnection) -> Result<T, sqlx::Error>,
-    {
-        // Boxed: the future is large, and would otherwise inflate the task of every request in flight.
-        Box::pin(async {
-            let mut connection = self.pool.acquire().await?;
-            let done = with_timeout(STATEMENT_TIMEOUT, statement(&mut connection)).await;
+    ///
+    /// The futures of sqlx are large and deeply nested. Erasing them here keeps them out of every caller's type, which
+    /// shrinks tasks and saves compile time.
+    fn run<'a, T: Send + 'a>(
+        &'a self,
+        statement: impl for<'c> AsyncFnOnce(&'c mut PgConnection) -> Result<T, sqlx::Error>
+        + for<'c> Statement<'c, T>
+        + Send
+        + 'a,
+    ) -> BoxFuture<'a, Result<T, LedgerError>> {
+        Box::pin(async move {
+            let mut connection = self.acquire().await?;
+            let done = with_timeout(start(statement, &mut connection)).await;
             if let Err(error) = &done {
-                if !error.is_data_error() {
-                    connection.close_on_drop();
-                }
-                self.detector.record_error(error);
+                self.record_failure(connection, error);
             }
             done
         })
-        .await
+    }
+
+    fn acquire(&self) -> BoxFuture<'static, Result<PoolConnection<Postgres>, sqlx::Error>> {
+        Box::pin(self.pool.acquire())
+    }
+
+    fn record_failure(&self, mut connection: PoolConnection<Postgres>, error: &LedgerError) {
+        if !error.is_data_error() {
+            connection.close_on_drop();
+        }
+        self.detector.record_error(error);
     }
 }
 
-async fn with_timeout<T>(
-    limit: Duration,
-    statement: impl Future<Output = Result<T, sqlx::Error>>,
-) -> Result<T, LedgerError> {
-    match tokio::time::timeout(limit, statement).await {
-        Ok(done) => Ok(done?),
-        Err(_) => Err(LedgerError::Timeout),
+/// An async closure whose future is `Send`, which a bound on `AsyncFnOnce` cannot express.
+trait Statement<'c, T>: FnOnce(&'c mut PgConnection) -> <Self as Statement<'c, T>>::Future {
+    type Future: Future<Output = Result<T, sqlx::Error>> + Send;
+}
+
+impl<'c, T, F, R> Statement<'c, T> for F
+where
+    F: FnOnce(&'c mut PgConnection) -> R,
+    R: Future<Output = Result<T, sqlx::Error>> + Send,
+{
+    type Future = R;
+}
+
+fn start<'c, T, F: Statement<'c, T>>(statement: F, connection: &'c mut PgConnection) -> F::Future {
+    statement(connection)
+}
+
+/// Limits a statement to [`STATEMENT_TIMEOUT`]. Boxes it first, so that the timeout is compiled once per result type.
+fn with_timeout<'a, T: 'a>(
+    statement: impl Future<Output = Result<T, sqlx::Error>> + Send + 'a,
+) -> impl Future<Output = Result<T, LedgerError>> + 'a {
+    async fn limit<T>(statement: BoxFuture<'_, Result<T, sqlx::Error>>) -> Result<T, LedgerError> {
+        match tokio::time::timeout(STATEMENT_TIMEOUT, statement).await {
+            Ok(done) => Ok(done?),
+            Err(_) => Err(LedgerError::Timeout),
+        }
     }
+    limit(Box::pin(statement))
 }
 
 /// Seconds as Postgres's `make_interval(secs => …)` takes them.

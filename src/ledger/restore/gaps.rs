@@ -12,7 +12,7 @@ use crate::domain::gap::{FENCE, Gap, Heartbeat};
 use crate::domain::phase::{Phase, transition};
 use crate::ledger::claim::batch::end_overdue;
 use crate::ledger::transition::due::DuePage;
-use crate::ledger::{Ledger, LedgerError, STATEMENT_TIMEOUT, to_deadline, with_timeout};
+use crate::ledger::{Ledger, LedgerError, to_deadline, with_timeout};
 
 /// Rows locked and updated per statement.
 const PAGE: usize = 1000;
@@ -105,22 +105,17 @@ impl Ledger {
     async fn gap_candidates(&self, gap: Gap) -> Result<Vec<Uuid>, LedgerError> {
         let mut connection = self.pool.acquire().await?;
         connection.close_on_drop();
-        let mut transaction = with_timeout(STATEMENT_TIMEOUT, connection.begin()).await?;
+        let mut transaction = with_timeout(connection.begin()).await?;
         let declare = sqlx::query(
             "declare candidates no scroll cursor for select id from gap_candidates($1)",
         );
-        with_timeout(
-            STATEMENT_TIMEOUT,
-            declare.bind(gap.until).execute(&mut *transaction),
-        )
-        .await?;
+        with_timeout(declare.bind(gap.until).execute(&mut *transaction)).await?;
         let mut ids: Vec<Uuid> = Vec::new();
         loop {
             let fetch = sqlx::query_scalar("fetch 50000 from candidates");
-            let page: Vec<Uuid> =
-                with_timeout(STATEMENT_TIMEOUT, fetch.fetch_all(&mut *transaction)).await?;
+            let page: Vec<Uuid> = with_timeout(fetch.fetch_all(&mut *transaction)).await?;
             if page.is_empty() {
-                with_timeout(STATEMENT_TIMEOUT, transaction.commit()).await?;
+                with_timeout(transaction.commit()).await?;
                 return Ok(ids);
             }
             ids.extend(page);

@@ -15,7 +15,7 @@ use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, PgConnection};
 use tokio::time::timeout;
 
-use crate::ledger::{ACQUIRE_TIMEOUT, Ledger, LedgerError, STATEMENT_TIMEOUT, with_timeout};
+use crate::ledger::{ACQUIRE_TIMEOUT, Ledger, LedgerError, with_timeout};
 
 /// The connection options.
 pub(crate) fn options(
@@ -51,7 +51,7 @@ impl Ledger {
         // between them, the same error appears later.
         let clients = if self.pgbouncer { 2 } else { 1 };
         for _ in 0..clients {
-            with_timeout(STATEMENT_TIMEOUT, async {
+            with_timeout(async {
                 let mut session = PgConnection::connect_with(&options).await?;
                 sqlx::query("select 1").execute(&mut session).await?;
                 session.close().await

@@ -1,6 +1,6 @@
 //! Queries for the metrics and the readiness check.
 
-use crate::ledger::{Ledger, LedgerError, STATEMENT_TIMEOUT, with_timeout};
+use crate::ledger::{Ledger, LedgerError, with_timeout};
 
 /// Streams are counted up to this number, because the count runs continuously.
 pub const MAX_STREAMS: i64 = 10_000;
@@ -41,7 +41,7 @@ impl Ledger {
     /// Whether the database accepts writes.
     pub async fn writable(&self) -> Result<bool, LedgerError> {
         let mut connection = self.pool.acquire().await?;
-        let probe = with_timeout(STATEMENT_TIMEOUT, async {
+        let probe = with_timeout(async {
             sqlx::query_scalar!(
                 r#"select (current_setting('transaction_read_only') = 'on') as "read_only!""#
             )
