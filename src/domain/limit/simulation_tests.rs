@@ -16,6 +16,8 @@ enum Limit {
     /// Requests per so many clock seconds.
     Fixed(u32, u64),
     Concurrency(usize),
+    /// As `Concurrency`, but the rejection names its cause, as an SMTP relay does.
+    Connections(usize),
     /// Rejects this share at any rate.
     Random(f64),
 }
@@ -62,7 +64,7 @@ impl SimulatedProvider {
                 self.window = (window, before + 1);
                 before < max
             }
-            Limit::Concurrency(max) => self.busy_until.len() < max,
+            Limit::Concurrency(max) | Limit::Connections(max) => self.busy_until.len() < max,
             Limit::Random(share) => chance >= share,
         }
     }
@@ -185,6 +187,8 @@ impl Scenario {
                             );
                         provider.busy_until.push(end + clock_offset);
                         (end, ticket, Feedback::Served)
+                    } else if matches!(limit, Limit::Connections(_)) {
+                        (now + 5 * TICK, ticket, Feedback::TooManyConnections)
                     } else {
                         (
                             now + 5 * TICK,
@@ -232,6 +236,18 @@ fn a_concurrency_limit_is_reached_within_the_first_minute() {
         for scenario in Scenario::variants(Limit::Concurrency(max)).filter(|it| it.workers == 1) {
             assert_converges(scenario, 5.0 * max as f64, 0..60);
         }
+    }
+}
+
+#[test]
+fn workers_use_all_connections_of_a_relay_with_under_two_refusals_per_message() {
+    for scenario in Scenario::variants(Limit::Connections(3)) {
+        let requests = scenario.run(20);
+        let (served, refused) = (requests.served(0..20), requests.per_second(0..20, false));
+        assert!(
+            served >= 0.9 * 15.0 && refused < 2.0 * served,
+            "{served}/s, {refused}/s refused: {scenario:?}"
+        );
     }
 }
 
