@@ -23,7 +23,7 @@ impl Ledger {
         &self,
         query: impl Rows<T>,
     ) -> BoxFuture<'_, Result<Vec<T>, LedgerError>> {
-        Box::pin(self.run(async |connection| query.fetch_rows(connection).await))
+        self.run(async |connection| query.fetch_rows(connection).await)
     }
 
     pub(super) fn fetch_optional<T: Send + 'static>(
