@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use crate::cli::exit::{COULD_NOT, DONE};
+use crate::cli::exit::{COULD_NOT_RUN, DONE};
 use crate::config::Outline;
 use crate::ledger::Ledger;
 use crate::ops::prune::{self, PruneRequest, SCAN};
@@ -56,12 +56,12 @@ pub async fn run(outline: &Outline, args: &PruneArgs) -> ExitCode {
     telemetry::start(outline.log.format);
     let ledger = match Ledger::open(outline) {
         Ok(ledger) => ledger,
-        Err(error) => return fail(&error, COULD_NOT),
+        Err(error) => return fail(&error, COULD_NOT_RUN),
     };
     if args.every.is_none()
         && let Err(error) = ledger.check_reachable().await
     {
-        return fail(&error, COULD_NOT);
+        return fail(&error, COULD_NOT_RUN);
     }
     let stop = stop_on_signal();
     let pass = async || {
@@ -78,7 +78,7 @@ pub async fn run(outline: &Outline, args: &PruneArgs) -> ExitCode {
             done = pass() => match done {
                 Ok(report) if args.json => print_result(&serde_json::json!(report), DONE),
                 Ok(report) => print_result(&report, DONE),
-                Err(error) => fail(&error, COULD_NOT),
+                Err(error) => fail(&error, COULD_NOT_RUN),
             },
         };
         let Some(every) = args.every else {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::full_reconcile::{self, FullArgs};
-use crate::cli::exit::COULD_NOT;
+use crate::cli::exit::COULD_NOT_RUN;
 use crate::config::Config;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::terminal::{print_result, print_stderr};
@@ -75,7 +75,7 @@ pub async fn run(config: &Config, args: &ReconcileArgs) -> ExitCode {
         let Some(every) = args.every else {
             return code;
         };
-        if code == ExitCode::from(COULD_NOT) {
+        if code == ExitCode::from(COULD_NOT_RUN) {
             resolver.wait_for_recovery(&stop).await;
         }
         if args.dry_run {
@@ -117,7 +117,7 @@ async fn pass(resolver: &Resolver, scheduler: &mut Scheduler, args: &ReconcileAr
 
 fn fail(error: &dyn std::fmt::Display) -> ExitCode {
     print_stderr(&format_args!("reconcile: {error}"));
-    ExitCode::from(COULD_NOT)
+    ExitCode::from(COULD_NOT_RUN)
 }
 
 async fn reconcile(

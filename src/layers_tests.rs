@@ -42,11 +42,11 @@ fn named(line: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn a_module_imports_only_those_after_it_in_the_list_of_layers() {
     let order = order();
-    let place = |module: &str| order.iter().position(|listed| *listed == module);
+    let position = |module: &str| order.iter().position(|listed| *listed == module);
     let declared = MAP.lines().filter_map(|line| line.strip_prefix("pub mod "));
     for module in declared {
         let module = module.trim_end_matches(';');
-        assert!(place(module).is_some(), "{module} is not in the list");
+        assert!(position(module).is_some(), "{module} is not in the list");
     }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut violations = Vec::new();
@@ -59,9 +59,11 @@ fn a_module_imports_only_those_after_it_in_the_list_of_layers() {
             .to_string();
         let module = file.split(['/', '.']).next().unwrap_or_default();
         // lib.rs, main.rs and this file are no modules of the crate that others could use.
-        let Some(own) = place(module) else { continue };
+        let Some(own) = position(module) else {
+            continue;
+        };
         for (line, number) in text.lines().zip(1..) {
-            let upwards = |used: &&str| *used != module && place(used) < Some(own);
+            let upwards = |used: &&str| *used != module && position(used) < Some(own);
             for used in named(line).filter(upwards) {
                 violations.push(format!("src/{file}:{number}: {module} uses {used}"));
             }

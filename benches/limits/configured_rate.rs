@@ -44,11 +44,11 @@ pub async fn with_faults(nuncio: &Path) -> Measurement {
     wait_for_requests(&setup, 100).await;
     workers[0].kill().await;
     wait_for_requests(&setup, 200).await;
-    workers[1].stand_still();
+    workers[1].suspend();
     wait_for_requests(&setup, 300).await;
     workers.extend(setup.start(nuncio, 1).await);
     wait_for_requests(&setup, 400).await;
-    workers[1].go_on();
+    workers[1].resume();
     measure(&setup, SECONDS_LOST_TO_FAULTS).await
 }
 

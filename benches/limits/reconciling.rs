@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
-use crate::harness::{Http, Sandbox, World, recipient, wait_until};
+use crate::harness::{HttpClient, Sandbox, World, recipient, wait_until};
 use crate::scenarios::Measurement;
 use crate::setup::{
     JITTER, MIN_LATENCY, MIN_UTILIZATION, Setup, messages, plan, sandbox_provider, seconds_until,
@@ -139,10 +139,13 @@ async fn add_sent_backlog(setup: &mut Setup, name: &str, rows: u32, plan: FaultP
     let sandbox = Sandbox::serve(Settings::default()).await;
     setup.add_provider(name, &sandbox_provider(&sandbox));
     setup.add_channel(name, "sms", name, "");
-    let (http, url) = (Http::new(), format!("http://{}/send", sandbox.address));
+    let (http, url) = (
+        HttpClient::new(),
+        format!("http://{}/send", sandbox.address),
+    );
     let send = async |(_, key): (String, String)| {
         let body = json!({"to": recipient(&key), "reference": World::reference(name, &key)});
-        http.ask(Method::POST, &url, body.to_string()).await;
+        http.request(Method::POST, &url, body.to_string()).await;
     };
     stream::iter(messages(name, rows))
         .for_each_concurrent(16, &send)

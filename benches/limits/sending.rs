@@ -87,7 +87,10 @@ pub async fn codes(
         publisher.send("codes", &key).await;
         sleep(CODE_TIMEOUT).await;
         // The sandbox does not list throttled requests.
-        let arrived = world.sandbox.so_far(World::reference("codes", &key)).await;
+        let arrived = world
+            .sandbox
+            .requests_for(World::reference("codes", &key))
+            .await;
         let accepted: DateTime<Utc> = arrived.requests.first()?["at"].as_str()?.parse().ok()?;
         Some((accepted - published).num_milliseconds())
     };

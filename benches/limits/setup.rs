@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use nuncio::domain::policy::Policy;
 use nuncio::simulation::sandbox::FaultPlan;
 
-use crate::harness::{Channel, Config, Gives, Publisher, Sandbox, Worker, World};
+use crate::harness::{Channel, Config, Publisher, Sandbox, Supports, Worker, World};
 
 /// The share of a provider's limit that nuncio has to reach.
 pub const MIN_UTILIZATION: f64 = 0.9;
@@ -48,7 +48,7 @@ impl Setup {
         let (queue, policy) = (self.queues.queue(name), Policy::AtLeastOnce);
         self.queues
             .channels
-            .push(Channel::new(name, policy, Gives::Nothing));
+            .push(Channel::new(name, policy, Supports::Nothing));
         self.toml += &format!(
             "[channels.{name}]\nkind = \"{kind}\"\npolicy = \"{policy}\"\nproviders = [\"{provider}\"]\n\
              queue = \"{queue}\"\n{settings}\n"

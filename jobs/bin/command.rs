@@ -14,8 +14,8 @@ pub fn run(command: &str) -> ExitCode {
         Ok(own) => own.with_file_name("nuncio"),
         Err(_) => "nuncio".into(),
     };
-    let given = std::env::args_os().skip(1);
-    let error = Command::new(&nuncio).arg(command).args(given).exec();
+    let arguments = std::env::args_os().skip(1);
+    let error = Command::new(&nuncio).arg(command).args(arguments).exec();
     // There is nowhere else to report a failed write to stderr.
     let _ = writeln!(
         std::io::stderr(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::exit::{COULD_NOT, DONE, USAGE};
+use crate::cli::exit::{COULD_NOT_RUN, DONE, USAGE};
 use crate::cli::resolve::ExportFormatArgs;
 use crate::config::Config;
 use crate::domain::reconciliation::{Finding, Reconciliation, ReconciliationStatus};
@@ -89,7 +89,7 @@ pub(super) async fn run(
     let compared = stop.run_until_cancelled(compared).await;
     progress.finish();
     let interrupted = "interrupted. Run the same command again to resume";
-    let report = match compared.unwrap_or_else(|| Err((COULD_NOT, interrupted.to_owned()))) {
+    let report = match compared.unwrap_or_else(|| Err((COULD_NOT_RUN, interrupted.to_owned()))) {
         Ok(report) => report,
         Err((code, message)) => {
             print_stderr(&format_args!("reconcile: {message}"));
@@ -99,11 +99,11 @@ pub(super) async fn run(
     let mut code = match report.status {
         ReconciliationStatus::Matches => DONE,
         ReconciliationStatus::Discrepancies => DISCREPANCIES,
-        ReconciliationStatus::Incomplete => COULD_NOT,
+        ReconciliationStatus::Incomplete => COULD_NOT_RUN,
     };
     if let Err(message) = export::write(&report, args.csv.as_deref(), args.xlsx.as_deref()) {
         print_stderr(&format_args!("reconcile: {message}"));
-        code = COULD_NOT;
+        code = COULD_NOT_RUN;
     }
     let output = match as_json {
         true => json::print(&report),
@@ -129,7 +129,7 @@ async fn compare(
         return Err((USAGE, message));
     }
     let ledger = &resolver.ledger;
-    let failed = |error| (COULD_NOT, format!("{error}"));
+    let failed = |error| (COULD_NOT_RUN, format!("{error}"));
     ledger.migrate().await.map_err(failed)?;
     let now = ledger.now().await.map_err(failed)?;
     let since = args.since.unwrap_or(Moment::Ago(DEFAULT_PERIOD));
@@ -162,7 +162,7 @@ async fn compare(
             Err(error) => {
                 let name = &provider.name;
                 let message = format!("{name}: {error}. Run the same command again to resume");
-                return Err((COULD_NOT, message));
+                return Err((COULD_NOT_RUN, message));
             }
         }
     }

@@ -185,10 +185,10 @@ fn accepted(taken: &Ingested, status: Option<&SubmissionStatus>) -> MessageResul
 
 fn rejected(taken: &Ingested, problem: Problem) -> MessageResult {
     let mut problem = problem.with("id", taken.notification.id.to_string());
-    if let Claim::Conflict { standing, arrived } = &taken.claim {
+    if let Claim::Conflict { existing, received } = &taken.claim {
         problem = problem
-            .with("standing_hash", standing.as_str())
-            .with("arrived_hash", arrived.as_str());
+            .with("standing_hash", existing.as_str())
+            .with("arrived_hash", received.as_str());
     }
     MessageResult::Rejected(problem)
 }

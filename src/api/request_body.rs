@@ -101,19 +101,19 @@ fn item(
     let outer = PeekedFields::read(text)?;
     let is_event = envelope.content_type.as_deref() == Some("application/cloudevents+json");
     let inner = outer.data.filter(|_| is_event);
-    let glance = match inner {
+    let peeked = match inner {
         Some(data) => serde_json::from_str(data.get()).unwrap_or_default(),
         None => outer,
     };
-    let key = glance.key();
-    if let (Some(named), Some(key)) = (named, glance.own_key())
+    let key = peeked.key();
+    if let (Some(named), Some(key)) = (named, peeked.own_key())
         && named != key
     {
         let detail = "the Idempotency-Key header differs from the field \"key\"";
         return Err(Problem::bad_key(detail).with("field", "key"));
     }
-    let given = glance.channel().filter(|name| !name.is_empty());
-    let channel = resolve_channel(caller, given.as_deref().or(channel))?;
+    let provided = peeked.channel().filter(|name| !name.is_empty());
+    let channel = resolve_channel(caller, provided.as_deref().or(channel))?;
     let key = named.map(str::to_owned).or(key);
     let limit = api
         .channels

@@ -95,9 +95,9 @@ pub struct RedriveResult {
 /// The depth of a channel's dead-letter queue. Reads no message, since that would count towards its delivery limit.
 pub async fn dead_letter_depth(broker: &Broker, channel: &Channel) -> Result<u64, RedriveError> {
     let connection = connect(broker, "nuncio redrive").await?;
-    let there = depth(&connection.create_channel().await?, channel).await?;
+    let count = depth(&connection.create_channel().await?, channel).await?;
     close_connection(&connection).await;
-    Ok(there)
+    Ok(count)
 }
 
 async fn depth(amqp: &AmqpChannel, channel: &Channel) -> lapin::Result<u64> {
@@ -112,7 +112,7 @@ pub struct RedriveOptions<'c> {
     /// The maximum number to move.
     pub limit: Option<u64>,
     /// A filter; without one, all match.
-    pub fits: Option<&'c (dyn Fn(&RawMessage) -> bool + Sync)>,
+    pub filter: Option<&'c (dyn Fn(&RawMessage) -> bool + Sync)>,
     /// Count matches without moving them.
     pub dry_run: bool,
 }
@@ -150,7 +150,7 @@ pub async fn redrive(
         done.failed = mover.probe(choice).await.err().map(Into::into);
     }
     let limit = choice.limit.unwrap_or(u64::MAX);
-    let mut wanted = match choice.fits {
+    let mut wanted = match choice.filter {
         Some(_) => done.initial_depth,
         None => done.initial_depth.min(limit),
     };
@@ -219,10 +219,10 @@ pub async fn redrive(
 
 impl RedriveOptions<'_> {
     fn matches(&self, dead: &Delivery) -> bool {
-        self.fits.is_none_or(|fits| {
+        self.filter.is_none_or(|filter| {
             let limit = dead.data.len().max(MAX_BODY_BYTES);
             let envelope = envelope::read(&dead.properties, &dead.data, limit);
-            fits(&RawMessage::new(
+            filter(&RawMessage::new(
                 dead.data.clone(),
                 usize::MAX,
                 envelope,
@@ -255,8 +255,8 @@ async fn next(
     };
     tokio::select! {
         biased;
-        got = amqp.basic_get(queue.into(), BasicGetOptions::default()) => {
-            Ok(got?.map(|message| message.delivery))
+        fetched = amqp.basic_get(queue.into(), BasicGetOptions::default()) => {
+            Ok(fetched?.map(|message| message.delivery))
         }
         error = failed => Err(if is_unreadable(&error) {
             RedriveError::Unreadable(queue.to_owned())
@@ -285,7 +285,7 @@ enum Republished {
 impl Mover<'_> {
     /// Detects a resource alarm or a missing permission before any message is consumed.
     async fn probe(&self, choice: &RedriveOptions<'_>) -> Result<(), PublishError> {
-        if choice.fits.is_some() {
+        if choice.filter.is_some() {
             self.dead.probe().await?;
         }
         if !choice.dry_run {

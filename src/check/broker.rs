@@ -93,10 +93,10 @@ async fn unusable_queues(config: &Config, connection: &Connection) -> Vec<(Strin
 
 /// Checks that publishing is not blocked, which the broker only tells publishers. The message is unroutable.
 async fn publishing(connection: &Connection) -> Result<(), String> {
-    let nowhere = format!("nuncio check {}", Uuid::new_v4());
+    let unroutable = format!("nuncio check {}", Uuid::new_v4());
     let published = async {
         let publisher = Publisher::on_connection(connection, "").await?;
-        publisher.publish(&nowhere, b"", None).await
+        publisher.publish(&unroutable, b"", None).await
     };
     match published.await {
         Err(error @ (PublishError::Blocked | PublishError::Timeout)) => Err(error.to_string()),
@@ -126,11 +126,11 @@ async fn accepts(connection: &Connection, bytes: usize) -> Option<bool> {
     let published = async {
         let amqp = connection.create_channel().await?;
         amqp.confirm_select(ConfirmSelectOptions::default()).await?;
-        let nowhere = format!("nuncio check {}", Uuid::new_v4());
+        let unroutable = format!("nuncio check {}", Uuid::new_v4());
         let body = vec![b' '; bytes];
         // `mandatory` would return the whole body.
         let (options, properties) = (BasicPublishOptions::default(), BasicProperties::default());
-        let publish = amqp.basic_publish("".into(), nowhere.into(), options, &body, properties);
+        let publish = amqp.basic_publish("".into(), unroutable.into(), options, &body, properties);
         publish.await?.await
     };
     match timeout(OVERSIZED_TIMEOUT, published).await.ok()? {

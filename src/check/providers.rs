@@ -22,11 +22,11 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) {
     };
     for provider in &config.providers {
         // Lookups and senders need a channel.
-        let uses_it = |channel: &&Arc<Channel>| {
+        let uses_provider = |channel: &&Arc<Channel>| {
             let mut providers = channel.providers.iter();
             providers.any(|used| used.name == provider.name)
         };
-        let users = config.channels.iter().filter(uses_it);
+        let users = config.channels.iter().filter(uses_provider);
         let senders: BTreeSet<&str> = users.filter_map(|user| user.from.as_deref()).collect();
         let senders: Vec<&str> = senders.into_iter().collect();
         let what = format!("the credentials for {}", provider.name);
@@ -38,7 +38,7 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) {
             continue;
         }
         let what = format!("the log of {}", provider.name);
-        match config.channels.iter().find(uses_it) {
+        match config.channels.iter().find(uses_provider) {
             Some(channel) => report.record(what, look_up(channel, provider, &client).await),
             None => report.skip(what, "no channel uses this provider"),
         }
@@ -67,7 +67,7 @@ async fn credentials(
 
 async fn look_up(channel: &Channel, provider: &Provider, client: &Client) -> Result<(), String> {
     // Reserved for examples, so neither can have received a message.
-    let nobody = match channel.kind {
+    let dummy_recipient = match channel.kind {
         Kind::Sms => "+12025550100",
         Kind::Email => "nobody@example.com",
     };
@@ -75,7 +75,7 @@ async fn look_up(channel: &Channel, provider: &Provider, client: &Client) -> Res
         id: Uuid::nil(),
         channel: channel.name.clone(),
         key: format!("nuncio check {}", Uuid::new_v4()),
-        to: nobody.into(),
+        to: dummy_recipient.into(),
         content: Content::default(),
         send_at: None,
         expires_at: None,

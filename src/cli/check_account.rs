@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::exit::{CONTRADICTED, COULD_NOT, DONE, NOT_CHANGED};
+use super::exit::{CONTRADICTED, COULD_NOT_RUN, DONE, NOT_CHANGED};
 use super::terminal::{Confirmation, Terminal};
 use crate::check::account::{self, AccountReport, TestMessage, Verdict};
 use crate::config::Config;
@@ -77,7 +77,7 @@ pub(super) async fn run(
     Ok(match all.any(|it| it.result == Verdict::Contradicted) {
         true => CONTRADICTED,
         false if report.ok => DONE,
-        false => COULD_NOT,
+        false => COULD_NOT_RUN,
     })
 }
 

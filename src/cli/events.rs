@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use crate::cli::OperatorArg;
-use crate::cli::exit::{COULD_NOT, DONE, NOT_CHANGED, NOT_FOUND};
+use crate::cli::exit::{COULD_NOT_RUN, DONE, NOT_CHANGED, NOT_FOUND};
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::config::ConfiguredNames;
 use crate::domain::event::Destination;
@@ -246,7 +246,7 @@ async fn change(
         false => terminal.print(&text)?,
     }
     Ok(match () {
-        () if plan.has_more && !args.dry_run => COULD_NOT,
+        () if plan.has_more && !args.dry_run => COULD_NOT_RUN,
         () if !plan.unknown.is_empty() => NOT_FOUND,
         () => DONE,
     })

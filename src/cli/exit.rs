@@ -9,7 +9,7 @@ pub const NOT_FOUND: u8 = 1;
 /// A provider does not behave as the configuration assumes.
 pub const CONTRADICTED: u8 = 1;
 /// The database or the broker is unreachable, or the work is incomplete.
-pub const COULD_NOT: u8 = 2;
+pub const COULD_NOT_RUN: u8 = 2;
 /// Nothing was changed: the row is not in the state that the decision expects.
 pub const NOT_CHANGED: u8 = 3;
 /// The arguments or the configuration are invalid (EX_USAGE of sysexits.h).
@@ -37,7 +37,7 @@ pub(super) const fn code(error: &OpsError) -> u8 {
         | OpsError::Broker(_)
         | OpsError::Redrive(_)
         | OpsError::Unprotected(_)
-        | OpsError::Terminal(_) => COULD_NOT,
+        | OpsError::Terminal(_) => COULD_NOT_RUN,
         OpsError::Usage(_) | OpsError::Config(_) => USAGE,
     }
 }

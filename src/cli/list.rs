@@ -239,7 +239,7 @@ fn render_outages(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<Strin
             "Messages in RabbitMQ could not be counted: {error}\n"
         ));
     }
-    if let Some(one) = (outages.unavailable.iter()).find(|one| one.trouble.needs_probe()) {
+    if let Some(one) = (outages.unavailable.iter()).find(|one| one.cause.needs_probe()) {
         let name = format::name(&one.provider);
         out.push(format!(
             "To test a provider immediately after a fix: nuncio providers try {name}\n"

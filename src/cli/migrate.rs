@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::cli::exit::{COULD_NOT, DONE};
+use crate::cli::exit::{COULD_NOT_RUN, DONE};
 use crate::cli::terminal::Terminal;
 use crate::config::Outline;
 use crate::ledger::Ledger;
@@ -32,7 +32,7 @@ pub struct MigrateArgs {
     json: bool,
 }
 
-/// Exits with [`COULD_NOT`] if triggers could not be changed.
+/// Exits with [`COULD_NOT_RUN`] if triggers could not be changed.
 ///
 /// # Errors
 /// When an index is missing behind PgBouncer, or the ledger or the terminal fails.
@@ -77,7 +77,7 @@ pub async fn run(
         print_stderr(
             &"nuncio: cannot change the triggers for events or statistics, because the ledger's tables are busy or belong to another database user: run this again as their owner",
         );
-        return Ok(COULD_NOT);
+        return Ok(COULD_NOT_RUN);
     }
     Ok(DONE)
 }

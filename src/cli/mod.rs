@@ -166,8 +166,8 @@ struct OperatorArg {
 /// Runs the command in the process's arguments.
 #[must_use]
 pub fn main() -> ExitCode {
-    let given = help::in_groups(Cli::command()).try_get_matches();
-    let cli = match given.and_then(|given| Cli::from_arg_matches(&given)) {
+    let input = help::in_groups(Cli::command()).try_get_matches();
+    let cli = match input.and_then(|input| Cli::from_arg_matches(&input)) {
         Ok(cli) => cli,
         Err(error) => return report_parse_error(&error),
     };
@@ -327,10 +327,10 @@ async fn run(config: Config, roles: &[Role], stop: CancellationToken) -> ExitCod
 
 /// Prints the help, the version or a usage error. Errors echo arguments, so control characters are replaced first.
 fn report_parse_error(error: &clap::Error) -> ExitCode {
-    let given = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
-    let given: Vec<String> = given.collect();
-    let harmless: Vec<String> = given.iter().map(|text| sanitize_lines(text)).collect();
-    if harmless == given {
+    let input = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
+    let input: Vec<String> = input.collect();
+    let harmless: Vec<String> = input.iter().map(|text| sanitize_lines(text)).collect();
+    if harmless == input {
         error.exit();
     }
     if let Err(error) = help::in_groups(Cli::command()).try_get_matches_from(harmless) {
@@ -375,7 +375,7 @@ async fn with_terminal(
     };
     let ledger = match Ledger::open(&outline) {
         Ok(ledger) => ledger,
-        Err(error) => return fail(&error, exit::COULD_NOT),
+        Err(error) => return fail(&error, exit::COULD_NOT_RUN),
     };
     on_terminal(async |terminal| run(&ledger, &outline, terminal).await).await
 }

@@ -55,10 +55,10 @@ auth = { user = "ann", password = "env:MAIL_PASSWORD" }
 "#;
 
 /// The value of every variable. It must never be printed.
-const HUSH: &str = "hush-QZXJK";
+const SECRET: &str = "hush-QZXJK";
 
 fn try_shown(config: &str, line: &str) -> Result<(String, Value), String> {
-    let config = parse_with("nuncio.toml", config, &|_| Some(HUSH.to_owned()), Names);
+    let config = parse_with("nuncio.toml", config, &|_| Some(SECRET.to_owned()), Names);
     let config = config.unwrap_or_else(|errors| panic!("{errors}"));
     let line = format!("preview {line}");
     let cli = PreviewCli::try_parse_from(line.split(' ')).map_err(|error| error.to_string())?;
@@ -125,8 +125,8 @@ fn no_service_shows_a_secret_in_any_form() {
         };
         let (text, json) = try_shown(&config, &format!("--channel c {to}"))
             .unwrap_or_else(|error| panic!("{name}: {error}"));
-        let inside = STANDARD.encode(HUSH);
-        for hidden in [HUSH, "QZXJK", &inside[4..12], "._"] {
+        let inside = STANDARD.encode(SECRET);
+        for hidden in [SECRET, "QZXJK", &inside[4..12], "._"] {
             assert!(!text.contains(hidden), "{hidden}: {text}");
             assert!(!json.to_string().contains(hidden), "{hidden}: {json}");
         }
@@ -247,9 +247,9 @@ fn a_response_is_shown_with_the_matching_rule_and_the_next_step() {
          because  rule 1 matches: accepted\n\
          next     it is recorded as sent"
     );
-    let unread = meaning(GATEWAY, "sms", "{\"status\":\"ok\"}", Some(200));
+    let unclassified = meaning(GATEWAY, "sms", "{\"status\":\"ok\"}", Some(200));
     assert_eq!(
-        unread,
+        unclassified,
         "response unclassified\n         \
          in doubt, no configured rule matches the provider's response: HTTP 200: {\"status\":\"ok\"}\n\
          because  rule 1 (accepted) does not match: the id is missing\n         \

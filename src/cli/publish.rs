@@ -33,14 +33,14 @@ pub struct PublishArgs {
 /// Validates the message as a worker would, publishes it, and returns the text to print.
 pub async fn run(config: &Config, args: &PublishArgs) -> anyhow::Result<String> {
     let channel = args.message.channel(&config.channels)?;
-    let given = args.message.json(None)?;
+    let input = args.message.json(None)?;
     let invalid = |rejection| {
         anyhow!(
             "not published, since it {}",
             manual::quarantined(&rejection)
         )
     };
-    let (body, arrived) = manual::read(channel, &given).map_err(invalid)?;
+    let (body, arrived) = manual::read(channel, &input).map_err(invalid)?;
     let mut notification = arrived.notification;
     if !channel.providers.is_empty() {
         render(channel, 0, &notification).map_err(invalid)?;

@@ -4,7 +4,7 @@ use clap::Args;
 use tokio_util::sync::CancellationToken;
 
 use super::filter::FilterArgs;
-use crate::cli::exit::{COULD_NOT, DONE};
+use crate::cli::exit::{COULD_NOT_RUN, DONE};
 use crate::cli::terminal::Terminal;
 use crate::config::Config;
 use crate::ledger::Ledger;
@@ -36,7 +36,7 @@ pub struct RedriveArgs {
     json: bool,
 }
 
-/// Exits with [`DONE`], or with [`COULD_NOT`] after a failure or a `stop`.
+/// Exits with [`DONE`], or with [`COULD_NOT_RUN`] after a failure or a `stop`.
 pub(super) async fn run(
     ledger: &Ledger,
     config: &Config,
@@ -75,7 +75,7 @@ pub(super) async fn run(
         ));
     }
     let is_complete = report.failed.is_none() && !report.stopped;
-    Ok(if is_complete { DONE } else { COULD_NOT })
+    Ok(if is_complete { DONE } else { COULD_NOT_RUN })
 }
 
 fn render(report: &RedriveReport<'_>) -> String {

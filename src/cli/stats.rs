@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::filter::warn_if_json;
-use crate::cli::exit::{COULD_NOT, DONE};
+use crate::cli::exit::{COULD_NOT_RUN, DONE};
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::domain::stats::{Dimension, Totals};
@@ -64,7 +64,7 @@ fn dimension() -> impl TypedValueParser<Value = Dimension> {
     })
 }
 
-/// Prints the statistics. Exits with [`COULD_NOT`] if no part of the period is covered.
+/// Prints the statistics. Exits with [`COULD_NOT_RUN`] if no part of the period is covered.
 ///
 /// # Errors
 /// When the period is empty or a name is unknown, or the ledger or the terminal fails.
@@ -113,7 +113,7 @@ pub async fn run(
     } else {
         terminal.print(&render(&report, &query.by))?;
     }
-    Ok(if has_data { DONE } else { COULD_NOT })
+    Ok(if has_data { DONE } else { COULD_NOT_RUN })
 }
 
 #[derive(Serialize)]

@@ -68,21 +68,21 @@ pub(super) fn read_all(
         return Vec::new();
     };
     let reading = all.context;
-    let nowhere = all.own_location();
+    let section_location = all.own_location();
     let entries = all.entries();
     if entries.is_empty() {
         reading.errors.add(
-            &nowhere,
+            &section_location,
             "at least one channel is required, such as [channels.sms]",
         );
     }
     let mut queues = BTreeMap::new();
     let mut channels = Vec::new();
-    for (name, place, value) in entries {
+    for (name, location, value) in entries {
         if let Err(message) = check_name(&name) {
-            reading.errors.add(&place, message);
+            reading.errors.add(&location, message);
         }
-        let Some(mut section) = Section::open(reading, place.path, value) else {
+        let Some(mut section) = Section::open(reading, location.path, value) else {
             continue;
         };
         let queue = section
@@ -130,7 +130,7 @@ fn read(
         .collect();
     let quorum = section.optional("queue_type", choice(QUEUE_TYPES));
     let delivery_limit = section.optional("delivery_limit", integer(1..=1_000_000));
-    if quorum == Some(false) && section.was_given("delivery_limit") {
+    if quorum == Some(false) && section.is_specified("delivery_limit") {
         // Only a warning, because the first release accepted it.
         section.warn(
             "delivery_limit",
@@ -161,7 +161,7 @@ fn read(
     let ignores_suppression = section.optional("ignores_suppression", boolean);
     if kind == Some(Kind::Sms) {
         recipient::load_plans();
-        if section.was_given("max_attachments") {
+        if section.is_specified("max_attachments") {
             section.error(
                 "max_attachments",
                 "only applies to channels of kind \"email\"",
@@ -170,7 +170,7 @@ fn read(
     }
     if kind == Some(Kind::Email) {
         for name in ["default_region", "max_segments", "regions"] {
-            if section.was_given(name) {
+            if section.is_specified(name) {
                 section.error(name, "only applies to channels of kind \"sms\"");
             }
         }
@@ -359,13 +359,13 @@ fn check_settle(section: &Section<'_, '_>, listed: &[&ProviderEntry], resolve_wi
 
 fn ordering(section: &mut Section<'_, '_>) -> Option<Ordering> {
     let ordering = section.optional("ordering", choice(ORDERINGS));
-    let given = section.optional("gap_timeout", duration);
-    match (ordering, given) {
-        (Some(Ordering::Strict { gap_timeout }), given) => Some(Ordering::Strict {
-            gap_timeout: given.unwrap_or(gap_timeout),
+    let provided = section.optional("gap_timeout", duration);
+    match (ordering, provided) {
+        (Some(Ordering::Strict { gap_timeout }), provided) => Some(Ordering::Strict {
+            gap_timeout: provided.unwrap_or(gap_timeout),
         }),
-        (ordering, given) => {
-            if given.is_some() {
+        (ordering, provided) => {
+            if provided.is_some() {
                 section.error("gap_timeout", "only applies to ordering = \"strict\"");
             }
             ordering

@@ -35,7 +35,7 @@ pub(super) fn read(
                 key,
                 format!("only applies to channels of kind \"{only_for}\""),
             );
-        } else if is_set && !section.was_given("category") {
+        } else if is_set && !section.is_specified("category") {
             section.error(key, "needs a `category`, such as category = \"marketing\"");
         }
     }

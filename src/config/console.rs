@@ -99,10 +99,10 @@ pub(super) fn console(file: &mut Section<'_, '_>) -> Option<ConsoleConfig> {
 
 fn read_operators(tokens: Section<'_, '_>) -> Option<Vec<OperatorConfig>> {
     let reading = tokens.context;
-    let people = tokens
+    let operators = tokens
         .entries()
         .into_iter()
-        .map(|(entry_name, place, value)| {
+        .map(|(entry_name, location, value)| {
             let named = match &*entry_name {
                 "worker" | "resolver" | "ledger" => {
                     Err("is reserved for nuncio's own history entries: choose another name".into())
@@ -110,10 +110,10 @@ fn read_operators(tokens: Section<'_, '_>) -> Option<Vec<OperatorConfig>> {
                 _ => name(&entry_name),
             };
             if let Err(error) = named {
-                reading.errors.add(&place, error);
+                reading.errors.add(&location, error);
                 return None;
             }
-            let mut section = Section::open(reading, place.path, value)?;
+            let mut section = Section::open(reading, location.path, value)?;
             let tokens = section.required("sha256", |value| one_or_more(value, hash));
             let role = section.optional("role", choice(ROLES));
             section.finish();
@@ -124,8 +124,8 @@ fn read_operators(tokens: Section<'_, '_>) -> Option<Vec<OperatorConfig>> {
             })
         });
     // Collect first, so that every error is recorded.
-    let people: Vec<Option<OperatorConfig>> = people.collect();
-    people.into_iter().collect()
+    let operators: Vec<Option<OperatorConfig>> = operators.collect();
+    operators.into_iter().collect()
 }
 
 fn read_proxy(mut section: Section<'_, '_>) -> Option<AuthProxyConfig> {
@@ -142,8 +142,8 @@ fn read_proxy(mut section: Section<'_, '_>) -> Option<AuthProxyConfig> {
 
 fn header(value: ValueInner<'_>) -> Result<String, String> {
     let name = string(value)?.to_ascii_lowercase();
-    let of_a_name = |c: char| c.is_ascii_alphanumeric() || c == '-';
-    match !name.is_empty() && name.chars().all(of_a_name) {
+    let is_name_char = |c: char| c.is_ascii_alphanumeric() || c == '-';
+    match !name.is_empty() && name.chars().all(is_name_char) {
         true if ["host", "cookie", "authorization", "origin"].contains(&&*name) => {
             Err("browsers send this header themselves: name the header that the proxy sets".into())
         }

@@ -62,14 +62,14 @@ mod tests {
     fn utf8_and_utf16_are_read_with_or_without_a_byte_order_mark() {
         let text = "[channels.sms]\r\nfrom = \"Bücher\"\n";
         let units = || text.encode_utf16();
-        let little: Vec<u8> = units().flat_map(u16::to_le_bytes).collect();
+        let little_endian: Vec<u8> = units().flat_map(u16::to_le_bytes).collect();
         let big: Vec<u8> = units().flat_map(u16::to_be_bytes).collect();
         for bytes in [
             text.as_bytes(),
             &["\u{feff}".as_bytes(), text.as_bytes()].concat(),
-            &[&[0xff, 0xfe], &little[..]].concat(),
+            &[&[0xff, 0xfe], &little_endian[..]].concat(),
             &[&[0xfe, 0xff], &big[..]].concat(),
-            &little,
+            &little_endian,
             &big,
         ] {
             assert_eq!(decoded(bytes).as_deref(), Ok(text), "{:?}", &bytes[..4]);

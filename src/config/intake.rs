@@ -75,12 +75,12 @@ fn read_callers(tokens: Section<'_, '_>, channels: &[Arc<Channel>]) -> Option<Ve
     let callers = tokens
         .entries()
         .into_iter()
-        .map(|(entry_name, place, value)| {
+        .map(|(entry_name, location, value)| {
             if let Err(error) = name(&entry_name) {
-                reading.errors.add(&place, error);
+                reading.errors.add(&location, error);
                 return None;
             }
-            let mut section = Section::open(reading, place.path, value)?;
+            let mut section = Section::open(reading, location.path, value)?;
             let tokens = section.required("sha256", |value| one_or_more(value, hash));
             let all = || {
                 channels

@@ -219,6 +219,6 @@ fn unused(providers: &ProviderEntries, channels: &[Arc<Channel>]) -> Vec<String>
             let mut used = channels.iter().flat_map(|channel| &channel.providers);
             used.all(|provider| *provider.name != ***name)
         })
-        .map(|(_, listed)| format!("{} is not used by any channel", listed.place.path))
+        .map(|(_, listed)| format!("{} is not used by any channel", listed.location.path))
         .collect()
 }

@@ -36,12 +36,12 @@ pub(super) fn outboxes(file: &mut Section<'_, '_>) -> Vec<Outbox> {
     let outboxes = all
         .entries()
         .into_iter()
-        .filter_map(|(entry_name, place, value)| {
+        .filter_map(|(entry_name, location, value)| {
             if let Err(error) = name(&entry_name) {
-                reading.errors.add(&place, error);
+                reading.errors.add(&location, error);
                 return None;
             }
-            let mut section = Section::open(reading, place.path, value)?;
+            let mut section = Section::open(reading, location.path, value)?;
             let url = postgres_url(&mut section);
             let schema = section.optional("schema", line);
             let every = section.optional("every", duration);

@@ -10,13 +10,11 @@ use crate::section::{self, ConfigErrors, Env, ParseContext, RequiredSecrets, Sec
 
 /// The settings that are available without provider and broker secrets.
 pub struct Outline {
-    /// The ledger's database.
     pub database: Database,
     /// Encrypts the key of the suppression list. Also `None` if the secret is unavailable.
     pub suppression_key: Option<SecretString>,
     /// How long notifications are kept.
     pub retention: Retention,
-    /// Log settings.
     pub log: LogConfig,
     pub names: ConfiguredNames,
     pub events: Vec<Destination>,

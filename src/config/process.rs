@@ -122,10 +122,10 @@ pub(super) fn unchecked_url(
     match secret(format!("env:{variable}"), section.context.env) {
         Ok(url) => Some((url, format!("{variable} "))),
         Err(message) => {
-            let place = section.location(key);
+            let location = section.location(key);
             section
                 .context
-                .missing_secret(&place, format!("is missing, and {message}"));
+                .missing_secret(&location, format!("is missing, and {message}"));
             None
         }
     }
@@ -191,11 +191,11 @@ pub(super) fn check_distinct_listeners(
     file: &Section<'_, '_>,
     listeners: &[(&'static str, Option<SocketAddr>)],
 ) {
-    for (place, (name, listen)) in listeners.iter().enumerate() {
+    for (index, (name, listen)) in listeners.iter().enumerate() {
         let Some(listen) = listen.filter(|listen| listen.port() != 0) else {
             continue; // Port 0 picks a free port.
         };
-        if let Some((other, _)) = listeners[..place]
+        if let Some((other, _)) = listeners[..index]
             .iter()
             .find(|(_, other)| *other == Some(listen))
         {

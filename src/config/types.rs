@@ -24,23 +24,17 @@ use crate::provider::{Message, Provider};
 
 /// The contents of `nuncio.toml`.
 pub struct Config {
-    /// The ledger's database.
     pub database: Database,
-    /// RabbitMQ.
     pub broker: Broker,
     /// The listener for health and metrics.
     pub http: HttpConfig,
     /// The listener for provider webhooks.
     pub receipts: Option<ReceiptsConfig>,
-    /// The HTTP intake.
     pub intake: Option<IntakeConfig>,
-    /// The operator console.
     pub console: Option<ConsoleConfig>,
     /// Outbox tables in application databases.
     pub outboxes: Vec<Outbox>,
-    /// Event destinations.
     pub events: Option<EventsConfig>,
-    /// Resolver settings.
     pub resolver: ResolverConfig,
     /// How long a stopping process may take to finish in-flight requests. Longer than every request timeout.
     pub shutdown_grace: Duration,
@@ -48,7 +42,6 @@ pub struct Config {
     pub suppression_key: Option<SecretString>,
     /// How long notifications are kept.
     pub retention: Retention,
-    /// Log settings.
     pub log: LogConfig,
     /// The channels, by name; at least one.
     pub channels: Vec<Arc<Channel>>,
@@ -102,7 +95,6 @@ impl Broker {
 
 /// `[http]`: the listener for health and metrics.
 pub struct HttpConfig {
-    /// Address and port.
     pub listen: SocketAddr,
 }
 
@@ -164,7 +156,6 @@ pub enum LogFormat {
 /// `[channels.NAME]`: a queue with its policy and providers.
 pub struct Channel {
     pub name: Arc<str>,
-    /// SMS or email.
     pub kind: Kind,
     /// The queue that it reads; no other channel reads it.
     pub queue: String,
@@ -205,7 +196,6 @@ pub struct Channel {
     pub consent: crate::domain::consent::Consent,
     /// Email: the maximum bytes of a message's attachments. `None` rejects attachments.
     pub max_attachments: Option<usize>,
-    /// The default sender.
     pub from: Option<String>,
     /// The recipient allowlist. `None` allows everyone.
     pub only_to: Option<OnlyTo>,

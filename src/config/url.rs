@@ -51,7 +51,7 @@ pub(super) fn password_terminator(url: &str) -> Option<char> {
 pub(super) fn insecure_transport(url: &SecretString) -> Option<&'static str> {
     let options: PgConnectOptions = url.expose_secret().parse().ok()?;
     let host = options.get_host();
-    let is_here = options.get_socket().is_some()
+    let is_local = options.get_socket().is_some()
         || host.starts_with('/')
         || host == "localhost"
         || host
@@ -59,7 +59,7 @@ pub(super) fn insecure_transport(url: &SecretString) -> Option<&'static str> {
             .parse()
             .is_ok_and(|address: IpAddr| address.is_loopback());
     match options.get_ssl_mode() {
-        _ if is_here => None,
+        _ if is_local => None,
         // Secure, or an explicit choice.
         PgSslMode::Disable | PgSslMode::VerifyFull => None,
         PgSslMode::Allow => Some("is not encrypted"),

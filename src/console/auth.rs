@@ -75,13 +75,13 @@ impl Authenticator {
             });
         }
         if let Some(proxy) = &self.0.proxy
-            && let Some(given) = proxy_user(proxy, peer, headers)
+            && let Some(provided) = proxy_user(proxy, peer, headers)
         {
-            let name = operator::name(&given).map_err(|error| {
+            let name = operator::name(&provided).map_err(|error| {
                 let message = format!("The user name from the proxy {error}.");
                 ConsoleError::new(StatusCode::FORBIDDEN, message)
             })?;
-            let role = match proxy.act.iter().any(|one| *one == given) {
+            let role = match proxy.act.iter().any(|one| *one == provided) {
                 true => ConsoleRole::Act,
                 false => ConsoleRole::Read,
             };
@@ -97,8 +97,8 @@ impl Authenticator {
             };
         }
         let account = session.and_then(|session| {
-            let mut people = self.0.operators.iter();
-            let account = people.find(|account| *account.name == *session.name)?;
+            let mut operators = self.0.operators.iter();
+            let account = operators.find(|account| *account.name == *session.name)?;
             let is_valid = |token: &TokenHash| session.is_valid(key, token);
             account.tokens.iter().any(is_valid).then_some(account)
         });
@@ -113,12 +113,12 @@ impl Authenticator {
     }
 
     /// Starts a session. `given` is a token, or a name if no tokens are configured.
-    pub(super) fn log_in(&self, key: &Key, given: &str) -> Result<SessionCookie, String> {
+    pub(super) fn log_in(&self, key: &Key, provided: &str) -> Result<SessionCookie, String> {
         if self.is_open() {
-            let name = operator::name(given).map_err(|error| format!("The name {error}."))?;
+            let name = operator::name(provided).map_err(|error| format!("The name {error}."))?;
             return Ok(SessionCookie::new(key, &name, &[]));
         }
-        let hash = hash_token(given);
+        let hash = hash_token(provided);
         let account = self.account(&hash).ok_or("Invalid token.")?;
         Ok(SessionCookie::new(key, &account.name, &hash))
     }
@@ -132,9 +132,9 @@ impl ConsoleUser {
 }
 
 fn cookie(headers: &HeaderMap) -> Option<&str> {
-    let given = headers.get_all(COOKIE).iter();
-    let mut given = given.filter_map(|cookies| cookies.to_str().ok());
-    given.find_map(|cookies| {
+    let provided = headers.get_all(COOKIE).iter();
+    let mut provided = provided.filter_map(|cookies| cookies.to_str().ok());
+    provided.find_map(|cookies| {
         let mut each = cookies
             .split(';')
             .filter_map(|one| one.trim().split_once('='));

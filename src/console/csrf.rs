@@ -64,16 +64,16 @@ mod tests {
                 false,
             ),
         ];
-        for (given, expected) in table {
+        for (input, expected) in table {
             let mut headers = HeaderMap::new();
             headers.insert(HOST, HeaderValue::from_static("console.example:8083"));
-            for (name, value) in given {
+            for (name, value) in input {
                 headers.insert(
                     HeaderName::from_static(name),
                     HeaderValue::from_static(value),
                 );
             }
-            assert_eq!(is_same_origin(&headers), expected, "{given:?}");
+            assert_eq!(is_same_origin(&headers), expected, "{input:?}");
         }
         let mut headers = HeaderMap::new();
         headers.insert(HOST, HeaderValue::from_static("console.example"));

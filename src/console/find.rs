@@ -88,11 +88,11 @@ impl Console {
             rows = explain::rows(&self.ledger, &self.names, wanted, None).await?;
         }
         if rows.is_empty() && !wanted.is_empty() {
-            let these = Filter {
+            let selection = Filter {
                 ids: Some(self.ledger.find_by_provider_id(wanted).await?),
                 ..Filter::default()
             };
-            rows = self.ledger.rows(&these, paging.limit()?).await?;
+            rows = self.ledger.rows(&selection, paging.limit()?).await?;
         }
         let region = query.region.as_deref().map(region).transpose();
         let region = region.map_err(|error| invalid("region", &error))?;

@@ -121,9 +121,9 @@ impl Console {
         stop: CancellationToken,
     ) -> std::io::Result<()> {
         let console = Arc::new(self);
-        let looking = console.queues.poll(stop.clone());
+        let polling = console.queues.poll(stop.clone());
         let routes = MapRequest::new(routes(console.clone()), rewrite_json_suffix as fn(_) -> _);
-        let (served, ()) = tokio::join!(listener.serve(routes, stop), looking);
+        let (served, ()) = tokio::join!(listener.serve(routes, stop), polling);
         console.ledger.close().await;
         served
     }

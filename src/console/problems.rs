@@ -158,7 +158,7 @@ fn no_worker(channels: &[&ChannelCounts], status: &StatusSnapshot) -> Option<Sta
 }
 
 fn unavailable(provider: &UnavailableProvider, blocked: String) -> StatusProblem {
-    let (name, needs_probe) = (&provider.provider, provider.trouble.needs_probe());
+    let (name, needs_probe) = (&provider.provider, provider.cause.needs_probe());
     let headline = format!("Provider {} is unavailable", format::name(name));
     let href = links::list(&[("phase", "queued"), ("provider", name)]);
     let message = describe_provider(provider).then(blocked);

@@ -98,7 +98,7 @@ pub enum Attribution {
 /// Attributes one refusal. `is_probe`: the provider was unavailable already.
 #[must_use]
 pub fn attribute(hint: Hint, history: &RefusalHistory, is_probe: bool) -> Attribution {
-    let singled_out = |strikes| history.strikes >= strikes && !history.transient;
+    let is_isolated = |strikes| history.strikes >= strikes && !history.transient;
     let is_run = history.run_age.is_some() || history.consecutive_recipients >= RUN_LENGTH;
     let timed_out = history.refused_for.max(history.run_age) >= Some(WINDOW);
     match hint {
@@ -106,18 +106,18 @@ pub fn attribute(hint: Hint, history: &RefusalHistory, is_probe: bool) -> Attrib
         Hint::Account if is_probe || history.recent_recipients >= RUN_LENGTH => {
             Attribution::Account
         }
-        Hint::Account if singled_out(2) => Attribution::Message,
-        Hint::Account if singled_out(1) => Attribution::Undecided,
+        Hint::Account if is_isolated(2) => Attribution::Message,
+        Hint::Account if is_isolated(1) => Attribution::Undecided,
         Hint::Account => Attribution::Account,
 
         // Many recipients suggest a wrong `from`: give the operator time to correct it before the backlog fails.
-        Hint::Sender if singled_out(1) && (history.recent_recipients < RUN_LENGTH || timed_out) => {
+        Hint::Sender if is_isolated(1) && (history.recent_recipients < RUN_LENGTH || timed_out) => {
             Attribution::Message
         }
         Hint::Sender if is_run && !history.recently_accepted => Attribution::Run,
         Hint::Sender => Attribution::Undecided,
 
-        Hint::Ambiguous if singled_out(2) || timed_out => Attribution::Message,
+        Hint::Ambiguous if is_isolated(2) || timed_out => Attribution::Message,
         // The provider accepts other messages and none of these: a rejected campaign.
         Hint::Ambiguous if history.run_ended && !history.transient => Attribution::Undecided,
         Hint::Ambiguous if is_run => Attribution::Run,

@@ -70,7 +70,6 @@ pub enum Availability {
 }
 
 impl TripCause {
-    /// Every kind.
     pub const ALL: [Self; 3] = [Self::Account, Self::Failing, Self::Throttled];
 
     /// The name used in the ledger and the metrics.

@@ -41,7 +41,7 @@ pub struct Change {
     /// The next request goes out under the next generation's send key.
     pub new_key: bool,
     /// The index of the next provider in the channel's list, if it changes.
-    pub goes_to: Option<usize>,
+    pub next_provider: Option<usize>,
     /// Counts an inconclusive resolver pass.
     pub checked: bool,
     /// Counts a lookup by recipient that found nothing after the settle time.
@@ -63,7 +63,7 @@ impl Change {
             requested: false,
             key_unused: false,
             new_key: false,
-            goes_to: None,
+            next_provider: None,
             checked: false,
             empty_read: false,
             possible_duplicate: false,

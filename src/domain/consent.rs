@@ -155,9 +155,9 @@ impl ConsentRules {
     #[must_use]
     pub fn opt_in_scopes(&self, origin: ReportOrigin<'_>) -> BTreeSet<Option<&str>> {
         // START to one category's number must not lift a STOP that was sent to another number.
-        let of_stop = self.opt_out_scopes(origin, SuppressionReason::OptedOut);
-        if origin.kind == Kind::Sms && !of_stop.contains(&None) {
-            return of_stop;
+        let stop_scopes = self.opt_out_scopes(origin, SuppressionReason::OptedOut);
+        if origin.kind == Kind::Sms && !stop_scopes.contains(&None) {
+            return stop_scopes;
         }
         let channels = self.candidates(origin).into_iter();
         let categories = channels.map(|one| one.consent.category.as_deref());
@@ -309,8 +309,8 @@ mod tests {
                 [expected].into(),
                 "{origin:?}"
             );
-            let lifts_everything = rules.opt_in_scopes(origin).contains(&None);
-            assert_eq!(lifts_everything, expected.is_none(), "{origin:?}");
+            let clears_all = rules.opt_in_scopes(origin).contains(&None);
+            assert_eq!(clears_all, expected.is_none(), "{origin:?}");
         }
     }
 

@@ -59,10 +59,10 @@ const RULES: &[(&str, Rule)] = &[
 /// # Errors
 /// The header, its effect and the remedy, without its value.
 pub fn check(headers: &BTreeMap<String, String>) -> Result<(), String> {
-    for (given, value) in headers {
-        let given = given.replace('_', "-");
+    for (header_name, value) in headers {
+        let header_name = header_name.replace('_', "-");
         let mut rules = RULES.iter();
-        if let Some((name, rule)) = rules.find(|(name, _)| name.eq_ignore_ascii_case(&given))
+        if let Some((name, rule)) = rules.find(|(name, _)| name.eq_ignore_ascii_case(&header_name))
             && let Some(problem) = rule.problem(&value.to_ascii_lowercase())
         {
             return Err(format!("the header {name} {problem}"));

@@ -46,11 +46,11 @@ const RESERVED_PREFIXES: &[&str] = &["arc-", "content-", "resent-"];
 /// # Errors
 /// The problem, without the offending value.
 pub fn read(
-    given: BTreeMap<String, String>,
+    input: BTreeMap<String, String>,
     unsubscribe: Option<&str>,
 ) -> Result<BTreeMap<String, String>, &'static str> {
     let mut headers: BTreeMap<String, String> = BTreeMap::new();
-    for (name, value) in given {
+    for (name, value) in input {
         let value = value.trim_matches(' ');
         if value.is_empty() {
             continue;
@@ -101,14 +101,14 @@ pub fn read(
 #[must_use]
 pub fn find<'l>(headers: &'l BTreeMap<String, String>, name: &str) -> Option<&'l str> {
     let mut headers = headers.iter();
-    let (_, value) = headers.find(|(given, _)| given.eq_ignore_ascii_case(name))?;
+    let (_, value) = headers.find(|(input, _)| input.eq_ignore_ascii_case(name))?;
     Some(value)
 }
 
 fn is_name(name: &str) -> bool {
     let mut bytes = name.bytes();
-    let is_of_a_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-    (1..=MAX_NAME).contains(&name.len()) && bytes.all(is_of_a_name)
+    let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    (1..=MAX_NAME).contains(&name.len()) && bytes.all(is_name_byte)
 }
 
 /// Accepts https, which one-click requires, and mailto. The link must not close its angle brackets.
@@ -116,16 +116,17 @@ fn link(text: &str) -> Option<String> {
     let url = Url::parse(text).ok()?;
     let link = url.as_str();
     let is_whole = link.bytes().all(|byte| byte.is_ascii_graphic()) && !link.contains(['<', '>']);
-    let fits = UNSUBSCRIBE.len() + link.len() + 2 <= MAX_LINE;
-    (["https", "mailto"].contains(&url.scheme()) && is_whole && fits).then(|| link.to_owned())
+    let is_within_limit = UNSUBSCRIBE.len() + link.len() + 2 <= MAX_LINE;
+    (["https", "mailto"].contains(&url.scheme()) && is_whole && is_within_limit)
+        .then(|| link.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn headers(given: &[(&str, &str)]) -> BTreeMap<String, String> {
-        let pairs = given.iter();
+    fn headers(input: &[(&str, &str)]) -> BTreeMap<String, String> {
+        let pairs = input.iter();
         pairs
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect()

@@ -41,10 +41,10 @@ pub fn address(text: &str, smtputf8: bool) -> Result<String, &'static str> {
         return Err(NOT_ASCII);
     }
     let is_no_letter = |c: char| !c.is_ascii() && (c.is_whitespace() || is_invisible(c));
-    if local.chars().any(|c| breaks_a_line(c) || is_no_letter(c)) {
+    if local.chars().any(|c| is_line_break(c) || is_no_letter(c)) {
         return Err(NO_ADDRESS);
     }
-    let canonical = format!("{local}@{}", in_a_labels(domain)?);
+    let canonical = format!("{local}@{}", to_ascii_domain(domain)?);
     // With a display name, one recipient would have many spellings.
     let bare = Options::default().without_display_text();
     match EmailAddress::parse_with_options(&canonical, bare) {
@@ -58,20 +58,20 @@ fn without_needless_quotes(local: &str) -> &str {
     let inside = local
         .strip_prefix('"')
         .and_then(|rest| rest.strip_suffix('"'));
-    let is_an_atom = |part: &str| {
+    let is_atom = |part: &str| {
         let mut bytes = part.bytes();
         !part.is_empty() && bytes.all(|byte| byte.is_ascii_alphanumeric() || b"+-_".contains(&byte))
     };
     inside
-        .filter(|inside| inside.split('.').all(is_an_atom))
+        .filter(|inside| inside.split('.').all(is_atom))
         .unwrap_or(local)
 }
 
-fn in_a_labels(domain: &str) -> Result<String, &'static str> {
+fn to_ascii_domain(domain: &str) -> Result<String, &'static str> {
     let lower = domain.to_ascii_lowercase();
     if lower.is_ascii() && !lower.contains("xn--") {
-        let is_of_a_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-        let is_right = lower.starts_with('[') || lower.bytes().all(is_of_a_name);
+        let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+        let is_right = lower.starts_with('[') || lower.bytes().all(is_name_byte);
         return is_right.then_some(lower).ok_or(NO_ADDRESS);
     }
     let ascii = Uts46::new().to_ascii(
@@ -145,10 +145,10 @@ fn is_name(name: &str) -> bool {
 /// to line breaks.
 #[must_use]
 pub fn breaks_header(text: &str) -> bool {
-    text.chars().any(breaks_a_line) || has_encoded_word(text)
+    text.chars().any(is_line_break) || has_encoded_word(text)
 }
 
-fn breaks_a_line(c: char) -> bool {
+fn is_line_break(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}' | '\u{2029}')
 }
 
@@ -189,13 +189,13 @@ mod tests {
 
     #[test]
     fn redundant_quotes_are_removed_from_the_local_part() {
-        for (given, canonical) in [
+        for (input, canonical) in [
             ("\"ann\"@example.org", "ann@example.org"),
             ("\"ann.b\"@example.org", "ann.b@example.org"),
             ("\"ann b\"@example.org", "\"ann b\"@example.org"),
             ("\".ann\"@example.org", "\".ann\"@example.org"),
         ] {
-            assert_eq!(address(given, false).as_deref(), Ok(canonical), "{given}");
+            assert_eq!(address(input, false).as_deref(), Ok(canonical), "{input}");
         }
     }
 
@@ -229,8 +229,8 @@ mod tests {
             ("\"a b\"@example.org", "\"a b\"@example.org"),
             ("a@pаypal.example", "a@xn--pypal-4ve.example"),
         ];
-        for (given, canonical) in table {
-            assert_eq!(address(given, false), Ok(canonical.to_owned()));
+        for (input, canonical) in table {
+            assert_eq!(address(input, false), Ok(canonical.to_owned()));
         }
     }
 
@@ -290,8 +290,8 @@ mod tests {
                 "\"a \\\" b\" <b@example.com>",
             ),
         ];
-        for (given, canonical) in table {
-            assert_eq!(mailbox(given, false), Ok(canonical.to_owned()));
+        for (input, canonical) in table {
+            assert_eq!(mailbox(input, false), Ok(canonical.to_owned()));
         }
         for invalid in [
             "Billing",

@@ -59,7 +59,6 @@ macro_rules! causes {
         pub enum $kind { $($(#[$why])* $cause,)* }
 
         impl $kind {
-            /// Every cause.
             pub const ALL: &[Self] = &[$(Self::$cause),*];
 
             /// The name used in the ledger and the metrics.
@@ -163,7 +162,7 @@ causes! {
 impl NotSent {
     /// Whether the attempt counts against `max_sends`. Requests never made and faults that affect all messages do not.
     #[must_use]
-    pub const fn uses_an_attempt(self) -> bool {
+    pub const fn uses_attempt(self) -> bool {
         matches!(self, Self::NotProcessed)
     }
 

@@ -168,14 +168,14 @@ mod tests {
     fn a_receipt_causes_only_legal_transitions_to_sent() {
         for phase in Phase::ALL {
             for (in_doubt, held) in [(false, false), (true, false), (true, true), (false, true)] {
-                let bearing = ReceiptEffect::on(phase, in_doubt, held);
+                let effect = ReceiptEffect::on(phase, in_doubt, held);
                 let legal = phase.check_transition(Phase::Sent).is_ok();
-                assert!(!bearing.proves_sent() || legal, "{phase}: {bearing:?}");
-                let contradicts = matches!(bearing, ReceiptEffect::Contradicts);
+                assert!(!effect.proves_sent() || legal, "{phase}: {effect:?}");
+                let contradicts = matches!(effect, ReceiptEffect::Contradicts);
                 assert_eq!(
                     contradicts,
                     phase.certainly_not_sent(),
-                    "{phase}: {bearing:?}"
+                    "{phase}: {effect:?}"
                 );
             }
         }

@@ -207,15 +207,15 @@ pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
         |requested| wait_for(schedule.pause(case.checks.saturating_add(1), requested, chance));
     match &case.evidence {
         Evidence::None if replay_is_safe(case) && !case.paused => Verdict::Replay, // 2
-        Evidence::None if case.empty_reads >= EMPTY_READS => nothing_can_be_known(case), // 18
+        Evidence::None if case.empty_reads >= EMPTY_READS => without_evidence(case), // 18
         Evidence::None if case.capability.look_up != Lookup::None => Verdict::LookUp,
-        Evidence::None => nothing_can_be_known(case),
+        Evidence::None => without_evidence(case),
         Evidence::Replay(outcome) => match outcome {
             Outcome::Accepted { provider_id, .. } => Verdict::Sent {
                 provider_ids: provider_id.iter().cloned().collect(),
                 source: Source::Replay,
             }, // 1
-            Outcome::Refused { .. } if case.older_key_in_doubt => nothing_can_be_known(case),
+            Outcome::Refused { .. } if case.older_key_in_doubt => without_evidence(case),
             Outcome::Refused {
                 opted_out: true, ..
             } => Verdict::Suppressed, // 5
@@ -243,7 +243,7 @@ pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
             LookupResult::Found(ids) => found(case, ids),
             LookupResult::Absent if !case.lookup_failed() => absent(case),
             _ if case.failing_for.min(case.doubt_age) >= case.resolve_within => {
-                nothing_can_be_known(case) // 12 → 13
+                without_evidence(case) // 12 → 13
             }
             LookupResult::Absent => wait(None), // 12
             LookupResult::Failed { retry_after, .. } => wait(*retry_after), // 12
@@ -277,11 +277,11 @@ fn replay_is_safe(case: &Case) -> bool {
 }
 
 fn key_is_reusable(case: &Case) -> bool {
-    let window_has_room =
+    let is_within_window =
         case.capability.dedupe.window().is_some_and(|window| {
             case.key_age_now().saturating_add(case.request_timeout) <= window
         });
-    window_has_room
+    is_within_window
         && case.request_unchanged
         && !case.is_over()
         && !matches!(case.cause, Doubt::KeyMismatch | Doubt::ReplayedFailure)
@@ -315,13 +315,13 @@ fn found(case: &Case, ids: &[String]) -> Verdict {
 /// Rows 7, 8, 10 and 14: the lookup found nothing.
 fn absent(case: &Case) -> Verdict {
     let Some((settle, retention)) = case.capability.look_up.times() else {
-        return nothing_can_be_known(case);
+        return without_evidence(case);
     };
     if case.last_request_age < settle {
         return wait_for(settle.saturating_sub(case.last_request_age)); // 8
     }
     if case.key_age_now() >= retention {
-        return nothing_can_be_known(case); // the log has forgotten
+        return without_evidence(case); // the log has forgotten
     }
     if !case.capability.look_up.proves_absence() {
         return if case.empty_reads.saturating_add(1) < EMPTY_READS {
@@ -330,11 +330,11 @@ fn absent(case: &Case) -> Verdict {
                 empty_read: true,
             }
         } else {
-            nothing_can_be_known(case) // 10
+            without_evidence(case) // 10
         };
     }
     if !case.needs_controls() {
-        nothing_can_be_known(case)
+        without_evidence(case)
     } else if let ControlResult::Young(left) = case.controls {
         wait_for(left) // 8
     } else if case.expired {
@@ -349,14 +349,14 @@ fn absent(case: &Case) -> Verdict {
         wait_for(PAUSED_RECHECK) // 17: the pause withholds later controls, and a late log may catch up meanwhile
     } else {
         Verdict::Requeue {
-            new_key: needs_a_new_key(case),
+            new_key: needs_new_key(case),
         } // 7
     }
 }
 
 /// Row 13, and 14 where the notification is not to be sent any more; but first row 15: a receipt that
 /// settles it may still be on its way, and each further copy waits longer than the one before.
-fn nothing_can_be_known(case: &Case) -> Verdict {
+fn without_evidence(case: &Case) -> Verdict {
     let mut since_request = case.capability.receipts.settle_within().unwrap_or_default();
     // Most sends in a gap used the recorded key, so the provider drops most resends that keep it.
     let keeps_key = case.in_gap && key_is_reusable(case);
@@ -374,7 +374,7 @@ fn nothing_can_be_known(case: &Case) -> Verdict {
     } else if case.may_be_doubled() {
         Verdict::SendAgain {
             new_key: !keeps_key
-                && (needs_a_new_key(case) || case.capability.dedupe.window().is_some()),
+                && (needs_new_key(case) || case.capability.dedupe.window().is_some()),
         }
     } else {
         Verdict::Park
@@ -382,7 +382,7 @@ fn nothing_can_be_known(case: &Case) -> Verdict {
 }
 
 /// The old key would replay a stored failure, or belongs to other bytes.
-fn needs_a_new_key(case: &Case) -> bool {
+fn needs_new_key(case: &Case) -> bool {
     case.cause == Doubt::ReplayedFailure || case.replay_exhausted || !case.request_unchanged
 }
 

@@ -213,7 +213,7 @@ fn row_2_a_replay_needs_time_in_the_window_the_same_bytes_and_no_expiry() {
         key_age: almost,
         ..first(p)
     });
-    for spoil in [
+    for mutate in [
         |c: &mut Case| c.key_age = Duration::from_secs(3591),
         |c: &mut Case| c.since_read = Duration::from_secs(3291),
         |c: &mut Case| c.request_unchanged = false,
@@ -224,9 +224,9 @@ fn row_2_a_replay_needs_time_in_the_window_the_same_bytes_and_no_expiry() {
         |c: &mut Case| c.cause = Doubt::KeyMismatch,
     ] {
         both(&Verdict::LookUp, |p| {
-            let mut spoilt = first(p);
-            spoil(&mut spoilt);
-            spoilt
+            let mut mutated = first(p);
+            mutate(&mut mutated);
+            mutated
         });
     }
 }
@@ -427,28 +427,28 @@ fn row_13_at_least_once_resends_with_backoff_up_to_a_limit() {
 
 #[test]
 fn row_16_an_unclassified_response_never_leads_to_a_possible_duplicate() {
-    let unread = |p, dedupe, look_up, evidence| Case {
+    let unclassified = |p, dedupe, look_up, evidence| Case {
         cause: Doubt::Unclassified,
         ..case(p, dedupe, look_up, evidence)
     };
     both(&Verdict::Park, |p| {
-        unread(p, Dedupe::None, Lookup::None, Evidence::None)
+        unclassified(p, Dedupe::None, Lookup::None, Evidence::None)
     });
     both(&Verdict::Replay, |p| {
-        unread(p, REPLAY, EXACT, Evidence::None)
+        unclassified(p, REPLAY, EXACT, Evidence::None)
     });
     // A repeat that was not understood either is the last one: then the log, then an operator.
-    for taught in [Doubt::Unclassified, Doubt::ReplayedFailure] {
+    for first_cause in [Doubt::Unclassified, Doubt::ReplayedFailure] {
         both(&Verdict::LookUp, |p| {
-            unread(p, REPLAY, EXACT, unknown(taught, None))
+            unclassified(p, REPLAY, EXACT, unknown(first_cause, None))
         });
         both(&Verdict::Park, |p| {
-            unread(p, REPLAY, Lookup::None, unknown(taught, None))
+            unclassified(p, REPLAY, Lookup::None, unknown(first_cause, None))
         });
     }
     // That repeat may have sent it: the log has to settle anew.
     both(&wait(60), |p| {
-        let mut case = unread(p, REPLAY, EXACT, ABSENT);
+        let mut case = unclassified(p, REPLAY, EXACT, ABSENT);
         case.learn(&Outcome::Unknown {
             cause: Doubt::Unclassified,
             check_after: None,
@@ -458,20 +458,20 @@ fn row_16_an_unclassified_response_never_leads_to_a_possible_duplicate() {
     });
     both(&Verdict::LookUp, |p| Case {
         replay_exhausted: true,
-        ..unread(p, REPLAY, EXACT, Evidence::None)
+        ..unclassified(p, REPLAY, EXACT, Evidence::None)
     });
     both(&Verdict::Park, |p| Case {
         empty_reads: 1,
-        ..unread(p, Dedupe::None, FUZZY, ABSENT)
+        ..unclassified(p, Dedupe::None, FUZZY, ABSENT)
     });
     both(&Verdict::Requeue { new_key: false }, |p| {
-        unread(p, Dedupe::None, EXACT, ABSENT)
+        unclassified(p, Dedupe::None, EXACT, ABSENT)
     });
 }
 
 #[test]
 fn an_unclassified_response_remains_the_cause_after_replays() {
-    let learnt = |first, later| {
+    let resulting_cause = |first, later| {
         let mut case = case(Policy::AtLeastOnce, REPLAY, EXACT, Evidence::None);
         case.cause = first;
         case.learn(&Outcome::Unknown {
@@ -481,13 +481,25 @@ fn an_unclassified_response_remains_the_cause_after_replays() {
         });
         (case.cause, case.replay_exhausted)
     };
-    let unread = Doubt::Unclassified;
-    assert_eq!(learnt(unread, Doubt::Timeout), (unread, false));
-    assert_eq!(learnt(unread, Doubt::ReplayedFailure), (unread, true));
-    assert_eq!(learnt(unread, Doubt::KeyMismatch).0, Doubt::KeyMismatch);
-    assert_eq!(learnt(Doubt::Timeout, unread), (unread, true));
+    let unclassified = Doubt::Unclassified;
     assert_eq!(
-        learnt(Doubt::Timeout, Doubt::ServerError),
+        resulting_cause(unclassified, Doubt::Timeout),
+        (unclassified, false)
+    );
+    assert_eq!(
+        resulting_cause(unclassified, Doubt::ReplayedFailure),
+        (unclassified, true)
+    );
+    assert_eq!(
+        resulting_cause(unclassified, Doubt::KeyMismatch).0,
+        Doubt::KeyMismatch
+    );
+    assert_eq!(
+        resulting_cause(Doubt::Timeout, unclassified),
+        (unclassified, true)
+    );
+    assert_eq!(
+        resulting_cause(Doubt::Timeout, Doubt::ServerError),
         (Doubt::ServerError, false)
     );
 }
@@ -497,14 +509,14 @@ fn row_14_an_expired_notification_is_looked_up_and_never_sent() {
     let expired: fn(&mut Case) = |case| case.expired = true;
     let behind: fn(&mut Case) = |case| case.superseded = true;
     let suppressed: fn(&mut Case) = |case| case.suppressed = true;
-    for (spoil, absent) in [
+    for (mutate, absent) in [
         (expired, Verdict::Expired),
         (behind, Verdict::Superseded),
         (suppressed, Verdict::Suppressed),
     ] {
         let late = |p, look_up, evidence| {
             let mut case = case(p, REPLAY, look_up, evidence);
-            spoil(&mut case);
+            mutate(&mut case);
             case
         };
         both(&Verdict::LookUp, |p| late(p, EXACT, Evidence::None));

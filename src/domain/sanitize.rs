@@ -115,8 +115,8 @@ fn without(message: String, part: &str) -> String {
     }
     let message = message.replace(part, "[content]");
     let cut = message.trim_end_matches('…');
-    let beginnings = part.char_indices().rev().map(|(end, _)| end);
-    let longest = beginnings
+    let prefix_ends = part.char_indices().rev().map(|(end, _)| end);
+    let longest = prefix_ends
         .filter(|end| (MIN_CONTENT_LENGTH..=cut.len()).contains(end))
         .find(|end| cut.ends_with(&part[..*end]));
     match longest {

@@ -117,7 +117,7 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
         Outcome::NotSent {
             cause, retry_after, ..
         } if attempt.in_doubt => {
-            if cause.uses_an_attempt() {
+            if cause.uses_attempt() {
                 stays_in_doubt(*retry_after)
             } else if *cause == NotSent::ProviderLeft || final_phase(*cause).is_some() {
                 // It must not be sent again after all: the resolver decides.
@@ -137,7 +137,7 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
             }
         }
         Outcome::NotSent { cause, .. }
-            if cause.uses_an_attempt() && attempt.sends >= attempt.max_sends =>
+            if cause.uses_attempt() && attempt.sends >= attempt.max_sends =>
         {
             Change::to(Phase::Failed)
         }
@@ -157,15 +157,15 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
                 Some(another) => (Some(Duration::ZERO), another),
                 None => (wait_for(*cause, *retry_after), 0),
             };
-            let goes_to = (provider != attempt.provider).then_some(provider);
+            let next_provider = (provider != attempt.provider).then_some(provider);
             Change {
                 wait,
-                uncounted: !cause.uses_an_attempt(),
+                uncounted: !cause.uses_attempt(),
                 key_unused: !cause.reached_provider(),
                 // A provider that deduplicates would repeat its refusal under the same key.
-                new_key: goes_to.is_some()
+                new_key: next_provider.is_some()
                     || *cause == NotSent::Unattributed && attempt.number <= MAX_KEY_ROTATIONS,
-                goes_to,
+                next_provider,
                 ..Change::to(Phase::Queued)
             }
         }
@@ -303,33 +303,33 @@ mod tests {
 
     #[test]
     fn an_unreachable_provider_uses_no_attempt_but_increases_the_backoff() {
-        let away = not_sent(NotSent::Unreachable, None);
+        let unreachable = not_sent(NotSent::Unreachable, None);
         let ninth = Attempt {
             number: 9,
             ..attempt(1, false)
         };
-        let change = decide(ninth, &away);
+        let change = decide(ninth, &unreachable);
         assert_eq!(change.wait, Some(Duration::from_secs(256)));
         assert!(change.to == Phase::Queued && change.uncounted);
     }
 
     #[test]
     fn failover_is_immediate_and_wraps_to_the_first_provider_after_a_pause() {
-        let away = not_sent(NotSent::NotProcessed, None);
+        let unreachable = not_sent(NotSent::NotProcessed, None);
         let at = |provider, another| Attempt {
             provider,
             another,
             ..attempt(1, false)
         };
-        let queued = |after, goes_to: Option<usize>| Change {
+        let queued = |after, next_provider: Option<usize>| Change {
             wait: Some(Duration::from_secs(after)),
-            new_key: goes_to.is_some(),
-            goes_to,
+            new_key: next_provider.is_some(),
+            next_provider,
             ..Change::to(Phase::Queued)
         };
-        assert_eq!(decide(at(0, Some(1)), &away), queued(0, Some(1)));
-        assert_eq!(decide(at(1, None), &away), queued(1, Some(0)));
-        assert_eq!(decide(at(0, None), &away), queued(1, None));
+        assert_eq!(decide(at(0, Some(1)), &unreachable), queued(0, Some(1)));
+        assert_eq!(decide(at(1, None), &unreachable), queued(1, Some(0)));
+        assert_eq!(decide(at(0, None), &unreachable), queued(1, None));
     }
 
     #[test]
@@ -339,17 +339,21 @@ mod tests {
             ..attempt(1, in_doubt)
         };
         let unsure = unknown(Doubt::Timeout);
-        let away = not_sent(NotSent::Unreachable, None);
+        let unreachable = not_sent(NotSent::Unreachable, None);
         let late = not_sent(NotSent::LeaseTooShort, None);
         for (in_doubt, outcome, phase) in [
             (false, unsure, Phase::Sending),
-            (true, away, Phase::Queued),
+            (true, unreachable, Phase::Queued),
             (true, not_sent(NotSent::Unattributed, None), Phase::Queued),
             (false, refused(false), Phase::Failed),
             (false, late, Phase::Queued),
         ] {
             let change = decide(could(in_doubt), &outcome);
-            assert_eq!((change.to, change.goes_to), (phase, None), "{outcome:?}");
+            assert_eq!(
+                (change.to, change.next_provider),
+                (phase, None),
+                "{outcome:?}"
+            );
         }
     }
 

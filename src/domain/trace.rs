@@ -8,8 +8,8 @@ const LENGTH: usize = 55;
 
 /// Returns a valid `traceparent`. It has only hexadecimal digits and hyphens, so it is safe to log.
 #[must_use]
-pub fn read(given: &str) -> Option<&str> {
-    let (parent, more) = given.trim().split_at_checked(LENGTH)?;
+pub fn read(input: &str) -> Option<&str> {
+    let (parent, more) = input.trim().split_at_checked(LENGTH)?;
     let parts: Vec<&str> = parent.split('-').collect();
     let [version, trace, span, flags] = parts[..] else {
         return None;
@@ -22,37 +22,37 @@ pub fn read(given: &str) -> Option<&str> {
         "ff" => false,
         _ => more.is_empty() || more.starts_with('-'),
     };
-    let is_one = lengths == [2, 32, 16, 2]
+    let is_valid = lengths == [2, 32, 16, 2]
         && parts.into_iter().all(is_hex)
         && names_one(trace)
         && names_one(span)
         && is_whole;
-    is_one.then_some(parent)
+    is_valid.then_some(parent)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const GIVEN: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+    const VALID: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
     #[test]
     fn only_a_valid_traceparent_is_accepted() {
-        assert_eq!(read(GIVEN), Some(GIVEN));
-        assert_eq!(read(&format!(" {GIVEN} ")), Some(GIVEN));
-        let later = GIVEN.replacen("00", "01", 1);
+        assert_eq!(read(VALID), Some(VALID));
+        assert_eq!(read(&format!(" {VALID} ")), Some(VALID));
+        let later = VALID.replacen("00", "01", 1);
         assert_eq!(read(&format!("{later}-more")), Some(&*later));
         for invalid in [
             "",
             "Your code is 1234",
-            &GIVEN[..54],
-            &format!("{GIVEN}-more"),
+            &VALID[..54],
+            &format!("{VALID}-more"),
             &format!("{later}more"),
-            &GIVEN.to_uppercase(),
-            &GIVEN.replacen("00", "ff", 1),
-            &GIVEN.replace("4bf92f3577b34da6a3ce929d0e0e4736", &"0".repeat(32)),
-            &GIVEN.replace("00f067aa0ba902b7", &"0".repeat(16)),
-            &GIVEN.replace("4bf9", "4b\u{1b}9"),
+            &VALID.to_uppercase(),
+            &VALID.replacen("00", "ff", 1),
+            &VALID.replace("4bf92f3577b34da6a3ce929d0e0e4736", &"0".repeat(32)),
+            &VALID.replace("00f067aa0ba902b7", &"0".repeat(16)),
+            &VALID.replace("4bf9", "4b\u{1b}9"),
             &"é".repeat(40),
         ] {
             assert_eq!(read(invalid), None, "{invalid:?}");

@@ -58,13 +58,13 @@ struct StatusEventData<'e> {
 /// Returns `None` if the notification was pruned.
 pub(super) fn encode(event: &PendingEvent) -> Option<EncodedEvent> {
     let about = event.details.as_ref()?;
-    let news = event.news.as_str();
-    let id = event.news.id(event.notification_id, event.attempt);
+    let change = event.change.as_str();
+    let id = event.change.id(event.notification_id, event.attempt);
     let cloud_event = CloudEvent {
         specversion: "1.0",
         id: &id,
         source: "nuncio",
-        r#type: format!("nuncio.notification.{news}"),
+        r#type: format!("nuncio.notification.{change}"),
         time: event.at,
         datacontenttype: "application/json",
         data: StatusEventData {
@@ -88,7 +88,7 @@ pub(super) fn encode(event: &PendingEvent) -> Option<EncodedEvent> {
     };
     // Serializing strings, numbers and times cannot fail.
     let body = serde_json::to_string(&cloud_event).unwrap_or_default();
-    let routing_key = format!("{}.{news}", about.channel);
+    let routing_key = format!("{}.{change}", about.channel);
     Some(EncodedEvent {
         id,
         ordering_key: event.notification_id,

@@ -175,7 +175,7 @@ impl EventDispatcher {
             let encoded = cloud_event::encode(&event);
             if encoded.is_none() {
                 tracing::warn!(
-                    notification = %event.notification_id, news = event.news.as_str(), %destination,
+                    notification = %event.notification_id, news = event.change.as_str(), %destination,
                     "event dropped: its notification was pruned before it could be sent"
                 );
             }

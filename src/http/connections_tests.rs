@@ -8,10 +8,10 @@ use tokio::sync::Notify;
 use super::*;
 
 const NEVER: Duration = Duration::from_secs(3600);
-const SOON: Duration = Duration::from_millis(1);
+const SHORT: Duration = Duration::from_millis(1);
 
 /// Only a failing test waits this long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_secs(60);
 
 const GET: &str = "GET / HTTP/1.1\r\n\r\n";
 const HELD: &str = "GET /held HTTP/1.1\r\n\r\n";
@@ -43,7 +43,7 @@ impl Server {
     async fn connect(&self, sent: &str) -> DuplexStream {
         let (mut client, stream) = duplex(1 << 20);
         client.write_all(sent.as_bytes()).await.unwrap();
-        let permit = timeout(PATIENCE, self.connections.admit()).await.unwrap();
+        let permit = timeout(LONG, self.connections.admit()).await.unwrap();
         let release = self.release.clone();
         let routes = Router::new()
             .route("/", get(async || ()).post(async |_: Bytes| ()))
@@ -73,21 +73,21 @@ impl Server {
 
 async fn read_until_closed(mut client: DuplexStream) -> String {
     let mut text = String::new();
-    let read = timeout(PATIENCE, client.read_to_string(&mut text)).await;
+    let read = timeout(LONG, client.read_to_string(&mut text)).await;
     read.expect("the server closes the connection").unwrap();
     text
 }
 
 async fn status(client: &mut DuplexStream) -> String {
     let mut line = [0; 12];
-    let read = timeout(PATIENCE, client.read_exact(&mut line)).await;
+    let read = timeout(LONG, client.read_exact(&mut line)).await;
     read.expect("a response").unwrap();
     String::from_utf8_lossy(&line[9..]).into_owned()
 }
 
 #[tokio::test]
 async fn a_connection_without_complete_headers_times_out() {
-    let server = Server::new(8, SOON, NEVER);
+    let server = Server::new(8, SHORT, NEVER);
     for sent in ["", HALF_HEADERS] {
         assert_eq!(read_until_closed(server.connect(sent).await).await, "");
     }
@@ -97,7 +97,7 @@ async fn a_connection_without_complete_headers_times_out() {
 
 #[tokio::test]
 async fn an_idle_connection_times_out_but_a_slow_handler_does_not() {
-    let server = Server::new(8, NEVER, SOON);
+    let server = Server::new(8, NEVER, SHORT);
     let mut held = server.connect(HELD).await;
     let idle = read_until_closed(server.connect(GET).await).await;
     assert!(idle.starts_with("HTTP/1.1 200"), "{idle}");

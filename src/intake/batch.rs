@@ -60,10 +60,10 @@ impl Ingested {
                     format_duration(kept)
                 ),
             )),
-            Claim::Conflict { standing, arrived } => Some(Rejection::new(
+            Claim::Conflict { existing, received } => Some(Rejection::new(
                 "key_conflict",
                 format!(
-                    "the key was already used with different content: id {}, stored hash {standing}, received hash {arrived}",
+                    "the key was already used with different content: id {}, stored hash {existing}, received hash {received}",
                     self.notification.id
                 ),
             )),

@@ -139,11 +139,11 @@ async fn orphaned_rows(
     if channels.is_empty() {
         return Ok(Vec::new());
     }
-    let these = Filter {
+    let selection = Filter {
         ids: Some(ledger.waiting_on(&channels, filter, limit).await?),
         ..Filter::default()
     };
-    let mut rows = ledger.rows(&these, limit).await?;
+    let mut rows = ledger.rows(&selection, limit).await?;
     // A row may have changed between the two queries.
     rows.retain(|row| !row.phase.is_final() && row.phase != Phase::Parked && !row.past_lease());
     Ok(rows)

@@ -33,9 +33,9 @@ pub(crate) fn login() -> Option<&'static str> {
 }
 
 /// The operator's name for commands that must also run without one: `given`, `$USER`, the login name or "unknown".
-pub(crate) fn name_or_unknown(given: Option<&str>) -> String {
+pub(crate) fn name_or_unknown(provided: Option<&str>) -> String {
     let user = std::env::var("USER").ok().and_then(|user| name(&user).ok());
-    let known = given.or(user.as_deref()).or(login());
+    let known = provided.or(user.as_deref()).or(login());
     known.unwrap_or("unknown").to_owned()
 }
 

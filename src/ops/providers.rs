@@ -53,7 +53,7 @@ pub(crate) async fn test(
     let Some(before) = outages.provider(name) else {
         return Ok(ProviderTest::Available);
     };
-    if !before.trouble.needs_probe() {
+    if !before.cause.needs_probe() {
         let reason = describe_provider(before).then(" A test would not shorten this wait.");
         return Ok(ProviderTest::Untested(reason));
     }
@@ -66,7 +66,7 @@ pub(crate) async fn test(
             return Ok(ProviderTest::Available);
         };
         if current.times != times {
-            return Ok(match current.trouble.needs_probe() {
+            return Ok(match current.cause.needs_probe() {
                 true => ProviderTest::Failed(current),
                 false => ProviderTest::Accepted(current),
             });

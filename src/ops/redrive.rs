@@ -62,7 +62,7 @@ pub(crate) async fn apply<'a>(
     } else {
         let options = RedriveOptions {
             limit: request.limit,
-            fits: if is_filtered { Some(&matches) } else { None },
+            filter: if is_filtered { Some(&matches) } else { None },
             dry_run,
         };
         redrive(broker, channel, &options, progress, stop).await?

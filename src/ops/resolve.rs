@@ -33,7 +33,6 @@ pub(crate) struct ResolveRequest {
 pub(crate) struct ResolveOutcome {
     /// The row before the change or, if nothing changed, as it is now.
     pub row: Row,
-    /// The current phase.
     pub phase: Phase,
     /// A description of the change, or why there was none.
     pub result: Result<String, Declined>,

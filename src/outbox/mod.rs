@@ -257,8 +257,8 @@ fn key_error(row: &OutboxRow) -> Option<Rejection> {
         Ok(key) => key,
         Err(_) => return Some(Rejection::new("bad_key", "the key is not UTF-8")),
     };
-    let glance: PeekedFields<'_> = serde_json::from_slice(&row.message).unwrap_or_default();
-    let differs = glance
+    let peeked: PeekedFields<'_> = serde_json::from_slice(&row.message).unwrap_or_default();
+    let differs = peeked
         .own_key()
         .is_some_and(|own| own != named && !own.is_empty());
     (differs && !named.is_empty()).then(|| {

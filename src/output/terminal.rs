@@ -8,7 +8,7 @@ use std::process::ExitCode;
 pub use crate::domain::sanitize::printable;
 
 /// Exit code when the output cannot be written, as on a full disk.
-const COULD_NOT: u8 = 2;
+const COULD_NOT_RUN: u8 = 2;
 
 /// Prints a line to stdout and returns `code`, even if the pipe is closed.
 #[must_use]
@@ -17,7 +17,7 @@ pub fn print_result(text: &dyn Display, code: u8) -> ExitCode {
         Ok(()) => ExitCode::from(code),
         Err(error) => {
             print_stderr(&format_args!("nuncio: cannot write the output: {error}"));
-            ExitCode::from(COULD_NOT)
+            ExitCode::from(COULD_NOT_RUN)
         }
     }
 }

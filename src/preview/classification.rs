@@ -122,7 +122,7 @@ fn next(channel: &Channel, provider: &Provider, outcome: &Outcome) -> Vec<String
         },
     };
     let change = settle(attempt, outcome, &channel.schedule, 1.0);
-    let mut next = vec![match (change.to, change.goes_to) {
+    let mut next = vec![match (change.to, change.next_provider) {
         (Phase::Sent, _) => "it is recorded as sent".to_owned(),
         (Phase::Queued, Some(index)) => {
             format!(
@@ -162,7 +162,7 @@ fn next(channel: &Channel, provider: &Provider, outcome: &Outcome) -> Vec<String
 }
 
 fn in_doubt(channel: &Channel, provider: &Provider, outcome: &Outcome) -> String {
-    let is_unread = matches!(
+    let is_unclassified = matches!(
         outcome,
         Outcome::Unknown {
             cause: Doubt::Unclassified,
@@ -170,7 +170,7 @@ fn in_doubt(channel: &Channel, provider: &Provider, outcome: &Outcome) -> String
         }
     );
     let end = match channel.policy {
-        _ if is_unread => "it is parked for an operator until a rule matches the response",
+        _ if is_unclassified => "it is parked for an operator until a rule matches the response",
         Policy::AtMostOnce => "it is parked for an operator",
         Policy::AtLeastOnce => "it is sent again, perhaps as a duplicate",
     };

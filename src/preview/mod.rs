@@ -171,8 +171,8 @@ fn decode(channel: &Channel, message: &[u8]) -> anyhow::Result<Notification> {
 /// Why a message would be skipped or delayed.
 fn notes(channel: &Channel, notification: &Notification) -> Vec<String> {
     let now = Utc::now();
-    let barred = not_in_only_to(channel, notification);
-    let barred = barred.then(|| format!("it would not be sent: {NOT_IN_ONLY_TO}"));
+    let not_allowed = not_in_only_to(channel, notification);
+    let not_allowed = not_allowed.then(|| format!("it would not be sent: {NOT_IN_ONLY_TO}"));
     let expired = notification.expires_at.filter(|end| *end <= now);
     let expired = expired.map(|end| format!("it would not be sent: it expired at {end}"));
     let later = notification.send_at.filter(|at| *at > now);
@@ -183,6 +183,6 @@ fn notes(channel: &Channel, notification: &Notification) -> Vec<String> {
     let window = channel.limits.send_window.as_ref();
     let opens = window.and_then(|window| window.next_opening(due, notification.content.time_zone));
     let opens = opens.map(|at| format!("it would wait for `send_window` to open at {at}"));
-    let notes = [barred, excluded, expired, later, opens];
+    let notes = [not_allowed, excluded, expired, later, opens];
     notes.into_iter().flatten().collect()
 }

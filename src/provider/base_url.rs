@@ -85,12 +85,12 @@ impl BaseUrl {
 ///
 /// # Errors
 /// If it is not a valid label.
-pub(crate) fn label(value: ValueInner<'_>, such_as: &str) -> Result<String, String> {
+pub(crate) fn label(value: ValueInner<'_>, example: &str) -> Result<String, String> {
     let label = values::string(value)?;
     let is_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     match !label.is_empty() && label.chars().all(is_part) {
         true => Ok(label),
-        false => Err(format!("expected a name such as \"{such_as}\"")),
+        false => Err(format!("expected a name such as \"{example}\"")),
     }
 }
 

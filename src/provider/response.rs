@@ -181,14 +181,18 @@ impl Response {
 
     /// Restores a stored response.
     #[must_use]
-    pub fn from_stored(unread: &UnclassifiedResponse) -> Self {
-        let lines = unread.headers.lines();
+    pub fn from_stored(unclassified: &UnclassifiedResponse) -> Self {
+        let lines = unclassified.headers.lines();
         let headers = lines.filter_map(|line| {
             let (name, value) = line.split_once(": ")?;
             let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
             Some((name, HeaderValue::from_str(value).ok()?))
         });
-        Self::new(unread.status, headers.collect(), unread.body.clone())
+        Self::new(
+            unclassified.status,
+            headers.collect(),
+            unclassified.body.clone(),
+        )
     }
 
     /// The delay that the provider requests.

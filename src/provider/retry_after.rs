@@ -37,7 +37,7 @@ pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    fn asks(retry_after_value: &str, date: Option<&str>) -> Option<u64> {
+    fn requested_seconds(retry_after_value: &str, date: Option<&str>) -> Option<u64> {
         let mut headers = HeaderMap::new();
         headers.insert(RETRY_AFTER, retry_after_value.parse().expect("header"));
         if let Some(date) = date {
@@ -81,7 +81,11 @@ mod tests {
             ("2 minutes", None, None),
         ];
         for (value, date, expected) in table {
-            assert_eq!(asks(value, date), expected, "{value:?} at {date:?}");
+            assert_eq!(
+                requested_seconds(value, date),
+                expected,
+                "{value:?} at {date:?}"
+            );
         }
         assert_eq!(retry_after(&HeaderMap::new()), None);
     }

@@ -62,7 +62,7 @@ pub(crate) struct CommonSettings {
 
 /// A `[providers.NAME]` table, valid or not.
 pub(crate) struct ProviderEntry {
-    pub(crate) place: KeyLocation,
+    pub(crate) location: KeyLocation,
     pub(crate) request_timeout: Duration,
     /// The kinds of channel that it supports; empty if its `kind` is unknown.
     pub(crate) carries: &'static [Kind],
@@ -85,15 +85,15 @@ pub(crate) fn read_all(
         return providers;
     };
     let reading = all.context;
-    for (name, place, value) in all.entries() {
+    for (name, location, value) in all.entries() {
         if let Err(message) = check_name(&name) {
-            reading.errors.add(&place, message);
+            reading.errors.add(&location, message);
         }
         let mut table = as_json(&value);
-        if let Some(section) = Section::open(reading, place.path.clone(), value) {
+        if let Some(section) = Section::open(reading, location.path.clone(), value) {
             let receipts = receipts(&name);
-            let path = place.path.clone();
-            let mut listed = read(name.clone(), place, section, receipts.clone());
+            let path = location.path.clone();
+            let mut listed = read(name.clone(), location, section, receipts.clone());
             if let Some(provider) = &mut listed.provider {
                 let secrets = reading.secrets.borrow();
                 if listed.carries == [Kind::Email]
@@ -112,7 +112,7 @@ pub(crate) fn read_all(
 
 pub(super) fn read(
     name: String,
-    place: KeyLocation,
+    location: KeyLocation,
     mut section: Section<'_, '_>,
     receipts: Option<Url>,
 ) -> ProviderEntry {
@@ -152,7 +152,7 @@ pub(super) fn read(
         section.finish(); // The valid keys depend on the kind.
     }
     ProviderEntry {
-        place,
+        location,
         request_timeout: common.request_timeout,
         smtputf8,
         capability,

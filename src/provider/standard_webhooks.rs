@@ -35,8 +35,8 @@ impl SigningSecret {
     /// `None` unless the secret is base64, with an optional `whsec_` prefix.
     #[must_use]
     pub fn new(secret: SecretString) -> Option<Self> {
-        let is_one = key(&secret).is_some_and(|key| !key.is_empty());
-        is_one.then_some(Self(secret))
+        let is_valid = key(&secret).is_some_and(|key| !key.is_empty());
+        is_valid.then_some(Self(secret))
     }
 
     /// The signature header for an outgoing webhook.
@@ -73,9 +73,9 @@ impl SigningSecret {
         let signed = [id.as_bytes(), timestamp.as_bytes(), webhook.body].join(&b'.');
         // During rotation there is one signature per secret.
         let is_right = |signature: &str| {
-            let given = signature.strip_prefix("v1,");
-            let given = given.and_then(|given| STANDARD.decode(given).ok());
-            given.is_some_and(|given| hmac::verify(&key, &signed, &given).is_ok())
+            let provided = signature.strip_prefix("v1,");
+            let provided = provided.and_then(|provided| STANDARD.decode(provided).ok());
+            provided.is_some_and(|provided| hmac::verify(&key, &signed, &provided).is_ok())
         };
         if !signatures.split(' ').any(is_right) {
             return Err(error);

@@ -137,13 +137,13 @@ impl RequestTemplate {
             files: SecretFiles::snapshot(self.files.clone()),
             ..ParseContext::new(&env)
         };
-        let place = KeyLocation {
+        let location = KeyLocation {
             offset: 0,
             path: String::new(),
         };
         let section = Section::open(&reading, String::new(), as_toml(Value::Object(table)))?;
         // Errors are ignored: the request hash shows whether the template was restored correctly.
-        read(String::new(), place, section, self.receipts.clone()).provider
+        read(String::new(), location, section, self.receipts.clone()).provider
     }
 }
 

@@ -62,12 +62,12 @@ fn a_restored_template_renders_the_same_bytes() {
 }
 
 /// This test's gateway.
-fn gateway(of_it: &str, send: &str) -> Provider {
+fn gateway(provider_settings: &str, send: &str) -> Provider {
     let file = format!(
         r#"
         [providers.gateway]
         kind = "http"
-        {of_it}
+        {provider_settings}
         [providers.gateway.send]
         {send}
         [[providers.gateway.send.answers]]

@@ -183,11 +183,11 @@ impl BasicAuth {
     /// # Errors
     /// [`WebhookError::Unauthenticated`].
     pub fn check(&self, headers: &HeaderMap) -> Result<(), WebhookError> {
-        let given = headers.get(&self.header).map(HeaderValue::as_bytes);
-        let given = given.ok_or(WebhookError::Unauthenticated("no user and password"))?;
+        let provided = headers.get(&self.header).map(HeaderValue::as_bytes);
+        let provided = provided.ok_or(WebhookError::Unauthenticated("no user and password"))?;
         // Compare hashes, so that timing does not reveal a matching prefix.
         let expected = self.expected.expose_secret().as_bytes();
-        if Sha256::digest(given) == Sha256::digest(expected) {
+        if Sha256::digest(provided) == Sha256::digest(expected) {
             Ok(())
         } else {
             Err(WebhookError::Unauthenticated("wrong user or password"))

@@ -15,8 +15,8 @@ pub const RESULTS: [&str; 6] = [
 ];
 
 /// The `result` label. For `other`, see [`history_text`].
-pub(super) fn result(bearing: ReceiptEffect, other: Option<&str>) -> &'static str {
-    match bearing {
+pub(super) fn result(effect: ReceiptEffect, other: Option<&str>) -> &'static str {
+    match effect {
         _ if other.is_some() => "sent_twice",
         ReceiptEffect::None => "recorded",
         ReceiptEffect::Settles => "settled",
@@ -29,15 +29,15 @@ pub(super) fn result(bearing: ReceiptEffect, other: Option<&str>) -> &'static st
 /// the row.
 pub(super) fn needs_history_entry(
     incoming: &IncomingReceipt,
-    bearing: ReceiptEffect,
+    effect: ReceiptEffect,
     other: Option<&str>,
 ) -> bool {
     let receipt = &incoming.receipt;
-    let went_well = matches!(
+    let succeeded = matches!(
         receipt.delivery,
         Delivery::Accepted | Delivery::Forwarded | Delivery::Delivered
     );
-    !went_well || receipt.opted_out || bearing == ReceiptEffect::Contradicts || other.is_some()
+    !succeeded || receipt.opted_out || effect == ReceiptEffect::Contradicts || other.is_some()
 }
 
 /// Describes a receipt and its effect. `other` is the row's provider id if the receipt has a different one.
@@ -46,7 +46,7 @@ pub(super) fn needs_history_entry(
 pub(super) fn history_text(
     incoming: &IncomingReceipt,
     phase: Phase,
-    bearing: ReceiptEffect,
+    effect: ReceiptEffect,
     other: Option<&str>,
 ) -> String {
     let receipt = &incoming.receipt;
@@ -61,7 +61,7 @@ pub(super) fn history_text(
         let id = receipt.provider_id.as_deref().unwrap_or_default();
         text += &format!(". The provider has it under two ids, {id} and {known}: sent twice");
     }
-    text += match bearing {
+    text += match effect {
         ReceiptEffect::None => "",
         ReceiptEffect::Settles => ". So it was sent",
         ReceiptEffect::Corrects => ". So it was sent, although it was recorded as not sent",

@@ -210,7 +210,7 @@ impl From<ReceiptError> for ReceiptRejection {
             ReceiptError::Unreceived(WebhookError::Panicked) => {
                 (StatusCode::INTERNAL_SERVER_ERROR, "fault")
             }
-            ReceiptError::Unanswered(_)
+            ReceiptError::RequestFailed(_)
             | ReceiptError::Unreceived(WebhookError::FetchFailed(_)) => {
                 (StatusCode::BAD_GATEWAY, "unanswered")
             }

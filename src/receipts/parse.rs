@@ -28,7 +28,7 @@ pub enum ReceiptError {
     Unreceived(#[from] WebhookError),
     /// A request needed for verification failed.
     #[error("cannot fetch the data needed to verify the request: {0}")]
-    Unanswered(#[from] RequestFailure),
+    RequestFailed(#[from] RequestFailure),
 }
 
 /// Parses the webhooks of the configured providers.

@@ -29,7 +29,6 @@ const MAX_RETRY_AGE: Duration = Duration::from_secs(86_400);
 #[derive(Clone)]
 pub struct ReceiptRecorder {
     pub ledger: Ledger,
-    /// Counts each receipt's result.
     pub metrics: Arc<Metrics>,
 }
 
@@ -88,7 +87,7 @@ impl ReceiptRecorder {
         let (past, present): (Vec<&IncomingReceipt>, Vec<&IncomingReceipt>) =
             batch.iter().partition(is_past);
         past.iter().for_each(|of| self.count(of, "recorded"));
-        let barred: Vec<ReceiptSuppression> = past
+        let suppressions: Vec<ReceiptSuppression> = past
             .iter()
             .filter_map(|of| {
                 // The operator knew of the bounce when resending.
@@ -102,8 +101,8 @@ impl ReceiptRecorder {
                 })
             })
             .collect();
-        if !barred.is_empty() {
-            self.ledger.suppress_recipients(&barred).await?;
+        if !suppressions.is_empty() {
+            self.ledger.suppress_recipients(&suppressions).await?;
         }
         Ok(present.into_iter().cloned().collect())
     }
@@ -141,7 +140,7 @@ impl ReceiptRecorder {
         let subjects = self.ledger.record_deliveries(&updates(batch, &ids)).await?;
         let mut moves = HashMap::new();
         let mut entries = Vec::new();
-        let mut barred = Vec::new();
+        let mut suppressions = Vec::new();
         let mut found = Vec::with_capacity(batch.len());
         for (incoming, id) in batch.iter().zip(ids) {
             let subject = id.and_then(|id| Some((id, subjects.get(&id)?)));
@@ -149,34 +148,34 @@ impl ReceiptRecorder {
             let Some((id, subject)) = subject else {
                 continue;
             };
-            let bearing = ReceiptEffect::on(subject.phase, subject.in_doubt, subject.held);
+            let effect = ReceiptEffect::on(subject.phase, subject.in_doubt, subject.held);
             let other = conflicting_provider_id(incoming, subject);
-            let result = describe::result(bearing, other);
+            let result = describe::result(effect, other);
             self.count(incoming, result);
-            barred.extend(
-                suppression_reason(&incoming.receipt).map(|reason| ReceiptSuppression {
+            suppressions.extend(suppression_reason(&incoming.receipt).map(|reason| {
+                ReceiptSuppression {
                     notification: id,
                     reason,
                     provider: &incoming.provider,
                     at: incoming.receipt.at,
-                }),
-            );
-            let detail = describe::history_text(incoming, subject.phase, bearing, other);
-            if describe::needs_history_entry(incoming, bearing, other) {
+                }
+            }));
+            let detail = describe::history_text(incoming, subject.phase, effect, other);
+            if describe::needs_history_entry(incoming, effect, other) {
                 entries.push(ReceiptHistoryEntry {
                     id,
                     incoming,
                     result,
                     second_id: other.and(incoming.receipt.provider_id.as_deref()),
-                    detail: (!bearing.proves_sent()).then(|| detail.clone()),
+                    detail: (!effect.proves_sent()).then(|| detail.clone()),
                 });
             }
-            if bearing.proves_sent() {
+            if effect.proves_sent() {
                 moves.entry(id).or_insert_with(|| sent(id, subject, detail));
             }
         }
-        if !barred.is_empty() {
-            self.ledger.suppress_recipients(&barred).await?;
+        if !suppressions.is_empty() {
+            self.ledger.suppress_recipients(&suppressions).await?;
         }
         let moves: Vec<Move> = moves.into_values().flatten().collect();
         if !moves.is_empty() {

@@ -282,14 +282,14 @@ fn case(
     // A provider that is no longer configured cannot be asked.
     let capability = provider.map_or(Capability::NONE, |p| p.adapter.capability());
     let mut providers = channel.providers.iter();
-    let is_the_channels = providers.any(|provider| *provider.name == *row.provider);
+    let is_channel_provider = providers.any(|provider| *provider.name == *row.provider);
     // A newer state of its stream may have been sent in the gap, and lost with it.
     let may_be_outdated = row.in_gap
         && channel.ordering == Some(Ordering::Latest)
         && row.notification.stream.is_some();
     Case {
         // Only another provider could resend it, and that is an operator's decision.
-        policy: match is_the_channels && !may_be_outdated {
+        policy: match is_channel_provider && !may_be_outdated {
             true => channel.policy,
             false => Policy::AtMostOnce,
         },

@@ -323,10 +323,10 @@ impl LogSession<'_> {
     /// Records that the log works.
     async fn record_log_success(&self) -> Result<(), LedgerError> {
         let (resolver, log) = (self.resolver, self.log);
-        let is_news = log
+        let is_new_information = log
             .health()
             .record_success(Instant::now(), resolver.batch as usize);
-        if is_news && !self.lease.dry_run {
+        if is_new_information && !self.lease.dry_run {
             resolver
                 .ledger
                 .clear_lookup_failure(&log.provider.name, WHOLE_LOG)

@@ -109,7 +109,6 @@ pub struct Resolver {
     pub client: Client,
     /// Nothing is replayed to an unavailable provider.
     pub breakers: Arc<Breakers>,
-    /// Prometheus metrics.
     pub metrics: Arc<Metrics>,
     /// The channels whose rows it takes, by name.
     pub channels: HashMap<Arc<str>, Arc<Channel>>,
@@ -226,7 +225,7 @@ impl Resolver {
             Ok(verdict::CheckResult {
                 description: verdict::describe(row, &case, &verdict),
                 name: verdict::name(&verdict),
-                took_place: true,
+                applied: true,
                 ..verdict::CheckResult::nothing(row)
             })
         };
@@ -311,7 +310,7 @@ impl Resolver {
                 "provider {provider} is not configured, so it cannot be queried; {description}"
             );
         }
-        let took_place = match verdict::as_move(&row, &case, &decided, requested, &description) {
+        let applied = match verdict::as_move(&row, &case, &decided, requested, &description) {
             Ok(change) => {
                 let changes = [change];
                 let done = self.ledger.apply(&changes).await?;
@@ -328,10 +327,10 @@ impl Resolver {
             }
         };
         tracing::debug!(
-            id = %row.notification.id, channel = %channel.name, provider = %row.provider, verdict = name, took_place,
+            id = %row.notification.id, channel = %channel.name, provider = %row.provider, verdict = name, took_place = applied,
             "checked a notification in doubt"
         );
-        if !took_place {
+        if !applied {
             self.metrics.moves_lost.inc();
         } else if let Some(Ordering::Strict { .. }) = channel.ordering {
             // If this fails, polling advances the stream a little later.
@@ -340,7 +339,7 @@ impl Resolver {
         Ok(verdict::CheckResult {
             description,
             name,
-            took_place,
+            applied,
             held_back,
             ..verdict::CheckResult::nothing(&row)
         })

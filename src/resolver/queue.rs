@@ -76,7 +76,7 @@ impl CheckQueue {
         let mut listings = Listings::new();
         let (mut rank_at, mut has_more) = (Instant::now(), true);
         let (mut checked, mut reported_at) = (0, Instant::now());
-        while !self.stop.is_cancelled() && !self.gives_up() {
+        while !self.stop.is_cancelled() && !self.should_abort() {
             while let Some(check) = checks.try_join_next() {
                 let written = joined(check)?;
                 match written.deferred {
@@ -89,7 +89,7 @@ impl CheckQueue {
             let now = Instant::now();
             if (ranked.is_empty() && has_more) || (self.due_by.is_none() && now >= rank_at) {
                 ranked = self.rank().await?;
-                let ranking_took = now.elapsed();
+                let ranking_time = now.elapsed();
                 if let Some(log) = self.log().filter(|log| log.can_list())
                     && ranked.len() >= MIN_ROWS
                     && self.await_listing(&log.provider, &mut listings).await?
@@ -97,7 +97,7 @@ impl CheckQueue {
                     ranked = self.rank().await?;
                 }
                 has_more = ranked.len() == usize::from(MAX_RANKED);
-                rank_at = Instant::now() + self.resolver.every.max(ranking_took * SCAN_SHARE);
+                rank_at = Instant::now() + self.resolver.every.max(ranking_time * SCAN_SHARE);
             }
             if ranked.is_empty() && checks.is_empty() {
                 break;
@@ -180,7 +180,7 @@ impl CheckQueue {
     }
 
     /// A single run does not wait for an unavailable log.
-    fn gives_up(&self) -> bool {
+    fn should_abort(&self) -> bool {
         let is_unavailable = self.log().is_some_and(|log| {
             log.limiter.paused_for() > MAX_PAUSE || log.health().is_unavailable()
         });

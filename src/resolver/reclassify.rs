@@ -67,7 +67,7 @@ impl Resolver {
     /// Returns how many notifications were settled, and how many must be checked again because of a concurrent change.
     async fn settle_by(&self, kept: &[StoredUnclassified]) -> Result<(usize, usize), LedgerError> {
         let mut moves: Vec<Move> = Vec::new();
-        let mut barred = Vec::new();
+        let mut suppressions = Vec::new();
         let mut finished = Vec::new();
         let mut for_later = 0;
         for stored in kept {
@@ -103,7 +103,7 @@ impl Resolver {
                 opted_out: true, ..
             } = outcome
             {
-                barred.push(ReceiptSuppression {
+                suppressions.push(ReceiptSuppression {
                     notification: stored.notification,
                     reason: SuppressionReason::OptedOut,
                     provider: &stored.provider,
@@ -111,8 +111,8 @@ impl Resolver {
                 });
             }
         }
-        if !barred.is_empty() {
-            self.ledger.suppress_recipients(&barred).await?;
+        if !suppressions.is_empty() {
+            self.ledger.suppress_recipients(&suppressions).await?;
         }
         let done = match moves.is_empty() {
             true => HashSet::new(),

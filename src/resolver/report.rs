@@ -56,7 +56,7 @@ impl ResolverReport {
         }
         self.taken += 1;
         self.held_back += usize::from(written.held_back);
-        if !written.took_place {
+        if !written.applied {
             self.lost += 1;
             return;
         }

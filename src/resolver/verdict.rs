@@ -21,7 +21,7 @@ pub(super) struct CheckResult {
     pub channel: Arc<str>,
     pub description: String,
     pub name: &'static str,
-    pub took_place: bool,
+    pub applied: bool,
     /// It would have been sent again, but for `resolver.max_resends`.
     pub held_back: bool,
     /// The row's id, if it was returned to the backlog unchecked.
@@ -35,7 +35,7 @@ impl CheckResult {
             channel: row.notification.channel.clone(),
             description: String::new(),
             name: "waits",
-            took_place: false,
+            applied: false,
             held_back: false,
             deferred: None,
         }

@@ -58,8 +58,8 @@ pub(crate) struct KeyLocation {
 pub(crate) struct ErrorCollector(RefCell<Vec<(KeyLocation, String)>>);
 
 impl ErrorCollector {
-    pub(crate) fn add(&self, place: &KeyLocation, message: impl Into<String>) {
-        self.0.borrow_mut().push((place.clone(), message.into()));
+    pub(crate) fn add(&self, location: &KeyLocation, message: impl Into<String>) {
+        self.0.borrow_mut().push((location.clone(), message.into()));
     }
 
     /// Resolves the offsets to lines and columns of `text`. `None` if there are no errors.
@@ -68,12 +68,12 @@ impl ErrorCollector {
             .0
             .into_inner()
             .into_iter()
-            .map(|(place, message)| {
-                let (line, column) = line_and_column(text, place.offset);
+            .map(|(location, message)| {
+                let (line, column) = line_and_column(text, location.offset);
                 ConfigError {
                     line,
                     column,
-                    path: place.path,
+                    path: location.path,
                     message,
                 }
             })

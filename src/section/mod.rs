@@ -96,17 +96,17 @@ impl<'a> ParseContext<'a> {
     }
 
     /// Records that a secret is unavailable, if it is required.
-    pub(crate) fn missing_secret(&self, place: &KeyLocation, message: impl Into<String>) {
+    pub(crate) fn missing_secret(&self, location: &KeyLocation, message: impl Into<String>) {
         let is_needed = match self.needs {
             RequiredSecrets::All => true,
             RequiredSecrets::Queues => ["database", "broker"]
                 .iter()
-                .any(|section| place.path.starts_with(section)),
-            RequiredSecrets::Database => place.path.starts_with("database"),
+                .any(|section| location.path.starts_with(section)),
+            RequiredSecrets::Database => location.path.starts_with("database"),
             RequiredSecrets::Names => false,
         };
         if is_needed {
-            self.errors.add(place, message);
+            self.errors.add(location, message);
         }
     }
 }
@@ -124,11 +124,13 @@ pub(crate) fn parse<T>(
     let file = match toml_span::parse(text) {
         Ok(value) => Section::open(&reading, String::new(), value),
         Err(error) => {
-            let place = KeyLocation {
+            let location = KeyLocation {
                 offset: error.span.start,
                 path: String::new(),
             };
-            reading.errors.add(&place, format!("invalid TOML: {error}"));
+            reading
+                .errors
+                .add(&location, format!("invalid TOML: {error}"));
             None
         }
     };
@@ -219,12 +221,12 @@ impl<'r, 'de> Section<'r, 'de> {
 
     #[cfg(test)]
     fn record_known(&self, name: &str) {
-        let key = (join(&self.path, name), self.was_given(name));
+        let key = (join(&self.path, name), self.is_specified(name));
         self.context.known_keys.borrow_mut().push(key);
     }
 
     /// Whether the key is in the file, consumed or not.
-    pub(crate) fn was_given(&self, name: &str) -> bool {
+    pub(crate) fn is_specified(&self, name: &str) -> bool {
         self.offsets.contains_key(name)
     }
 
@@ -362,11 +364,11 @@ impl<'r, 'de> Section<'r, 'de> {
         self.table
             .into_iter()
             .map(|(key, value)| {
-                let place = KeyLocation {
+                let location = KeyLocation {
                     offset: value.span.start,
                     path: join(&path, &key.name),
                 };
-                (key.name.into_owned(), place, value)
+                (key.name.into_owned(), location, value)
             })
             .collect()
     }
@@ -377,9 +379,9 @@ impl<'r, 'de> Section<'r, 'de> {
         read: impl Fn(String, ValueInner<'de>) -> Result<T, String>,
     ) -> Option<Vec<T>> {
         let problems = &self.context.errors;
-        let entries = self.entries().into_iter().map(|(name, place, value)| {
+        let entries = self.entries().into_iter().map(|(name, location, value)| {
             read(name, inner(value))
-                .map_err(|message| problems.add(&place, message))
+                .map_err(|message| problems.add(&location, message))
                 .ok()
         });
         entries.collect::<Vec<_>>().into_iter().collect()
@@ -388,7 +390,7 @@ impl<'r, 'de> Section<'r, 'de> {
     /// Reports every unconsumed key as unknown.
     pub(crate) fn finish(self) {
         for Key { name, span } in self.table.keys() {
-            let place = KeyLocation {
+            let location = KeyLocation {
                 offset: span.start,
                 path: join(&self.path, name),
             };
@@ -396,7 +398,7 @@ impl<'r, 'de> Section<'r, 'de> {
             if let Some(close) = values::nearest(name, self.known.iter().copied()) {
                 message += &format!(", did you mean `{close}`?");
             }
-            self.context.errors.add(&place, message);
+            self.context.errors.add(&location, message);
         }
     }
 }

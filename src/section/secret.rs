@@ -92,8 +92,10 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 
 /// Whether `word` is a conventional, upper-case variable name.
 pub(crate) fn is_variable(word: &str) -> bool {
-    let of_a_name = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
-    word.len() > 1 && word.starts_with(|c: char| !c.is_ascii_digit()) && word.chars().all(of_a_name)
+    let is_name_char = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
+    word.len() > 1
+        && word.starts_with(|c: char| !c.is_ascii_digit())
+        && word.chars().all(is_name_char)
 }
 
 /// A placeholder that a shell, envsubst, Helm or Kubernetes should have replaced.
@@ -120,8 +122,8 @@ pub(crate) fn placeholder(text: &str) -> Option<Placeholder<'_>> {
         let (before, rest) = text.split_once(open)?;
         let (inside, after) = rest.split_once(close)?;
         // A long password may contain these delimiters by chance, but rarely with plain words between them.
-        let of_words = |c: char| c.is_ascii_alphanumeric() || " _-.:|=/\"'[]()$@".contains(c);
-        let is_wording = inside.trim().len() > 1 && inside.chars().all(of_words);
+        let is_text_char = |c: char| c.is_ascii_alphanumeric() || " _-.:|=/\"'[]()$@".contains(c);
+        let is_wording = inside.trim().len() > 1 && inside.chars().all(is_text_char);
         is_wording.then(|| Placeholder {
             name: words(inside).find(|word| is_variable(word) && *word != "ENV"),
             is_whole_value: before.is_empty() && after.is_empty(),

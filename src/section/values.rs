@@ -82,10 +82,10 @@ where
         let ValueInner::Integer(number) = value else {
             return expected("an integer", &value);
         };
-        let fits = T::try_from(number)
+        let matching = T::try_from(number)
             .ok()
             .filter(|number| range.contains(number));
-        fits.ok_or_else(|| {
+        matching.ok_or_else(|| {
             format!(
                 "expected {} to {}, found {number}",
                 range.start(),
@@ -117,17 +117,17 @@ fn duration_by(
     read: impl Fn(&str) -> Result<Duration, DurationError>,
     value: ValueInner<'_>,
 ) -> Result<Duration, String> {
-    const HOW: &str = "a duration with a unit, such as \"500ms\", \"10s\", \"5m\" or \"24h\"";
+    const EXPECTED: &str = "a duration with a unit, such as \"500ms\", \"10s\", \"5m\" or \"24h\"";
     /// Longer durations are typos, and would eventually overflow a Postgres interval.
     const MAX_DURATION: Duration = Duration::from_secs(10 * 366 * 86_400);
     let ValueInner::String(text) = value else {
-        return expected(HOW, &value);
+        return expected(EXPECTED, &value);
     };
     match read(&text) {
         Ok(Duration::ZERO) => Err("must be longer than zero".into()),
         Ok(span) if span > MAX_DURATION => Err("must not be longer than ten years".into()),
         Ok(span) => Ok(span),
-        Err(DurationError::Syntax) => Err(format!("expected {HOW}, found {text:?}")),
+        Err(DurationError::Syntax) => Err(format!("expected {EXPECTED}, found {text:?}")),
         Err(error @ DurationError::Months(_)) => Err(format!("{error}, found {text:?}")),
     }
 }
@@ -158,8 +158,8 @@ pub(crate) fn format_duration(span: Duration) -> String {
         (1, "ms"),
     ];
     let millis = span.as_millis();
-    let fits = |(unit, _): &&(u128, &str)| millis >= *unit && millis.is_multiple_of(*unit);
-    match UNITS.iter().find(fits) {
+    let matching = |(unit, _): &&(u128, &str)| millis >= *unit && millis.is_multiple_of(*unit);
+    match UNITS.iter().find(matching) {
         Some((unit, name)) => format!("{}{name}", millis / unit),
         None => format!("{millis}ms"),
     }
@@ -167,14 +167,14 @@ pub(crate) fn format_duration(span: Duration) -> String {
 
 /// One of a fixed set of strings.
 pub(crate) fn choice<'de, T: Clone>(
-    words: &'static [(&'static str, T)],
+    choices: &'static [(&'static str, T)],
 ) -> impl FnOnce(ValueInner<'de>) -> Result<T, String> {
     move |value| {
         let text = string(value)?;
-        if let Some((_, meaning)) = words.iter().find(|(word, _)| *word == text) {
+        if let Some((_, meaning)) = choices.iter().find(|(word, _)| *word == text) {
             return Ok(meaning.clone());
         }
-        let mut list: Vec<_> = words
+        let mut list: Vec<_> = choices
             .iter()
             .map(|(word, _)| format!("\"{word}\""))
             .collect();
@@ -237,16 +237,16 @@ pub(crate) fn unknown_name<'k>(
     known: impl IntoIterator<Item = &'k str>,
 ) -> String {
     let known: BTreeSet<&str> = known.into_iter().collect();
-    let meant = nearest(name, known.iter().copied());
-    let meant = meant.map_or_else(
+    let suggestion = nearest(name, known.iter().copied());
+    let suggestion = suggestion.map_or_else(
         || ".".to_owned(),
         |close| format!(": did you mean {close}?"),
     );
     let known: Vec<&str> = known.into_iter().collect();
-    let there = match &known[..] {
+    let hint = match &known[..] {
         [] => "There is none".to_owned(),
         [only] => format!("There is only {only}"),
         [some @ .., last] => format!("There are {} and {last}", some.join(", ")),
     };
-    format!("there is no {what} {name:?}{meant} {there}")
+    format!("there is no {what} {name:?}{suggestion} {hint}")
 }

@@ -211,8 +211,8 @@ async fn pass(
     // An expired row made no request, so the probe is still due.
     let no_probe = is_probe && page.claimed.is_empty() && !page.finalized.is_empty();
     let due = page.claimed.iter().map(|_| "due");
-    let rested = page.finalized.iter().map(|row| row.phase.as_str());
-    for what in due.chain(rested) {
+    let finalized = page.finalized.iter().map(|row| row.phase.as_str());
+    for what in due.chain(finalized) {
         let label = result(&channel.name, what);
         lane.metrics.claims.get_or_create(&label).inc();
     }
@@ -266,8 +266,8 @@ async fn awaits_queue(lane: &Lane) -> Result<bool, LedgerError> {
 
 /// How many rows to claim, and whether that one is a probe. Rows that failed over to an available provider never probe
 /// the first, so they must not be claimed one at a time until a probe is made.
-fn claim_size(way: Route, providers: &[Availability]) -> (usize, bool) {
-    match way {
+fn claim_size(route: Route, providers: &[Availability]) -> (usize, bool) {
+    match route {
         Route::Probe(_) if !providers.contains(&Availability::Available) => (1, true),
         Route::Available(_) | Route::Probe(_) => (MAX_CLAIM, false),
         Route::Unavailable(_) => (0, false),

@@ -83,7 +83,7 @@ pub(super) async fn finish(
         address: notification.to.clone(),
     });
     let mut decided = settle(attempt, &outcome, &channel.schedule, fastrand::f64());
-    decided.goes_to = decided.goes_to.map(|next| next + first);
+    decided.next_provider = decided.next_provider.map(|next| next + first);
     let id = claim.id;
     match as_move(lane, notification, claim, index, outcome, decided) {
         Ok(change) => {
@@ -115,8 +115,8 @@ fn as_move(
 ) -> Result<Move, IllegalTransition> {
     let providers = &lane.channel.providers;
     let provider = &providers[index];
-    let went_well = matches!(outcome, Outcome::Accepted { .. }) && !claim.in_doubt;
-    let history = (!went_well).then(|| {
+    let succeeded = matches!(outcome, Outcome::Accepted { .. }) && !claim.in_doubt;
+    let history = (!succeeded).then(|| {
         let (text, history) = describe(&outcome);
         (text.to_owned(), history)
     });
@@ -128,9 +128,9 @@ fn as_move(
                 .with_segments(&lane.channel.name, sms.map(segments));
             let capability = provider.adapter.capability();
             // Some receipts name the provider's id only.
-            let by_its_id =
+            let by_provider_id =
                 capability.look_up.is_by_recipient() || capability.receipts != ReceiptSupport::None;
-            if by_its_id {
+            if by_provider_id {
                 sent
             } else {
                 sent.known_by_our_key()
@@ -150,16 +150,18 @@ fn as_move(
         return Ok(change);
     };
     let change = change.text(&text);
-    Ok(match decided.goes_to.map(|index| &providers[index].name) {
-        None => change.note("worker", "outcome", history),
-        Some(next) => {
-            let history = format!(
-                "{}: {history}; next provider: {next}, under a new key",
-                provider.name
-            );
-            change
-                .with(next.clone())
-                .note("worker", "decision", history)
-        }
-    })
+    Ok(
+        match decided.next_provider.map(|index| &providers[index].name) {
+            None => change.note("worker", "outcome", history),
+            Some(next) => {
+                let history = format!(
+                    "{}: {history}; next provider: {next}, under a new key",
+                    provider.name
+                );
+                change
+                    .with(next.clone())
+                    .note("worker", "decision", history)
+            }
+        },
+    )
 }

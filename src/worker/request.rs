@@ -16,7 +16,6 @@ use crate::telemetry::metrics::{ByProvider, Metrics};
 
 /// The outcome of an attempt, and the response if no rule matched it.
 pub struct AttemptResult {
-    /// The classified result.
     pub outcome: Outcome,
     /// Boxed, since it is rare.
     pub unclassified: Option<Box<UnclassifiedResponse>>,

@@ -41,7 +41,6 @@ pub struct Settled {
     pub channel: Arc<str>,
     /// The provider of the attempt.
     pub provider: Arc<str>,
-    /// The change of phase.
     pub change: Move,
     /// A recipient to suppress before the outcome is written, since a written outcome is never revisited.
     pub suppression: Option<RefusedRecipient>,

@@ -70,14 +70,14 @@ async fn advance(
     let channel = &lane.channel.name;
     // Read first, so that the lines contain every message up to it.
     let read_until = lane.watermark.read_until();
-    let mut standings = ledger.read_streams(channel, names, MAX_STREAMS).await?;
+    let mut statuses = ledger.read_streams(channel, names, MAX_STREAMS).await?;
     let failed_at = lane.streams.last_outage();
     let [unread, available] =
         [read_until, failed_at].map(|at| at.map_or(Duration::MAX, |at| at.elapsed()));
-    for waiting in standings.iter_mut().filter_map(|s| s.waiting.as_mut()) {
+    for waiting in statuses.iter_mut().filter_map(|s| s.waiting.as_mut()) {
         waiting.line = waiting.line.without_stalls(unread, available);
     }
-    let decided: Vec<(StreamStep<'_>, Option<Dispatch>)> = standings
+    let decided: Vec<(StreamStep<'_>, Option<Dispatch>)> = statuses
         .iter()
         .filter_map(|snapshot| decide(snapshot, gap_timeout))
         .collect();

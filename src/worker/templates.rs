@@ -80,7 +80,6 @@ pub struct TemplateCache {
 }
 
 impl TemplateCache {
-    /// Creates an empty cache.
     #[must_use]
     pub fn new(ledger: Ledger) -> Self {
         Self {

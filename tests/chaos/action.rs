@@ -165,7 +165,7 @@ impl fmt::Display for FlowSyntax {
         match self.0 {
             Flow::Pass => write!(f, "pass"),
             Flow::Hold => write!(f, "hold"),
-            Flow::HoldAnswers => write!(f, "hold-answers"),
+            Flow::HoldResponses => write!(f, "hold-answers"),
             Flow::Delay(time) => write!(f, "delay {}ms", time.as_millis()),
             Flow::Refuse => write!(f, "refuse"),
         }
@@ -216,7 +216,7 @@ fn read_flow(words: &[&str]) -> Option<Flow> {
     Some(match words {
         ["pass"] => Flow::Pass,
         ["hold"] => Flow::Hold,
-        ["hold-answers"] => Flow::HoldAnswers,
+        ["hold-answers"] => Flow::HoldResponses,
         ["refuse"] => Flow::Refuse,
         ["delay", time] => Flow::Delay(read_time(time)?),
         _ => return None,

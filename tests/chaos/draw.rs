@@ -194,7 +194,7 @@ fn lag(rng: &mut Rng, schedule: &mut Schedule) {
     for number in 0..rng.usize(2..4) {
         let beyond = number == 0;
         let flow = if beyond {
-            rng.choice([Flow::Hold, Flow::HoldAnswers])
+            rng.choice([Flow::Hold, Flow::HoldResponses])
                 .expect("not empty")
         } else {
             Flow::Delay(Duration::from_millis(rng.u64(200..1500)))
@@ -362,7 +362,7 @@ fn mix(rng: &mut Rng, schedule: &mut Schedule) {
                 schedule.then(when, Action::DatabaseCutAround(Cut::After, statement));
             }
             9 => {
-                let flows = [Flow::Hold, Flow::HoldAnswers, Flow::Refuse];
+                let flows = [Flow::Hold, Flow::HoldResponses, Flow::Refuse];
                 schedule.then(
                     when,
                     Action::Database(rng.choice(flows).expect("not empty")),
@@ -371,7 +371,7 @@ fn mix(rng: &mut Rng, schedule: &mut Schedule) {
                 schedule.then(later, Action::Database(Flow::Pass));
             }
             10 => {
-                let flows = [Flow::Hold, Flow::HoldAnswers, Flow::Refuse];
+                let flows = [Flow::Hold, Flow::HoldResponses, Flow::Refuse];
                 schedule.then(when, Action::Broker(rng.choice(flows).expect("not empty")));
                 schedule.then(later, Action::BrokerCut);
                 schedule.then(later, Action::Broker(Flow::Pass));

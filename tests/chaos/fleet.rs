@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::harness::{Config, Ended, Worker, World};
+use crate::harness::{Config, Exit, Worker, World};
 
 /// Debian's path of the library that skews a worker's clock.
 const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
@@ -16,7 +16,7 @@ pub struct Fleet<'w> {
     /// Signalled to stop, but not yet seen to exit.
     stopping: Vec<Worker>,
     /// The exits of the workers that were stopped.
-    ended: Vec<Ended>,
+    ended: Vec<Exit>,
 }
 
 impl<'w> Fleet<'w> {
@@ -51,7 +51,7 @@ impl<'w> Fleet<'w> {
     pub async fn listeners(&mut self, name: &str) -> Vec<String> {
         let mut addresses = Vec::new();
         for worker in &mut self.running {
-            let line = worker.says(&format!("listening for {name}")).await;
+            let line = worker.wait_for_log(&format!("listening for {name}")).await;
             let (_, address) = line
                 .split_once("address=")
                 .expect("the log has the address");
@@ -78,19 +78,19 @@ impl<'w> Fleet<'w> {
     }
 
     /// SIGSTOP.
-    pub fn stand_still(&self, index: usize) {
-        self.running[index].stand_still();
+    pub fn suspend(&self, index: usize) {
+        self.running[index].suspend();
     }
 
     /// SIGCONT.
-    pub fn go_on(&self, index: usize) {
-        self.running[index].go_on();
+    pub fn resume(&self, index: usize) {
+        self.running[index].resume();
     }
 
     /// Sends SIGCONT to every worker.
     pub fn resume_all(&self) {
         for worker in self.running.iter().chain(&self.stopping) {
-            worker.go_on();
+            worker.resume();
         }
     }
 
@@ -98,14 +98,14 @@ impl<'w> Fleet<'w> {
     pub fn restart(&mut self, index: usize, signal: Signal) {
         let next = self.spawn(index);
         let old = std::mem::replace(&mut self.running[index], next);
-        old.terminate_by(signal);
+        old.terminate_with(signal);
         self.stopping.push(old);
     }
 
     /// Fails if any worker has exited unexpectedly.
     pub fn assert_all_running(&mut self) {
         for worker in &mut self.running {
-            if let Some(ended) = worker.has_ended() {
+            if let Some(ended) = worker.try_wait() {
                 panic!("a worker exited unexpectedly ({:?})", ended.code);
             }
         }

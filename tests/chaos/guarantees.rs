@@ -105,7 +105,7 @@ pub fn assert_bounded_resources(world: &World, largest: u64) {
         largest < MAX_MEMORY,
         "a worker has {largest} bytes in memory"
     );
-    let logged = world.logged();
+    let logged = world.log_bytes();
     assert!(
         logged < MAX_LOG_BYTES,
         "the programs have logged {logged} bytes"

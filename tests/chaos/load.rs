@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::harness::{Broker, Config, Patience, World, body};
+use crate::harness::{Broker, Config, Deadline, World, body};
 use crate::schedule::Setup;
 
 /// The channels of a round.
@@ -107,20 +107,20 @@ impl<'w> Producer<'w> {
 
     /// Retries until the whole chunk is confirmed.
     async fn publish(&mut self, chunk: &[Message]) {
-        let mut patience = Patience::new();
+        let mut patience = Deadline::new();
         loop {
             let done = tokio::time::timeout(PUBLISH_TIMEOUT, self.try_publish(chunk)).await;
             if let Ok(Ok(())) = done {
                 break;
             }
-            assert!(!patience.is_over(), "cannot publish: {done:?}");
+            assert!(!patience.has_expired(), "cannot publish: {done:?}");
             self.open = None;
             // The broker is restarting; an immediate retry would be refused again.
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         for (channel, key) in chunk {
             let body = self.body(channel, key);
-            self.world.was_published(channel, body.as_bytes());
+            self.world.record_published(channel, body.as_bytes());
         }
         self.confirmed += chunk.len() as u64;
     }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::action::Action;
 use crate::fleet::Fleet;
 use crate::guarantees;
-use crate::harness::{Audit, Backup, Channel, Config, Flow, Gives, Patience, Proxy, World};
+use crate::harness::{Audit, Backup, Channel, Config, Deadline, Flow, Proxy, Supports, World};
 use crate::load::{Message, Producer, Republisher, messages};
 use crate::schedule::{Schedule, When};
 use crate::servers::{Servers, WATERMARK};
@@ -35,8 +35,8 @@ pub async fn run(schedule: &Schedule) -> Tally {
     let mut rng = Rng::with_seed(schedule.seed);
     let load = messages(&schedule.setup, &mut rng);
     let world = World::with_sandbox(provider(schedule)).await;
-    let database = Proxy::before_postgres(&world.database.url).await;
-    let broker = Proxy::before_url(&world.broker.url).await;
+    let database = Proxy::for_postgres(&world.database.url).await;
+    let broker = Proxy::for_url(&world.broker.url).await;
     let witness = Witness::before_sandbox(&world, &load).await;
     let config = config(&world, schedule, &database, &broker, &witness);
     let mut runner = Runner {
@@ -61,12 +61,12 @@ pub async fn run(schedule: &Schedule) -> Tally {
     let was_suspended = schedule.does(|action| matches!(action, Action::Stop(_)));
     // After a restore, requests may be in flight for claims that the ledger has lost.
     if !schedule.does(Action::loses_writes) {
-        audit.requests_without_a_claim.clone_from(&seen.without);
+        audit.unclaimed_requests.clone_from(&seen.without);
         for (id, description) in seen.late.clone() {
             if was_suspended {
-                *audit.landed_late.entry(id).or_default() += 1;
+                *audit.late_requests.entry(id).or_default() += 1;
             } else {
-                audit.requests_without_a_claim.push(description);
+                audit.unclaimed_requests.push(description);
             }
         }
     }
@@ -77,7 +77,7 @@ pub async fn run(schedule: &Schedule) -> Tally {
     let mut tally = runner.tally;
     tally.count("messages", load.len() as u64);
     tally.count("published", confirmed);
-    tally.count("cuts around a statement", database.caught());
+    tally.count("cuts around a statement", database.traps_fired());
     tally.observe(&world, &seen).await;
     tally
 }
@@ -143,21 +143,21 @@ fn config(
     let lease = schedule.setup.lease;
     let ms = |time: Duration| format!("{}ms", time.as_millis());
     let (request, lease) = (ms(lease.saturating_sub(LEASE_MARGIN)), ms(lease));
-    let channel = |name, policy, gives| {
-        Channel::new(name, policy, gives)
-            .times(&request, &lease)
+    let channel = |name, policy, supports| {
+        Channel::new(name, policy, supports)
+            .timeouts(&request, &lease)
             .max_sends(50)
-            .through(witness.address)
+            .provider_at(witness.address)
     };
     world
         .config()
-        .channel(channel("amo", AtMostOnce, Gives::Nothing))
-        .channel(channel("alo", AtLeastOnce, Gives::Nothing))
-        .channel(channel("amo-full", AtMostOnce, Gives::ReplayAndLookUp))
-        .channel(channel("alo-log", AtLeastOnce, Gives::LookUp))
+        .channel(channel("amo", AtMostOnce, Supports::Nothing))
+        .channel(channel("alo", AtLeastOnce, Supports::Nothing))
+        .channel(channel("amo-full", AtMostOnce, Supports::ReplayAndLookup))
+        .channel(channel("alo-log", AtLeastOnce, Supports::Lookup))
         .pool(schedule.setup.pool)
-        .database_through(database.address)
-        .broker_through(broker.address)
+        .database_via(database.address)
+        .broker_via(broker.address)
 }
 
 struct Runner<'w> {
@@ -231,16 +231,16 @@ impl Runner<'_> {
     async fn act(&mut self, action: &Action, republisher: &Republisher) {
         match action {
             Action::Kill(index) => self.fleet.kill(*index).await,
-            Action::Stop(index) => self.fleet.stand_still(*index),
-            Action::Continue(index) => self.fleet.go_on(*index),
+            Action::Stop(index) => self.fleet.suspend(*index),
+            Action::Continue(index) => self.fleet.resume(*index),
             Action::Restart(index) => self.fleet.restart(*index, Signal::TERM),
             Action::HangUp(index) => self.fleet.restart(*index, Signal::HUP),
-            Action::Database(flow) => self.database.flow(*flow),
+            Action::Database(flow) => self.database.set_flow(*flow),
             Action::DatabaseCut => self.database.cut(),
             Action::DatabaseCutAround(cut, statement) => {
                 self.database.cut_around(*cut, statement.text());
             }
-            Action::Broker(flow) => self.broker.flow(*flow),
+            Action::Broker(flow) => self.broker.set_flow(*flow),
             Action::BrokerCut => self.broker.cut(),
             Action::LedgerBackup => self.backup = Some(self.world.database.dump().await),
             Action::LedgerRestore => {
@@ -294,8 +294,8 @@ impl Runner<'_> {
 
     /// Clears any fault that the schedule left active.
     async fn heal(&mut self) {
-        self.database.flow(Flow::Pass);
-        self.broker.flow(Flow::Pass);
+        self.database.set_flow(Flow::Pass);
+        self.broker.set_flow(Flow::Pass);
         self.fleet.resume_all();
         if let Some(servers) = &mut self.servers {
             servers.reset().await;
@@ -312,7 +312,7 @@ impl Runner<'_> {
         })
         .await;
         self.fleet.stop().await;
-        self.world.let_pass(MAX_LEASE).await;
+        self.world.advance_time(MAX_LEASE).await;
         self.fleet.start(1);
         self.fleet.ready().await;
         self.progress("every row is final or parked", |at| {
@@ -323,7 +323,7 @@ impl Runner<'_> {
 
     /// Waits for a condition, and times out only if progress stops.
     async fn progress(&mut self, what: &str, is_done: impl Fn(&Progress) -> bool) {
-        let mut last = (Progress::default(), Patience::new());
+        let mut last = (Progress::default(), Deadline::new());
         loop {
             self.fleet.assert_all_running();
             let at = Progress::read(self.world).await.unwrap_or_default();
@@ -331,9 +331,12 @@ impl Runner<'_> {
                 return;
             }
             if at != last.0 {
-                last = (at, Patience::new());
+                last = (at, Deadline::new());
             }
-            assert!(!last.1.is_over(), "no progress while waiting until: {what}");
+            assert!(
+                !last.1.has_expired(),
+                "no progress while waiting until: {what}"
+            );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }

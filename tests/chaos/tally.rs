@@ -73,7 +73,10 @@ impl Tally {
             self.count("attempts", u64::from(row.attempt.unsigned_abs()));
         }
         for message in LOG_MESSAGES {
-            self.count(&format!("workers said: {message}"), world.said(message));
+            self.count(
+                &format!("workers said: {message}"),
+                world.count_log_lines(message),
+            );
         }
         self.count("requests with a claim", seen.claimed);
         self.count("requests after their lease", seen.late.len() as u64);

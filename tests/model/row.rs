@@ -266,7 +266,7 @@ impl Row {
             self.first_request = None;
             self.request = None;
         }
-        if let Some(index) = change.goes_to {
+        if let Some(index) = change.next_provider {
             self.provider = u8::try_from(index).unwrap_or(u8::MAX);
         }
         self.empty_reads += u8::from(change.empty_read);

@@ -248,12 +248,12 @@ impl Probe<'_> {
                 .filter(|it| period.contains(&it.at));
             // A rejected record under another id is the repeat, which was not sent.
             for record in records.filter(|it| !it.rejected || it.provider_id == sent.provider_id) {
-                let names_it = match listing.properties().has_reference {
+                let is_identified = match listing.properties().has_reference {
                     true => record.reference == Some(send_key),
                     false => record.provider_id == sent.provider_id,
                 };
-                is_named |= names_it;
-                if names_it || record.text.as_ref() == Some(&self.message.text) {
+                is_named |= is_identified;
+                if is_identified || record.text.as_ref() == Some(&self.message.text) {
                     ids.insert(record.provider_id.unwrap_or_else(|| send_key.to_string()));
                 }
             }

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 
 use self::providers::{PROVIDERS, ProviderTemplate, SANDBOX};
-use super::exit::{COULD_NOT, NOT_CHANGED};
+use super::exit::{COULD_NOT_RUN, NOT_CHANGED};
 use super::{fail, print};
 use crate::domain::country;
 use crate::domain::notification::Kind;
@@ -88,7 +88,7 @@ pub(super) fn run(path: &Path, mut args: InitArgs) -> ExitCode {
             ),
             NOT_CHANGED,
         ),
-        Err(error) => fail(&format!("cannot write {name}: {error}"), COULD_NOT),
+        Err(error) => fail(&format!("cannot write {name}: {error}"), COULD_NOT_RUN),
     }
 }
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{NOT_CONFIRMED, QuarantineContext};
 use crate::cli::OperatorArg;
-use crate::cli::exit::{COULD_NOT, DONE, NOT_CHANGED, NOT_FOUND};
+use crate::cli::exit::{COULD_NOT_RUN, DONE, NOT_CHANGED, NOT_FOUND};
 use crate::cli::filter::FilterArgs;
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::intake::direct::DirectIntake;
@@ -274,7 +274,7 @@ impl SelectionArgs {
             false => terminal.print(text)?,
         }
         Ok(match () {
-            () if is_interrupted => COULD_NOT,
+            () if is_interrupted => COULD_NOT_RUN,
             () if !plan.unknown.is_empty() => NOT_FOUND,
             () if !plan.unchanged.is_empty() => NOT_CHANGED,
             () => DONE,

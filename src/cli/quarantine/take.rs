@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::QuarantineContext;
 use crate::broker::inspect::{InspectionPurpose, QueueInspection};
 use crate::cli::OperatorArg;
-use crate::cli::exit::{COULD_NOT, DONE, NOT_CHANGED};
+use crate::cli::exit::{COULD_NOT_RUN, DONE, NOT_CHANGED};
 use crate::cli::filter::FilterArgs;
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::config::Channel;
@@ -148,7 +148,7 @@ pub(super) async fn run(
         }
     }
     Ok(match () {
-        () if outcome.failed.is_some() || outcome.stopped => COULD_NOT,
+        () if outcome.failed.is_some() || outcome.stopped => COULD_NOT_RUN,
         () if is_declined => NOT_CHANGED,
         () => DONE,
     })

@@ -2,7 +2,7 @@
 
 use secrecy::ExposeSecret;
 
-use super::{LEAST, env, errors_of, parse, right};
+use super::{MINIMAL, env, errors_of, parse, parse_valid};
 use crate::config::{Config, outline};
 use crate::domain::event::Destination::{Exchange, Webhook};
 
@@ -10,13 +10,14 @@ const WEBHOOK: &str = "[events.webhook]\nurl = 'https://a.example'\nsecret = 'wh
 
 fn without_variable(sections: &str) -> Result<Config, String> {
     let env = |name: &str| env(name).filter(|_| name != "NUNCIO_AMQP_URL");
-    parse("nuncio.toml", &format!("{LEAST}\n{sections}"), &env).map_err(|errors| errors.to_string())
+    parse("nuncio.toml", &format!("{MINIMAL}\n{sections}"), &env)
+        .map_err(|errors| errors.to_string())
 }
 
 #[test]
 fn a_url_may_list_several_hosts() {
-    let config = right(&format!(
-        "{LEAST}[broker]\nurl = 'amqps://ann:a,b@one,two:5673/shop'"
+    let config = parse_valid(&format!(
+        "{MINIMAL}[broker]\nurl = 'amqps://ann:a,b@one,two:5673/shop'"
     ));
     let urls = config.broker.urls.iter().map(ExposeSecret::expose_secret);
     assert_eq!(
@@ -38,7 +39,7 @@ fn a_malformed_host_list_is_rejected_without_showing_the_password() {
             "several hosts",
         ),
     ] {
-        let errors = errors_of(&format!("{LEAST}[{section}]\nurl = '{url}'"));
+        let errors = errors_of(&format!("{MINIMAL}[{section}]\nurl = '{url}'"));
         assert!(errors.contains(expected), "{url}: {errors}");
         assert!(!errors.contains("hunter2"), "{errors}");
     }
@@ -51,7 +52,11 @@ fn the_broker_is_optional_if_another_intake_is_configured() {
         let config = without_variable(sections).expect("valid");
         assert!(!config.broker.is_enabled(), "{sections}");
         assert_eq!(config.warnings.len(), 1, "{:?}", config.warnings);
-        assert!(right(&format!("{LEAST}{sections}")).broker.is_enabled());
+        assert!(
+            parse_valid(&format!("{MINIMAL}{sections}"))
+                .broker
+                .is_enabled()
+        );
     }
 }
 
@@ -60,7 +65,7 @@ fn without_a_broker_a_webhook_is_the_only_destination_of_events() {
     let sections = format!("[intake]\n{WEBHOOK}");
     let events = without_variable(&sections).expect("valid").events;
     assert_eq!(events.expect("enabled").destinations(), [Webhook]);
-    let text = format!("{LEAST}{sections}");
+    let text = format!("{MINIMAL}{sections}");
     for (has_url, expected) in [(false, &[Webhook][..]), (true, &[Exchange, Webhook][..])] {
         let env = |name: &str| env(name).filter(|_| has_url || name != "NUNCIO_AMQP_URL");
         let outline = outline::parse("nuncio.toml", &text, &env).expect("valid");
@@ -80,11 +85,15 @@ fn a_missing_url_is_an_error_if_anything_needs_the_broker() {
 
 #[test]
 fn a_disabled_broker_ignores_the_variable_and_rules_out_the_exchange() {
-    let disabled = format!("{LEAST}[broker]\nenabled = false\n");
-    let config = right(&format!("{disabled}[intake]"));
+    let disabled = format!("{MINIMAL}[broker]\nenabled = false\n");
+    let config = parse_valid(&format!("{disabled}[intake]"));
     assert!(!config.broker.is_enabled());
     assert_eq!(config.warnings, [""; 0]);
-    assert_eq!(right(&disabled).warnings.len(), 1, "there is no way in");
+    assert_eq!(
+        parse_valid(&disabled).warnings.len(),
+        1,
+        "there is no way in"
+    );
     let errors = errors_of(&format!("{disabled}[intake]\n[events]"));
     assert!(
         errors.contains("events: the broker is disabled"),

@@ -4,17 +4,17 @@ use super::*;
 
 #[test]
 fn a_channel_lists_its_providers_in_order_without_duplicates() {
-    let second = LEAST
+    let second = MINIMAL
         .split_once("[providers.gateway]")
         .map(|(_, gateway)| {
             format!("[providers.spare]{gateway}").replace("gateway.send", "spare.send")
         })
         .expect("a provider");
     let with = |providers: &str| {
-        let text = LEAST.replacen("[\"gateway\"]", providers, 1);
+        let text = MINIMAL.replacen("[\"gateway\"]", providers, 1);
         format!("{text}\n{second}")
     };
-    let config = right(&with("[\"spare\", \"gateway\"]"));
+    let config = parse_valid(&with("[\"spare\", \"gateway\"]"));
     let names = config.channels[0].providers.iter().map(|p| &*p.name);
     assert_eq!(names.collect::<Vec<_>>(), ["spare", "gateway"]);
     for (providers, expected) in [
@@ -38,9 +38,9 @@ fn a_channel_lists_its_providers_in_order_without_duplicates() {
 fn an_sms_channel_has_a_region_and_a_limit_of_segments() {
     let channel = |line: &str| {
         let line = format!("kind = \"sms\"\n{line}");
-        LEAST.replacen("kind = \"sms\"", &line, 1)
+        MINIMAL.replacen("kind = \"sms\"", &line, 1)
     };
-    let config = right(&channel("default_region = \"GB\"\nmax_segments = 3"));
+    let config = parse_valid(&channel("default_region = \"GB\"\nmax_segments = 3"));
     let sms = &config.channels[0];
     assert_eq!(
         sms.default_region.map(|r| r.to_string()).as_deref(),
@@ -48,10 +48,10 @@ fn an_sms_channel_has_a_region_and_a_limit_of_segments() {
     );
     assert_eq!(sms.max_segments, 3);
     for same in ["uk", "UK", "gb"] {
-        let config = right(&channel(&format!("default_region = \"{same}\"")));
+        let config = parse_valid(&channel(&format!("default_region = \"{same}\"")));
         assert_eq!(config.channels[0].default_region, sms.default_region);
     }
-    let least = &right(LEAST).channels[0];
+    let least = &parse_valid(MINIMAL).channels[0];
     assert_eq!((least.default_region, least.max_segments), (None, 10));
     for (line, expected) in [
         (
@@ -71,9 +71,9 @@ fn an_sms_channel_has_a_region_and_a_limit_of_segments() {
 fn an_email_channel_has_one_sender_and_no_sms_settings() {
     let channel = |line: &str| {
         let line = format!("kind = \"email\"\n{line}");
-        LEAST.replacen("kind = \"sms\"", &line, 1)
+        MINIMAL.replacen("kind = \"sms\"", &line, 1)
     };
-    let config = right(&channel("from = \"Desk <desk@BÜCHER.example>\""));
+    let config = parse_valid(&channel("from = \"Desk <desk@BÜCHER.example>\""));
     assert_eq!(
         config.channels[0].from.as_deref(),
         Some("Desk <desk@xn--bcher-kva.example>")
@@ -109,14 +109,14 @@ fn an_email_channel_has_one_sender_and_no_sms_settings() {
         "kind = \"http\"\nsmtputf8 = true",
         1,
     );
-    assert!(right(&takes).channels[0].smtputf8());
+    assert!(parse_valid(&takes).channels[0].smtputf8());
 }
 
 #[test]
 fn only_the_strict_order_has_a_gap_timeout() {
     let with =
-        |lines: &str| LEAST.replace("[channels.sms]\n", &format!("[channels.sms]\n{lines}\n"));
-    let ordering = |lines: &str| right(&with(lines)).channels[0].ordering;
+        |lines: &str| MINIMAL.replace("[channels.sms]\n", &format!("[channels.sms]\n{lines}\n"));
+    let ordering = |lines: &str| parse_valid(&with(lines)).channels[0].ordering;
     let strict = |seconds| {
         let gap_timeout = Duration::from_secs(seconds);
         Some(Ordering::Strict { gap_timeout })
@@ -143,11 +143,11 @@ fn only_the_strict_order_has_a_gap_timeout() {
 #[test]
 fn the_worst_case_number_of_copies_is_described() {
     let of = |more: &str| {
-        let text = LEAST.replace(
+        let text = MINIMAL.replace(
             "\n[providers.gateway]",
             &format!("{more}\n[providers.gateway]"),
         );
-        let config = right(&text);
+        let config = parse_valid(&text);
         let channel = &config.channels[0];
         (max_copies(channel), describe_copies(channel).join("; "))
     };
@@ -163,10 +163,10 @@ fn the_worst_case_number_of_copies_is_described() {
     assert_eq!(description, worst("2 copies") + " (limited by max_sends)");
     let one = (1, worst("one copy"));
     assert_eq!(of("max_possible_duplicates = 0\n"), one);
-    let once = LEAST.replace("at-least-once", "at-most-once");
-    assert_eq!(max_copies(&right(&once).channels[0]), 1);
+    let once = MINIMAL.replace("at-least-once", "at-most-once");
+    assert_eq!(max_copies(&parse_valid(&once).channels[0]), 1);
 
-    let known = LEAST.replace(
+    let known = MINIMAL.replace(
         "kind = \"http\"\n",
         "kind = \"http\"\ndedupe = { kind = \"replay\", window = \"1d\" }\n",
     );
@@ -174,7 +174,7 @@ fn the_worst_case_number_of_copies_is_described() {
         "text = \"{{ text }}\"",
         "text = \"{{ text }}\", key = \"{{ send_key }}\"",
     );
-    let description = describe_copies(&right(&known).channels[0]);
+    let description = describe_copies(&parse_valid(&known).channels[0]);
     assert_eq!(
         description[1],
         "usually one with gateway: it deduplicates requests for 1d"
@@ -185,12 +185,15 @@ fn the_worst_case_number_of_copies_is_described() {
 fn a_classic_queue_has_no_delivery_limit() {
     let channel = |line: &str| {
         let line = format!("kind = \"sms\"\ndelivery_limit = 5\n{line}");
-        LEAST.replacen("kind = \"sms\"", &line, 1)
+        MINIMAL.replacen("kind = \"sms\"", &line, 1)
     };
     for quorum in ["", "queue_type = \"quorum\""] {
-        assert_eq!(right(&channel(quorum)).channels[0].delivery_limit, Some(5));
+        assert_eq!(
+            parse_valid(&channel(quorum)).channels[0].delivery_limit,
+            Some(5)
+        );
     }
-    let warnings = right(&channel("queue_type = \"classic\"")).warnings;
+    let warnings = parse_valid(&channel("queue_type = \"classic\"")).warnings;
     let text = warnings.join(" ");
     assert!(
         text.contains("delivery_limit: only applies to queues"),
@@ -203,11 +206,13 @@ fn regions_that_no_provider_serves_are_reported() {
     let with = |regions: &str| {
         let channel = format!("kind = \"sms\"\nregions = {regions}");
         let provider = "kind = \"http\"\nregions = [\"GB\", \"IE\"]";
-        let text = LEAST.replacen("kind = \"sms\"", &channel, 1);
+        let text = MINIMAL.replacen("kind = \"sms\"", &channel, 1);
         text.replacen("kind = \"http\"", provider, 1)
     };
-    assert!(right(&with(r#"["GB"]"#)).warnings.is_empty());
-    let warnings = right(&with(r#"["GB", "FR", "DE"]"#)).warnings.concat();
+    assert!(parse_valid(&with(r#"["GB"]"#)).warnings.is_empty());
+    let warnings = parse_valid(&with(r#"["GB", "FR", "DE"]"#))
+        .warnings
+        .concat();
     assert!(warnings.contains("sends to DE, FR, so"), "{warnings}");
     let errors = errors_of(&with(r#"["DE"]"#));
     assert!(errors.contains("channels.sms.regions"), "{errors}");
@@ -223,7 +228,7 @@ fn a_limit_of_the_wrong_type_is_rejected_with_an_example() {
         ),
     ] {
         let channel = format!("kind = \"email\"\n{line}");
-        let errors = errors_of(&LEAST.replacen("kind = \"sms\"", &channel, 1));
+        let errors = errors_of(&MINIMAL.replacen("kind = \"sms\"", &channel, 1));
         assert!(errors.contains(example), "{errors}");
     }
 }

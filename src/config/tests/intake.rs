@@ -7,13 +7,13 @@ const HASH: &str = "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527
 
 #[test]
 fn each_caller_has_a_token_hash_and_its_own_channels() {
-    assert!(right(LEAST).intake.is_none());
+    assert!(parse_valid(MINIMAL).intake.is_none());
     let text = format!(
-        "{LEAST}\n[intake]\nlisten = \"0.0.0.0:8082\"\n[intake.tokens.shop]\n\
+        "{MINIMAL}\n[intake]\nlisten = \"0.0.0.0:8082\"\n[intake.tokens.shop]\n\
          sha256 = [\"{HASH}\", \"{}\"]\nrate = \"5/s\"\n",
         HASH.replace('2', "3")
     );
-    let intake = right(&text).intake.expect("a section");
+    let intake = parse_valid(&text).intake.expect("a section");
     let shop = &intake.callers[0];
     assert_eq!((&*shop.name, shop.tokens.len()), ("shop", 2));
     assert_eq!(shop.channels.len(), 1, "all, where none is named");
@@ -21,9 +21,9 @@ fn each_caller_has_a_token_hash_and_its_own_channels() {
 
 #[test]
 fn a_non_loopback_intake_requires_tokens() {
-    let intake = |lines: &str| format!("{LEAST}\n[intake]\n{lines}\n");
+    let intake = |lines: &str| format!("{MINIMAL}\n[intake]\n{lines}\n");
     assert!(
-        right(&intake(""))
+        parse_valid(&intake(""))
             .intake
             .expect("a section")
             .callers
@@ -55,8 +55,8 @@ fn a_non_loopback_intake_requires_tokens() {
 
 #[test]
 fn an_outbox_has_a_database() {
-    let outbox = |lines: &str| format!("{LEAST}\n[outbox.shop]\n{lines}\n");
-    let config = right(&outbox("url = \"postgres://db/shop?sslmode=disable\""));
+    let outbox = |lines: &str| format!("{MINIMAL}\n[outbox.shop]\n{lines}\n");
+    let config = parse_valid(&outbox("url = \"postgres://db/shop?sslmode=disable\""));
     let shop = &config.outboxes[0];
     assert_eq!((&*shop.name, &*shop.schema), ("shop", "nuncio"));
     for (lines, expected) in [

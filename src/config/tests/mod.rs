@@ -31,7 +31,7 @@ fn env(name: &str) -> Option<String> {
     }
 }
 
-fn right(text: &str) -> Config {
+fn parse_valid(text: &str) -> Config {
     parse("nuncio.toml", text, &env).unwrap_or_else(|errors| panic!("{errors}"))
 }
 
@@ -43,7 +43,7 @@ fn errors_of(text: &str) -> String {
 }
 
 /// The minimal configuration.
-const LEAST: &str = r#"
+const MINIMAL: &str = r#"
 [channels.sms]
 kind = "sms"
 policy = "at-least-once"
@@ -63,7 +63,7 @@ means = "accepted"
 
 #[test]
 fn a_minimal_configuration_gets_every_default() {
-    let config = right(LEAST);
+    let config = parse_valid(MINIMAL);
     assert_eq!(
         config.database.url.expose_secret(),
         "postgres://nuncio:secret@db/nuncio?sslmode=verify-full"
@@ -121,7 +121,7 @@ fn a_minimal_configuration_gets_every_default() {
 
 #[test]
 fn the_examples_load() {
-    let config = right(include_str!("../../../examples/nuncio.toml"));
+    let config = parse_valid(include_str!("../../../examples/nuncio.toml"));
     assert_eq!(
         config.channels.iter().map(|c| &*c.name).collect::<Vec<_>>(),
         ["sms", "sms-otp"]
@@ -131,7 +131,7 @@ fn the_examples_load() {
         Some(Duration::from_secs(600))
     );
     assert!(config.warnings.is_empty());
-    right(include_str!("../../../examples/compose.toml"));
+    parse_valid(include_str!("../../../examples/compose.toml"));
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn every_gateway_in_the_manual_loads() {
             .nth(1)
             .and_then(|rest| rest.split(']').next())
             .expect("name");
-        right(&format!(
+        parse_valid(&format!(
             "[channels.sms]\nkind = \"sms\"\npolicy = \"at-most-once\"\nproviders = [\"{name}\"]\n{gateway}"
         ));
     }
@@ -263,7 +263,7 @@ fn an_empty_file_reports_what_is_required() {
 
 #[test]
 fn no_secret_is_ever_shown() {
-    let text = LEAST.replace(
+    let text = MINIMAL.replace(
         "kind = \"http\"",
         "kind = \"http\"\nauth = { bearer = \"env:TWO_LINES\" }",
     ) + "\n[database]\nurl = \"mysql://user:hunter2@db\"\n[broker]\nurl = \"hunter2\"\n";
@@ -284,12 +284,12 @@ fn no_secret_is_ever_shown() {
 
 #[test]
 fn an_unused_provider_is_a_warning() {
-    let spare = LEAST
+    let spare = MINIMAL
         .split("[providers.gateway]")
         .nth(1)
         .map(|rest| rest.replace("gateway", "spare"));
-    let config = right(&format!(
-        "{LEAST}[providers.spare]{}",
+    let config = parse_valid(&format!(
+        "{MINIMAL}[providers.spare]{}",
         spare.unwrap_or_default()
     ));
     assert_eq!(
@@ -301,7 +301,7 @@ fn an_unused_provider_is_a_warning() {
 #[test]
 fn plain_http_to_a_remote_host_must_be_allowed() {
     let at = |url: &str, more: &str| {
-        LEAST
+        MINIMAL
             .replace("https://gateway.example/send", url)
             .replace("kind = \"http\"", &format!("kind = \"http\"\n{more}"))
     };
@@ -311,7 +311,7 @@ fn plain_http_to_a_remote_host_must_be_allowed() {
         "http://localhost/x",
         "http://a.localhost/",
     ] {
-        right(&at(url, ""));
+        parse_valid(&at(url, ""));
     }
     for url in [
         "http://gateway.example/send",
@@ -322,13 +322,13 @@ fn plain_http_to_a_remote_host_must_be_allowed() {
             errors_of(&at(url, "")).contains("plain http:// exposes credentials"),
             "{url}"
         );
-        right(&at(url, "allow_plain_http = true"));
+        parse_valid(&at(url, "allow_plain_http = true"));
     }
 }
 
 #[test]
 fn a_capability_is_described() {
-    let config = right(include_str!("../../../examples/nuncio.toml"));
+    let config = parse_valid(include_str!("../../../examples/nuncio.toml"));
     let capability = config.channels[1].providers[0].adapter.capability();
     assert_eq!(
         describe_capability(&capability, Policy::AtMostOnce),
@@ -348,12 +348,18 @@ fn a_capability_is_described() {
 
 #[test]
 fn retention_must_outlast_the_latest_duplicate() {
-    let keep = |text: &str| right(&format!("{LEAST}{text}")).retention.keep.as_secs() / 86_400;
+    let keep = |text: &str| {
+        parse_valid(&format!("{MINIMAL}{text}"))
+            .retention
+            .keep
+            .as_secs()
+            / 86_400
+    };
     assert_eq!(keep(""), 90);
     assert_eq!(keep("[retention]\nkeep = \"75d\""), 75);
     let short = "[retention]\nkeep = \"7d\"\nreplay_horizon = \"2d\"\nqueue_ttl = \"1d\"\ndead_letter_age = \"3d\"";
     assert_eq!(keep(short), 7);
-    let detail = errors_of(&format!("{LEAST}{}", short.replace("\"3d\"", "\"73h\"")));
+    let detail = errors_of(&format!("{MINIMAL}{}", short.replace("\"3d\"", "\"73h\"")));
     assert!(
         detail.contains(
             "retention.keep: 7d is too short: a message can arrive again after 145h (replay_horizon 2d + \
@@ -362,7 +368,7 @@ fn retention_must_outlast_the_latest_duplicate() {
         "{detail}"
     );
     // The defaults count as well.
-    assert!(errors_of(&format!("{LEAST}[retention]\nkeep = \"74d\"")).contains("queue_ttl 14d"));
+    assert!(errors_of(&format!("{MINIMAL}[retention]\nkeep = \"74d\"")).contains("queue_ttl 14d"));
 }
 
 #[test]
@@ -428,9 +434,9 @@ fn ledger_commands_need_no_other_secret_but_report_every_other_error() {
 fn invisible_characters_are_removed_from_a_sender() {
     let channel = |kind: &str, from: &str| {
         let line = format!("kind = \"{kind}\"\nfrom = \"{from}\"");
-        LEAST.replacen("kind = \"sms\"", &line, 1)
+        MINIMAL.replacen("kind = \"sms\"", &line, 1)
     };
-    let from = |kind: &str, from: &str| right(&channel(kind, from)).channels[0].from.clone();
+    let from = |kind: &str, from: &str| parse_valid(&channel(kind, from)).channels[0].from.clone();
     let copied = from("sms", "\\u202A+15005550006\\u202C ");
     assert_eq!(copied.as_deref(), Some("+15005550006"));
     let copied = from("email", "\\uFEFFDesk <desk\\u200B@b.example>");
@@ -454,13 +460,13 @@ fn invisible_characters_are_removed_from_a_sender() {
 #[test]
 fn a_url_with_a_placeholder_that_was_not_filled_in_is_refused() {
     let text =
-        format!("{LEAST}[database]\nurl = \"postgres://nuncio:${{PGPASSWORD}}@db/nuncio\"\n");
+        format!("{MINIMAL}[database]\nurl = \"postgres://nuncio:${{PGPASSWORD}}@db/nuncio\"\n");
     assert!(errors_of(&text).contains("database.url: has a placeholder that was not filled in"));
     let env = |name: &str| match name {
         "NUNCIO_AMQP_URL" => Some("amqp://nuncio:${MQ_PASSWORD}@mq".into()),
         name => env(name),
     };
-    let detail = parse("nuncio.toml", LEAST, &env).err().expect("errors");
+    let detail = parse("nuncio.toml", MINIMAL, &env).err().expect("errors");
     assert!(
         detail
             .to_string()

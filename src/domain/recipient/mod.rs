@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn an_address_is_extracted_from_pasted_and_exported_text() {
-        for given in [
+        for input in [
             "ann@example.org",
             " ann@EXAMPLE.org\r\n",
             "\u{a0}ann@example.org\u{3000}",
@@ -79,8 +79,8 @@ mod tests {
             "'Ann@example.org' <Ann@example.org>",
             "\"Ann <ann@example.org>\"",
         ] {
-            let read = read(Kind::Email, given, None, true).map(|to| to.to_ascii_lowercase());
-            assert_eq!(read.as_deref(), Ok("ann@example.org"), "{given:?}");
+            let read = read(Kind::Email, input, None, true).map(|to| to.to_ascii_lowercase());
+            assert_eq!(read.as_deref(), Ok("ann@example.org"), "{input:?}");
         }
     }
 
@@ -139,10 +139,10 @@ mod tests {
 
     #[test]
     fn normalizing_a_canonical_address_changes_nothing() {
-        for given in ["'ann@example.org", "Ann <a@BÜCHER.example>", "<'a@b.org>"] {
-            if let Ok(canonical) = read(Kind::Email, given, None, true) {
+        for input in ["'ann@example.org", "Ann <a@BÜCHER.example>", "<'a@b.org>"] {
+            if let Ok(canonical) = read(Kind::Email, input, None, true) {
                 let again = read(Kind::Email, &canonical, None, true);
-                assert_eq!(again.as_ref(), Ok(&canonical), "{given}");
+                assert_eq!(again.as_ref(), Ok(&canonical), "{input}");
             }
         }
     }

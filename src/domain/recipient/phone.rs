@@ -40,12 +40,12 @@ pub fn phone(number: &str, default_region: Option<Region>) -> Result<String, &'s
     if number.len() > MAX_LENGTH || !number.chars().all(is_number_char) || has_late_plus(number) {
         return Err(NO_NUMBER);
     }
-    let meant = disambiguate(number, default_region)?;
+    let resolved = disambiguate(number, default_region)?;
     // A first zero that the plan has no use for: the end of the number is missing.
-    if meant.italian_leading_zero == Some(true) && !meant.is_valid() {
+    if resolved.italian_leading_zero == Some(true) && !resolved.is_valid() {
         return Err(NO_NUMBER);
     }
-    let canonical = e164(&meant)?;
+    let canonical = e164(&resolved)?;
     // With a redundant prefix, canonicalizing again could yield another recipient.
     if canonical == number || e164(&parsed(&canonical, None)?).as_ref() == Ok(&canonical) {
         Ok(canonical)
@@ -161,7 +161,7 @@ fn e164(number: &PhoneNumber) -> Result<String, &'static str> {
 
 /// 4.42079E+11, which is all that is left of a number once a spreadsheet has saved it so.
 fn is_shortened(text: &str) -> bool {
-    let is_of = |text: &str, signs: &str| {
+    let consists_of = |text: &str, signs: &str| {
         text.starts_with(|c: char| c.is_ascii_digit() || signs.starts_with(c))
             && text
                 .chars()
@@ -169,17 +169,17 @@ fn is_shortened(text: &str) -> bool {
     };
     let text = text.strip_prefix('+').unwrap_or(text);
     text.split_once(['E', 'e'])
-        .is_some_and(|(digits, places)| is_of(digits, ".,") && is_of(places, "+"))
+        .is_some_and(|(digits, suffix)| consists_of(digits, ".,") && consists_of(suffix, "+"))
 }
 
 /// 442079460018.0, as programs write a column of numbers in which one is missing, perhaps behind a plus or a zero that
 /// they add themselves. Where there are more dots, each stands between two groups of digits.
 fn without_decimals(text: &str) -> Result<&str, &'static str> {
-    let Some((whole, places)) = text.split_once('.') else {
+    let Some((whole, suffix)) = text.split_once('.') else {
         return Ok(text);
     };
     let digits = whole.strip_prefix('+').unwrap_or(whole);
-    match places {
+    match suffix {
         "0" | "00" if digits.bytes().all(|byte| byte.is_ascii_digit()) => Ok(whole),
         // Or an extension, or the last two digits of a number that is written in pairs: another recipient.
         "0" | "00" => Err(NO_NUMBER),

@@ -51,9 +51,9 @@ fn every_spelling_of_a_number_has_the_same_canonical_form() {
         // no range of its plan, and as long as one: for the provider to say
         ("+15550001234", None, "+15550001234"),
     ];
-    for (given, from, canonical) in table {
+    for (input, from, canonical) in table {
         let from = from.map(|code| region(code).expect("a region"));
-        assert_eq!(phone(given, from), Ok(canonical.to_owned()), "{given}");
+        assert_eq!(phone(input, from), Ok(canonical.to_owned()), "{input}");
     }
 }
 
@@ -84,11 +84,11 @@ fn a_number_without_its_plus_resolves_to_the_intended_recipient() {
         ("8 (495) 123-45-67", "RU", "+74951234567"),
         ("299 252 649", "CZ", "+420299252649"),
     ];
-    for (given, from, canonical) in table {
+    for (input, from, canonical) in table {
         assert_eq!(
-            phone(given, region(from)),
+            phone(input, region(from)),
             Ok(canonical.to_owned()),
-            "{given}"
+            "{input}"
         );
     }
     // Leer, or London
@@ -117,20 +117,20 @@ fn a_mobile_number_without_plus_or_country_code_never_resolves_to_another_recipi
             let national: String = (0..length)
                 .map(|i| digit(i, random.u8(b'0'..=b'9')))
                 .collect();
-            let person = format!("+{}{national}", example.country_code);
-            let Ok(number) = parsed(&person, None) else {
+            let intended = format!("+{}{national}", example.country_code);
+            let Ok(number) = parsed(&intended, None) else {
                 continue;
             };
             if !number.is_valid_for_region(region)
                 || !is_mobile(&number)
-                || e164(&number).as_ref() != Ok(&person)
+                || e164(&number).as_ref() != Ok(&intended)
             {
                 continue;
             }
-            for spelling in [&national, &person[1..]] {
+            for spelling in [&national, &intended[1..]] {
                 tried += 1;
                 match phone(spelling, Some(region)) {
-                    Ok(read) => assert_eq!(read, person, "{spelling} in {region:?}"),
+                    Ok(read) => assert_eq!(read, intended, "{spelling} in {region:?}"),
                     Err(_) => refused += 1,
                 }
             }

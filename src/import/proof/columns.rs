@@ -121,7 +121,7 @@ impl ExportColumns {
     pub(super) fn of(
         table: &ExportTable,
         hints: &ProofOptions,
-        people: &KnownRecipients,
+        known_recipients: &KnownRecipients,
         direction: Option<usize>,
     ) -> Result<Self, String> {
         let all = || 0..table.columns.len();
@@ -129,7 +129,9 @@ impl ExportColumns {
             all().find(|index| table.mostly(*index, |cell| send_key(cell).is_some()))
         })?;
         let from = hints.column_or(table, ColumnRole::From, || table.find(&SENDERS))?;
-        let to = hints.column_or(table, ColumnRole::To, || recipients(table, people, from))?;
+        let to = hints.column_or(table, ColumnRole::To, || {
+            recipients(table, known_recipients, from)
+        })?;
         let subject = hints.column_or(table, ColumnRole::Subject, || table.find(&SUBJECTS))?;
         let text = hints.column_or(table, ColumnRole::Text, || table.find(&TEXTS))?;
         let time = hints
@@ -188,7 +190,11 @@ impl ExportColumns {
 }
 
 /// The column with the most recipients of notifications in doubt, or else one with a typical heading.
-fn recipients(table: &ExportTable, people: &KnownRecipients, from: Option<usize>) -> Option<usize> {
+fn recipients(
+    table: &ExportTable,
+    known_recipients: &KnownRecipients,
+    from: Option<usize>,
+) -> Option<usize> {
     const NAMES: [&str; 14] = [
         "to",
         "recipient",
@@ -207,7 +213,9 @@ fn recipients(table: &ExportTable, people: &KnownRecipients, from: Option<usize>
     ];
     let known = |index: usize| {
         let cells = table.cells(index).take(1000);
-        cells.filter(|(_, cell)| people.is_known(cell)).count()
+        cells
+            .filter(|(_, cell)| known_recipients.is_known(cell))
+            .count()
     };
     let is_free = |index: &usize| Some(*index) != from;
     let best = table
@@ -221,7 +229,7 @@ fn recipients(table: &ExportTable, people: &KnownRecipients, from: Option<usize>
                 .any(|part| NAMES.contains(&part));
             is_named
                 && table.mostly(*index, |cell| {
-                    people.resolve(cell).is_some() || is_national(cell)
+                    known_recipients.resolve(cell).is_some() || is_national(cell)
                 })
         })
     })

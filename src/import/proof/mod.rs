@@ -123,8 +123,8 @@ impl ProofFile {
             return Err("has no lines about outbound messages".to_owned());
         }
         let recipients = rows.iter().map(|row| &*row.recipient);
-        let people = KnownRecipients::of(recipients, hints.region);
-        let columns = ExportColumns::of(&table, hints, &people, direction)?;
+        let known_recipients = KnownRecipients::of(recipients, hints.region);
+        let columns = ExportColumns::of(&table, hints, &known_recipients, direction)?;
         let times = TimeReader::of(&table, &columns, hints, rows);
         columns.require_identity(&table)?;
         let statuses = columns.statuses.read(&table, hints)?;
@@ -132,7 +132,9 @@ impl ProofFile {
             let text = |index: usize| row.cell(index).to_owned();
             let ids = columns.ids.iter().map(|index| text(*index));
             let optional = |index: Option<usize>| index.map(text).filter(|text| !text.is_empty());
-            let to = columns.to.and_then(|index| people.resolve(row.cell(index)));
+            let to = columns
+                .to
+                .and_then(|index| known_recipients.resolve(row.cell(index)));
             ExportLine {
                 number: row.line,
                 key: columns.key.and_then(|index| send_key(row.cell(index))),
@@ -146,8 +148,8 @@ impl ProofFile {
             }
         });
         let lines: Vec<ExportLine> = lines.collect();
-        let unread = lines.iter().find(|line| line.at.is_none());
-        let without_times = match (times.problem.clone(), unread) {
+        let unparsed = lines.iter().find(|line| line.at.is_none());
+        let without_times = match (times.problem.clone(), unparsed) {
             (Some(problem), _) => Some(problem),
             (None, Some(line)) => Some(format!("line {} has no readable time", line.number)),
             (None, None) => None,
@@ -171,17 +173,17 @@ impl ProofFile {
     /// Resolves national numbers against the ledger's recipients. If no line has one of those, the column is masked or holds
     /// something else, and is dropped: it must not show that a line is about another person.
     pub(crate) fn resolve_recipients(&mut self, sent: &[RequestedNotification]) {
-        let people = KnownRecipients::of(sent.iter().map(|sent| &*sent.to), None);
+        let known_recipients = KnownRecipients::of(sent.iter().map(|sent| &*sent.to), None);
         for line in &mut self.lines {
             if let Some(cell) = line.unresolved_to.take() {
-                line.to = people.resolve(&cell);
+                line.to = known_recipients.resolve(&cell);
             }
         }
         if !self
             .lines
             .iter()
             .flat_map(|line| &line.to)
-            .any(|to| people.is_known(to))
+            .any(|to| known_recipients.is_known(to))
         {
             self.lines.iter_mut().for_each(|line| line.to = None);
         }
@@ -219,12 +221,12 @@ impl ExportColumns {
 
     /// See [`ProofFile::has_ids`].
     fn has_ids(&self, table: &ExportTable, hints: &ProofOptions) -> bool {
-        let is_given = hints
+        let is_specified = hints
             .columns
             .iter()
             .any(|(role, _)| *role == ColumnRole::Id);
         let first = self.ids.first();
-        first.is_some_and(|index| is_given || columns::id_rank(&table.name(*index)) < 3)
+        first.is_some_and(|index| is_specified || columns::id_rank(&table.name(*index)) < 3)
     }
 }
 

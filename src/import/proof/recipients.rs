@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn a_recipient_is_recognized_in_every_number_format() {
         let known = ["+447700900123", "+447700900124", "Ann@example.org"];
-        let people = KnownRecipients::of(known.into_iter(), None);
+        let known_recipients = KnownRecipients::of(known.into_iter(), None);
         for cell in [
             "+447700900123",
             "447700900123",
@@ -127,13 +127,13 @@ mod tests {
             "(+44) 7700 900123",
         ] {
             assert_eq!(
-                people.resolve(cell).as_deref(),
+                known_recipients.resolve(cell).as_deref(),
                 Some("+447700900123"),
                 "{cell}"
             );
-            assert!(people.is_known(cell));
+            assert!(known_recipients.is_known(cell));
         }
-        assert!(people.is_known("ann@EXAMPLE.org"));
+        assert!(known_recipients.is_known("ann@EXAMPLE.org"));
         for cell in [
             "+442079460018",
             "0.05",
@@ -142,7 +142,7 @@ mod tests {
             "07700 900125",
             "4.47E+11",
         ] {
-            assert!(!people.is_known(cell), "{cell}");
+            assert!(!known_recipients.is_known(cell), "{cell}");
         }
     }
 }

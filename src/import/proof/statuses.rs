@@ -166,25 +166,22 @@ pub(crate) fn parse_status(text: &str, defined: &StatusDefinitions) -> Option<Ex
     if let Some(status) = defined.get(&text) {
         return Some(*status);
     }
-    let is_one = |list: &[&str], word: &str| list.contains(&word);
-    let is_sent = |word: &str| is_one(&ARRIVED, word) || is_one(&ACCEPTED, word);
+    let is_in = |list: &[&str], word: &str| list.contains(&word);
+    let is_sent = |word: &str| is_in(&ARRIVED, word) || is_in(&ACCEPTED, word);
     let is_denied = text
         .split_once(' ')
-        .is_some_and(|(not, word)| is_one(&NOT, not) && is_sent(word));
-    let is_negated = text
-        .split(' ')
-        .next()
-        .is_some_and(|word| is_one(&NOT, word));
-    if (is_negated && !is_denied) || text.split(' ').any(|word| is_one(&TRANSIENT, word)) {
+        .is_some_and(|(not, word)| is_in(&NOT, not) && is_sent(word));
+    let is_negated = text.split(' ').next().is_some_and(|word| is_in(&NOT, word));
+    if (is_negated && !is_denied) || text.split(' ').any(|word| is_in(&TRANSIENT, word)) {
         return None;
     }
     // A failure word counts in any position: "delivery failed", "undeliverable not delivered".
-    if is_denied || text.split(' ').any(|part| is_one(&FAILED, part)) {
+    if is_denied || text.split(' ').any(|part| is_in(&FAILED, part)) {
         return Some(ExportStatus::Failed);
     }
     match () {
-        () if is_one(&ARRIVED, &text) => Some(ExportStatus::Arrived),
-        () if is_one(&ACCEPTED, &text) => Some(ExportStatus::Accepted),
+        () if is_in(&ARRIVED, &text) => Some(ExportStatus::Arrived),
+        () if is_in(&ACCEPTED, &text) => Some(ExportStatus::Accepted),
         () => None,
     }
 }
@@ -212,7 +209,7 @@ pub(super) fn is_status_heading(name: &str) -> bool {
     if ["event", "event type", "eventtype", "last event", "ereignis"].contains(&&*name) {
         return true;
     }
-    let is_one = |part: &str| {
+    let is_in = |part: &str| {
         let names = [
             "state", "result", "zustand", "ergebnis", "statut", "estado", "stato", "dlr", "outcome",
         ];
@@ -220,7 +217,7 @@ pub(super) fn is_status_heading(name: &str) -> bool {
     };
     let has = |part: &str| name.split(' ').any(|word| word == part);
     // Excludes a status's code, time and reason.
-    name.split(' ').any(is_one)
+    name.split(' ').any(is_in)
         && !["code", "id", "date", "time", "at", "reason"]
             .into_iter()
             .any(has)

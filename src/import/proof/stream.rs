@@ -41,7 +41,7 @@ pub(crate) struct ExportStream<'a> {
     rest: RemainingRows<'a>,
     columns: ExportColumns,
     times: TimeReader,
-    people: KnownRecipients,
+    known_recipients: KnownRecipients,
     id: Option<usize>,
     /// The columns of segments, price, currency and error code.
     details: [Option<usize>; 4],
@@ -66,8 +66,8 @@ impl<'a> ExportStream<'a> {
         if table.rows.is_empty() {
             return Err("has no lines about outbound messages".to_owned());
         }
-        let people = KnownRecipients::of(std::iter::empty(), hints.region);
-        let mut columns = ExportColumns::of(&table, hints, &people, direction)?;
+        let known_recipients = KnownRecipients::of(std::iter::empty(), hints.region);
+        let mut columns = ExportColumns::of(&table, hints, &known_recipients, direction)?;
         // Lines with the same id are merged, so a column that only looks like ids is not enough.
         let has_ids = columns.has_ids(&table, hints);
         columns.ids.truncate(has_ids.into());
@@ -103,7 +103,7 @@ impl<'a> ExportStream<'a> {
             rest,
             columns,
             times,
-            people,
+            known_recipients,
             details,
             is_finished: false,
         })
@@ -159,7 +159,7 @@ impl<'a> ExportStream<'a> {
         let record = LogRecord {
             provider_id: id.map(str::to_owned),
             reference: cell(columns.key).and_then(send_key),
-            to: cell(columns.to).and_then(|to| self.people.resolve(to)),
+            to: cell(columns.to).and_then(|to| self.known_recipients.resolve(to)),
             from: cell(columns.from).map(str::to_owned),
             text: cell(columns.subject.or(columns.text)).map(str::to_owned),
             at: self

@@ -241,8 +241,8 @@ fn is_datum(cell: &str) -> bool {
 fn is_value(cell: &str, id_digits: usize) -> bool {
     let cell = cell.trim();
     let digits = cell.chars().filter(char::is_ascii_digit).count();
-    let is_one = |c: char| c.is_ascii_alphanumeric() || "+-_.:@'=\"<>/".contains(c);
-    let is_token = cell.len() >= 6 && cell.chars().all(is_one);
+    let is_match = |c: char| c.is_ascii_alphanumeric() || "+-_.:@'=\"<>/".contains(c);
+    let is_token = cell.len() >= 6 && cell.chars().all(is_match);
     let is_address = cell
         .split_once('@')
         .is_some_and(|(local, _)| local.ends_with(char::is_alphanumeric));
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn send_keys_of_any_generation_are_distinguished_from_other_uuids() {
-        for (text, is_one) in [
+        for (text, is_match) in [
             ("1445da01-3fe1-86b4-8a97-707d52970001", true),
             ("1445DA01-3FE1-86B4-8A97-707D52970002", true),
             ("1445da013fe186b48a97707d52970002", true),
@@ -300,7 +300,7 @@ mod tests {
             ("1445da01-3fe1-86b4-8a97-707d52970000", false),
             ("SM01234567", false),
         ] {
-            assert_eq!(send_key(text).is_some(), is_one, "{text}");
+            assert_eq!(send_key(text).is_some(), is_match, "{text}");
         }
     }
 }

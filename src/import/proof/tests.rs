@@ -69,8 +69,7 @@ fn read(text: &str, hints: &ProofOptions) -> Result<ProofFile, String> {
 fn sent(file: &ProofFile, others: &LedgerContext) -> Vec<usize> {
     let found = verdicts(file, &rows(20), others);
     assert_eq!(found.unmatched, [0; 0]);
-    let is_sent =
-        |row: &Row| matches!(found.of_rows.get(&row.id), Some(ExportVerdict::Sent { .. }));
+    let is_sent = |row: &Row| matches!(found.by_row.get(&row.id), Some(ExportVerdict::Sent { .. }));
     let rows = rows(20);
     (0..20).filter(|n| is_sent(&rows[*n])).collect()
 }
@@ -190,7 +189,7 @@ fn two_messages_to_one_recipient_are_distinguished_or_left_unclear() {
     };
     let found = verdicts(&file, &rows(20), &others);
     assert_eq!(
-        found.of_rows.get(&row(3).id),
+        found.by_row.get(&row(3).id),
         Some(&ExportVerdict::Unclear { line: 2 })
     );
     // With a line for each, both were.
@@ -211,7 +210,7 @@ fn two_messages_to_one_recipient_are_distinguished_or_left_unclear() {
     );
     assert_eq!(found.unmatched, [2]);
     assert_eq!(
-        found.of_rows,
+        found.by_row,
         [(row(3).id, ExportVerdict::Unclear { line: 2 })].into()
     );
 }
@@ -294,7 +293,7 @@ fn a_line_about_an_earlier_message_is_no_evidence_for_the_one_in_doubt() {
         );
         let rows = std::slice::from_ref(&row);
         let found = verdicts(&file.expect("understood"), rows, &LedgerContext::default());
-        let verdict = found.of_rows.get(&row.id);
+        let verdict = found.by_row.get(&row.id);
         assert_eq!(
             matches!(verdict, Some(ExportVerdict::Sent { .. })),
             is_sent,
@@ -376,7 +375,7 @@ fn no_header_or_unknown_word_turns_a_failure_into_proof() {
         if let Ok(file) = read(&text, &ProofOptions::default()) {
             let found = verdicts(&file, &rows(20), &LedgerContext::default());
             assert_eq!(
-                found.of_rows.get(&row(0).id),
+                found.by_row.get(&row(0).id),
                 Some(&ExportVerdict::Failed { line: 2 }),
                 "{text}"
             );

@@ -53,7 +53,7 @@ pub(super) fn add_verdicts(
         .iter()
         .filter(|row| row.content_erased && !named.contains_key(&row.id))
     {
-        if let Some(verdict) = found.of_rows.get_mut(&row.id)
+        if let Some(verdict) = found.by_row.get_mut(&row.id)
             && let ExportVerdict::Sent { line, .. } | ExportVerdict::Failed { line } = *verdict
         {
             *verdict = ExportVerdict::Unclear { line };
@@ -69,11 +69,9 @@ pub(super) fn add_verdicts(
         .collect();
     for row in rows.iter().filter(|row| !named.contains_key(&row.id)) {
         if let Some(&line) = unexplained.get(fuzzy(&normalize_recipient(&row.recipient)))
-            && !matches!(found.of_rows.get(&row.id), Some(ExportVerdict::Sent { .. }))
+            && !matches!(found.by_row.get(&row.id), Some(ExportVerdict::Sent { .. }))
         {
-            found
-                .of_rows
-                .insert(row.id, ExportVerdict::Unclear { line });
+            found.by_row.insert(row.id, ExportVerdict::Unclear { line });
         }
     }
 }
@@ -173,6 +171,6 @@ fn settle(
         let verdict = message.map_or(ExportVerdict::Unclear { line: first }, |message| {
             verdict(file, message)
         });
-        found.of_rows.insert(id, verdict);
+        found.by_row.insert(id, verdict);
     }
 }

@@ -73,7 +73,7 @@ pub(crate) enum ExportVerdict {
 /// The result of matching all lines.
 #[derive(Debug, Default)]
 pub(crate) struct ExportVerdicts {
-    pub(crate) of_rows: HashMap<Uuid, ExportVerdict>,
+    pub(crate) by_row: HashMap<Uuid, ExportVerdict>,
     /// Lines that match no notification.
     pub(crate) unmatched: Vec<u64>,
     /// Other notifications that the file lists, with their phases.
@@ -122,7 +122,7 @@ pub(crate) fn verdicts(file: &ProofFile, rows: &[Row], others: &LedgerContext) -
                 Some(Some(false)) => {}
                 Some(None) => {
                     let line = line.number;
-                    found.of_rows.insert(id, ExportVerdict::Unclear { line });
+                    found.by_row.insert(id, ExportVerdict::Unclear { line });
                 }
                 Some(Some(true)) | None => record_line(file, &mut named, id, line),
             },
@@ -139,7 +139,7 @@ pub(crate) fn verdicts(file: &ProofFile, rows: &[Row], others: &LedgerContext) -
         if message.sent().count() > 1 {
             found.twice.push(*id);
         }
-        found.of_rows.insert(*id, verdict(file, message));
+        found.by_row.insert(*id, verdict(file, message));
     }
     unnamed::add_verdicts(file, rows, others, &left, &named, &mut found);
     found.delay = median_delay(file, rows, &found);
@@ -208,7 +208,7 @@ fn median_delay(file: &ProofFile, rows: &[Row], found: &ExportVerdicts) -> TimeD
     let delays = rows.iter().filter_map(|row| {
         let (ExportVerdict::Sent { line, .. }
         | ExportVerdict::Failed { line }
-        | ExportVerdict::Unclear { line }) = found.of_rows.get(&row.id)?;
+        | ExportVerdict::Unclear { line }) = found.by_row.get(&row.id)?;
         let index = file
             .lines
             .binary_search_by_key(line, |line| line.number)

@@ -36,15 +36,15 @@ struct WireAttachment<'a> {
 pub(super) fn read(
     channel: &Channel,
     content: &Content,
-    given: &[Box<RawValue>],
+    input: &[Box<RawValue>],
     body_bytes: usize,
 ) -> Result<Vec<Attachment>, Rejection> {
-    let rest = body_bytes - given.iter().map(|one| one.get().len()).sum::<usize>();
+    let rest = body_bytes - input.iter().map(|one| one.get().len()).sum::<usize>();
     if rest > MAX_BODY_BYTES {
         let detail = format!("{rest} bytes besides the attachments; the limit is {MAX_BODY_BYTES}");
         return reject("too_large", detail);
     }
-    if given.is_empty() {
+    if input.is_empty() {
         return Ok(Vec::new());
     }
     let invalid = |detail: String| reject_field("bad_content", FIELD, detail);
@@ -57,11 +57,11 @@ pub(super) fn read(
             ),
         });
     };
-    if given.len() > MAX_COUNT {
-        return invalid(format!("{} attachments; at most {MAX_COUNT}", given.len()));
+    if input.len() > MAX_COUNT {
+        return invalid(format!("{} attachments; at most {MAX_COUNT}", input.len()));
     }
-    let mut attachments = Vec::with_capacity(given.len());
-    for (index, one) in given.iter().enumerate() {
+    let mut attachments = Vec::with_capacity(input.len());
+    for (index, one) in input.iter().enumerate() {
         let attachment = read_one(one, content, &attachments).map_err(|rejection| {
             let field = rejection.field.map(|field| format!(".{field}"));
             Rejection {
@@ -81,14 +81,14 @@ pub(super) fn read(
 }
 
 fn read_one(
-    given: &RawValue,
+    input: &RawValue,
     content: &Content,
     earlier: &[Attachment],
 ) -> Result<Attachment, Rejection> {
     let invalid = |field: &str, problem: &str| {
         reject_field("bad_content", field, format!("{field} {problem}"))
     };
-    let wire: WireAttachment<'_> = parse(given.get().as_bytes())?;
+    let wire: WireAttachment<'_> = parse(input.get().as_bytes())?;
     let Some(bytes) = decode_base64(&wire.content) else {
         let problem = "is not base64: use the standard alphabet, without a data: prefix";
         return invalid("content", problem);

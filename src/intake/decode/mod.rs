@@ -140,8 +140,8 @@ pub fn stream_key(stream: &str, seq: i64) -> String {
 }
 
 pub(super) fn is_structured_event(envelope: &Envelope) -> bool {
-    let given = envelope.content_type.as_deref().unwrap_or_default();
-    let media_type = given.split(';').next().unwrap_or_default().trim();
+    let provided = envelope.content_type.as_deref().unwrap_or_default();
+    let media_type = provided.split(';').next().unwrap_or_default().trim();
     media_type.eq_ignore_ascii_case("application/cloudevents+json")
 }
 

@@ -50,9 +50,9 @@ impl TimeFields<'_> {
         let zone = self.time_zone.map(zone).transpose()?;
         let send_at = written("send_at", self.send_at)?;
         let expires_at = written("expires_at", self.expires_at)?;
-        let given = || [&send_at, &expires_at].into_iter().flatten();
-        let all_have_an_offset = given().all(|time| matches!(time, ParsedTime::Moment(_)));
-        if zone.is_some() && !has_window && given().next().is_some() && all_have_an_offset {
+        let provided = || [&send_at, &expires_at].into_iter().flatten();
+        let all_have_offsets = provided().all(|time| matches!(time, ParsedTime::Moment(_)));
+        if zone.is_some() && !has_window && provided().next().is_some() && all_have_offsets {
             return reject_field(
                 "bad_time",
                 "time_zone",

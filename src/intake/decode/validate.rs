@@ -200,10 +200,10 @@ fn check_segments(channel: &Channel, text: &str) -> Result<(), Rejection> {
 
 fn one_mailbox(
     name: &str,
-    given: Option<String>,
+    input: Option<String>,
     smtputf8: bool,
 ) -> Result<Option<String>, Rejection> {
-    match given.map(|text| mailbox::mailbox(&text, smtputf8)) {
+    match input.map(|text| mailbox::mailbox(&text, smtputf8)) {
         None => Ok(None),
         Some(Ok(canonical)) => Ok(Some(canonical)),
         Some(Err(error)) => reject_field("bad_content", name, format!("\"{name}\" {error}")),

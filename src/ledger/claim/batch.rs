@@ -18,7 +18,6 @@ const DELETE_BATCH_SIZE: usize = 50;
 /// A claim held by this process.
 #[derive(Debug)]
 pub struct OwnClaim {
-    /// The row.
     pub id: Uuid,
     /// The fence.
     pub attempt: u32,
@@ -134,10 +133,10 @@ impl Ledger {
             .unzip();
         let (mut tokens, mut firsts, mut lasts) = (Vec::new(), Vec::new(), Vec::new());
         let mut last = 0;
-        for of_one in accepted.chunk_by(|a, b| a.0 == b.0) {
-            tokens.push(of_one[0].0);
+        for group in accepted.chunk_by(|a, b| a.0 == b.0) {
+            tokens.push(group[0].0);
             firsts.push(last + 1);
-            last += i32::try_from(of_one.len()).unwrap_or(i32::MAX);
+            last += i32::try_from(group.len()).unwrap_or(i32::MAX);
             lasts.push(last);
         }
         let query = sqlx::query_scalar!(

@@ -155,9 +155,9 @@ mod tests {
 
     #[test]
     fn stored_emails_are_compatible_with_the_first_release_both_ways() {
-        let of_the_first = br#"{"text":"Hello","subject":"News","metadata":{"order":"42"}}"#;
-        assert_eq!(stored(&mail()), of_the_first);
-        assert_eq!(read_content(of_the_first), Ok(mail()));
+        let first_release = br#"{"text":"Hello","subject":"News","metadata":{"order":"42"}}"#;
+        assert_eq!(stored(&mail()), first_release);
+        assert_eq!(read_content(first_release), Ok(mail()));
         let with_headers = Content {
             headers: [("List-Id".to_owned(), "<news.example.com>".to_owned())].into(),
             ..mail()
@@ -198,9 +198,12 @@ mod tests {
             headers: [("X-Token".to_owned(), "1".to_owned())].into(),
             ..mail()
         };
-        let of_the_first = "4a058b8467083a69aa3f1ea2499d9892b7eb8a5b8853c50c3d2ceb219b742a35";
+        let first_release = "4a058b8467083a69aa3f1ea2499d9892b7eb8a5b8853c50c3d2ceb219b742a35";
         for content in [mail(), with_headers] {
-            assert_eq!(hex::encode(hash("ann@example.org", &content)), of_the_first);
+            assert_eq!(
+                hex::encode(hash("ann@example.org", &content)),
+                first_release
+            );
         }
     }
 }

@@ -31,7 +31,6 @@ pub struct ClaimTerms {
 /// A notification to insert.
 #[derive(Clone)]
 pub struct NewClaim {
-    /// The decoded message.
     pub notification: Arc<Notification>,
     pub request_hash: [u8; 32],
     /// The broker has delivered it before.
@@ -46,9 +45,9 @@ pub(crate) struct ClaimColumns<'b> {
     pub contents: Vec<Vec<u8>>,
     pub streams: Vec<Option<&'b str>>,
     pub seqs: Vec<Option<i64>>,
-    pub send_ats: Vec<Option<DateTime<Utc>>>,
-    pub expires_ats: Vec<Option<DateTime<Utc>>>,
-    pub occurred_ats: Vec<Option<DateTime<Utc>>>,
+    pub send_times: Vec<Option<DateTime<Utc>>>,
+    pub expiry_times: Vec<Option<DateTime<Utc>>>,
+    pub occurrence_times: Vec<Option<DateTime<Utc>>>,
     pub hashes: Vec<&'b [u8]>,
 }
 
@@ -69,7 +68,7 @@ impl InsertedBatch {
     /// The result of a fast-path insert that began at `started` and ran at database time `at`.
     pub fn ordinary(new: &ClaimColumns<'_>, started: Instant, at: DateTime<Utc>) -> Self {
         let ends = |end: &DateTime<Utc>| (*end - at).as_seconds_f64();
-        let expiring = new.ids.iter().zip(&new.expires_ats);
+        let expiring = new.ids.iter().zip(&new.expiry_times);
         let inserted = expiring.filter_map(|(id, end)| {
             let expires_in = end.as_ref().map(ends)?;
             Some((
@@ -105,26 +104,26 @@ impl<'b> ClaimColumns<'b> {
             contents: of().map(|n| stored(&n.content)).collect(),
             streams: unless_none(of().map(|n| n.stream.as_deref())),
             seqs: unless_none(of().map(|n| n.seq)),
-            send_ats: unless_none(of().map(|n| n.send_at)),
-            expires_ats: unless_none(of().map(|n| n.expires_at)),
-            occurred_ats: unless_none(of().map(|n| n.occurred_at)),
+            send_times: unless_none(of().map(|n| n.send_at)),
+            expiry_times: unless_none(of().map(|n| n.expires_at)),
+            occurrence_times: unless_none(of().map(|n| n.occurred_at)),
             hashes: firsts.iter().map(|c| &c.request_hash[..]).collect(),
         }
     }
 
     /// The earliest `expires_at`.
     pub fn earliest_expiry(&self) -> Option<DateTime<Utc>> {
-        self.expires_ats.iter().flatten().min().copied()
+        self.expiry_times.iter().flatten().min().copied()
     }
 
     /// The latest `send_at`.
     pub fn latest_send_at(&self) -> Option<DateTime<Utc>> {
-        self.send_ats.iter().flatten().max().copied()
+        self.send_times.iter().flatten().max().copied()
     }
 
     /// The earliest `occurred_at`.
     pub fn oldest(&self) -> Option<DateTime<Utc>> {
-        self.occurred_ats.iter().flatten().min().copied()
+        self.occurrence_times.iter().flatten().min().copied()
     }
 
     /// Streams with more than one message in the batch.
@@ -277,14 +276,14 @@ impl Ledger {
                 &new.contents,
                 &new.streams as &[Option<&str>],
                 &new.seqs as &[Option<i64>],
-                &new.send_ats as _,
-                &new.expires_ats as _,
+                &new.send_times as _,
+                &new.expiry_times as _,
                 &new.hashes as &[&[u8]],
                 &*terms.channel,
                 &*terms.provider,
                 seconds(terms.lease),
                 token,
-                &new.occurred_ats as _,
+                &new.occurrence_times as _,
                 seconds(terms.retention),
                 terms.queued,
                 terms.suppression.map(Kind::as_str),

@@ -53,9 +53,9 @@ pub enum Claim {
     /// The key already exists with different content.
     Conflict {
         /// Hash of the stored recipient and content.
-        standing: String,
+        existing: String,
         /// Hash of the received recipient and content.
-        arrived: String,
+        received: String,
     },
 }
 
@@ -139,9 +139,9 @@ impl Ledger {
         }
         // The hashes of a conflict are stored in the quarantine and logged, and so outlive an erasure.
         for result in &mut claim_results {
-            if let Claim::Conflict { standing, arrived } = result {
+            if let Claim::Conflict { existing, received } = result {
                 let key = self.list_key().await?;
-                for hash in [standing, arrived] {
+                for hash in [existing, received] {
                     *hash = hex::encode(&key.hash_bytes(hash.as_bytes())[..8]);
                 }
             }
@@ -218,13 +218,13 @@ fn claim_result(row: Inserted) -> Claim {
     }
 }
 
-fn compare(to: &str, content: &Content, arrived: &Notification, phase: Phase) -> Claim {
-    if to == NO_RECIPIENT || to == arrived.to && content.has_same_fields(&arrived.content) {
+fn compare(to: &str, content: &Content, received: &Notification, phase: Phase) -> Claim {
+    if to == NO_RECIPIENT || to == received.to && content.has_same_fields(&received.content) {
         Claim::Duplicate(phase)
     } else {
         Claim::Conflict {
-            standing: fingerprint(to, content),
-            arrived: fingerprint(&arrived.to, &arrived.content),
+            existing: fingerprint(to, content),
+            received: fingerprint(&received.to, &received.content),
         }
     }
 }
@@ -232,14 +232,14 @@ fn compare(to: &str, content: &Content, arrived: &Notification, phase: Phase) ->
 fn compare_erased(
     erased: &Tombstone,
     key: &ListKey,
-    arrived: &Notification,
+    received: &Notification,
     phase: Phase,
 ) -> Claim {
-    match erased.differs_from(key, &arrived.to, &arrived.content) {
+    match erased.differs_from(key, &received.to, &received.content) {
         false => Claim::Duplicate(phase),
         true => Claim::Conflict {
-            standing: erased.fingerprint(),
-            arrived: Tombstone::of(key, &arrived.to, &arrived.content).fingerprint(),
+            existing: erased.fingerprint(),
+            received: Tombstone::of(key, &received.to, &received.content).fingerprint(),
         },
     }
 }

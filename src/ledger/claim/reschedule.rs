@@ -15,7 +15,6 @@ use crate::ledger::{Ledger, LedgerError, seconds};
 /// The times that a message requests for a notification that may already exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestedTimes {
-    /// The notification.
     pub id: Uuid,
     /// Not before this. `None` keeps the stored value.
     pub send_at: Option<DateTime<Utc>>,
@@ -78,9 +77,9 @@ impl Ledger {
         times: &[RequestedTimes],
     ) -> Result<Vec<&'static str>, LedgerError> {
         let ids: Vec<Uuid> = times.iter().map(|t| t.id).collect();
-        let send_ats: Vec<_> = times.iter().map(|t| t.send_at).collect();
-        let expires_ats: Vec<_> = times.iter().map(|t| t.expires_at).collect();
-        let occurred_ats: Vec<_> = times.iter().map(|t| t.occurred_at).collect();
+        let send_times: Vec<_> = times.iter().map(|t| t.send_at).collect();
+        let expiry_times: Vec<_> = times.iter().map(|t| t.expires_at).collect();
+        let occurrence_times: Vec<_> = times.iter().map(|t| t.occurred_at).collect();
         let redelivered: Vec<bool> = times.iter().map(|t| t.redelivered).collect();
         let reschedule: Vec<bool> = times.iter().map(|t| t.reschedule).collect();
         let descriptions: Vec<String> = times.iter().map(RequestedTimes::describe).collect();
@@ -162,9 +161,9 @@ impl Ledger {
             select result as "result!" from compared
             "#,
             &ids,
-            &send_ats as _,
-            &expires_ats as _,
-            &occurred_ats as _,
+            &send_times as _,
+            &expiry_times as _,
+            &occurrence_times as _,
             &redelivered,
             &reschedule,
             &descriptions,

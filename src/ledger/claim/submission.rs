@@ -12,7 +12,6 @@ use crate::ledger::{Ledger, LedgerError};
 /// The status of a submitted notification.
 #[derive(Clone, Copy, Debug)]
 pub struct SubmissionStatus {
-    /// The notification.
     pub id: Uuid,
     pub phase: Phase,
     /// When the ledger accepted it.

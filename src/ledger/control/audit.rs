@@ -22,7 +22,6 @@ const ORDER_MARGIN: i64 = 100;
 pub struct AuditEntry {
     /// When it happened, or began.
     pub at: DateTime<Utc>,
-    /// The operator.
     pub actor: String,
     /// `notification`, `quarantine`, `pause`, `resume`, or the code of a [`BulkKind`].
     pub kind: String,

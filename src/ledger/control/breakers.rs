@@ -15,7 +15,7 @@ use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 pub struct UnavailableProvider {
     pub provider: String,
     /// Why.
-    pub trouble: TripCause,
+    pub cause: TripCause,
     /// The status or kind of failure that tripped the breaker.
     pub detail: String,
     /// Since when it has accepted no message.
@@ -35,7 +35,6 @@ pub struct UnavailableProvider {
 pub struct AvailabilitySnapshot {
     /// Ordered by name. Includes paused providers, so that they count as unavailable everywhere.
     pub unavailable: Vec<UnavailableProvider>,
-    /// Operators' pauses.
     pub pauses: Vec<Pause>,
 }
 
@@ -64,7 +63,7 @@ impl Ledger {
             match row.part.as_deref().map(PauseTarget::from_name) {
                 None => found.unavailable.push(UnavailableProvider {
                     provider: row.name,
-                    trouble: TripCause::from_name(&row.why).unwrap_or(TripCause::Failing),
+                    cause: TripCause::from_name(&row.why).unwrap_or(TripCause::Failing),
                     detail: row.detail,
                     since: row.since,
                     times: count(row.times),
@@ -92,7 +91,7 @@ impl Ledger {
     pub async fn mark_unavailable(
         &self,
         provider: &str,
-        trouble: TripCause,
+        cause: TripCause,
         detail: &str,
         pause: Duration,
         times: u32,
@@ -108,7 +107,7 @@ impl Ledger {
                 probe_ends_at = null
              where c.times = excluded.times - 1",
             provider,
-            trouble.as_str(),
+            cause.as_str(),
             detail,
             seconds(pause),
             i32::try_from(times).unwrap_or(i32::MAX),

@@ -70,14 +70,12 @@ impl ItemResult {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecisionItem {
     pub position: u32,
-    /// The notification.
     pub id: Uuid,
     /// Its phase, by name.
     pub phase: String,
     pub attempt: u32,
     /// The number of requests made for it.
     pub sends: u32,
-    /// The action to apply.
     pub action: Action,
     /// The proof that it was sent.
     pub proof: Option<String>,
@@ -89,15 +87,11 @@ pub struct DecisionItem {
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct BulkDecision {
     pub id: i64,
-    /// When it was stored.
     pub at: DateTime<Utc>,
-    /// The operator.
     pub by: String,
-    /// The operator's reason.
     pub reason: String,
     /// A description of the filter and the action.
     pub about: String,
-    /// The number of notifications.
     pub total: u32,
     /// How many were changed.
     pub done: u32,
@@ -117,11 +111,9 @@ pub struct BulkDecision {
 /// A notification that a bulk decision did not change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SkippedItem {
-    /// The notification.
     pub id: Uuid,
     /// Its key, unless it was pruned.
     pub key: Option<String>,
-    /// Why it was refused.
     pub why: Option<String>,
 }
 
@@ -275,7 +267,7 @@ impl Ledger {
             .iter()
             .map(|(_, result, _)| result.as_str())
             .collect();
-        let whys: Vec<Option<&str>> = results.iter().map(|(.., why)| why.as_deref()).collect();
+        let reasons: Vec<Option<&str>> = results.iter().map(|(.., why)| why.as_deref()).collect();
         let query = sqlx::query!(
             "with recorded as (
                 -- No join: Postgres estimates one row for a new decision, and would use a nested loop over 50,000.
@@ -295,7 +287,7 @@ impl Ledger {
             id,
             &positions,
             &outcomes as &[&str],
-            &whys as &[Option<&str>],
+            &reasons as &[Option<&str>],
         );
         self.execute(query).await?;
         Ok(())

@@ -24,9 +24,7 @@ pub struct ControlQuery<'a> {
     pub provider: &'a str,
     /// Each configured channel, with the scope in which its lookups search.
     pub scopes: &'a [(&'a str, String)],
-    /// The log's settle time.
     pub settle: Duration,
-    /// The log's retention.
     pub retention: Duration,
     /// A notification in doubt that the period must include.
     pub including: Uuid,

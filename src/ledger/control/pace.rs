@@ -7,7 +7,6 @@ use crate::ledger::{Ledger, LedgerError, age, seconds};
 /// A request for a slice of a provider's time.
 #[derive(Clone, Copy, Debug)]
 pub struct SpanRequest {
-    /// Its length.
     pub span: Duration,
     /// How far in the future it may begin.
     pub ahead: Duration,

@@ -38,13 +38,10 @@ impl PauseTarget {
 pub struct Pause {
     pub part: PauseTarget,
     pub name: String,
-    /// Since when.
     pub since: DateTime<Utc>,
     /// When it ends; `None` until resumed.
     pub until: Option<DateTime<Utc>>,
-    /// Who paused it.
     pub by: String,
-    /// Why.
     pub reason: String,
     /// The database's clock.
     pub now: DateTime<Utc>,

@@ -12,7 +12,6 @@ use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 pub struct SharedLimit {
     /// The state of the controller.
     pub control: RateControl,
-    /// The current sample.
     pub sample: Sample,
     /// The time that the sample covers. `None` while the last adjustment is still taking effect.
     pub elapsed: Option<Duration>,

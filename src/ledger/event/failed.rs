@@ -27,7 +27,6 @@ pub struct FailedEvent {
     pub channel: Option<String>,
     /// The notification's key, likewise.
     pub key: Option<String>,
-    /// When the change happened.
     pub at: DateTime<Utc>,
     pub attempts: i32,
     /// The earliest time of the next attempt. `None` once the automatic retries are used up.
@@ -44,7 +43,6 @@ pub struct FailedEventFilter {
     /// CloudEvent ids.
     pub ids: Vec<String>,
     pub destination: Option<Destination>,
-    /// The notification's channel.
     pub channel: Option<String>,
     /// The CloudEvent type, or its end, such as `delivered`.
     pub kind: Option<String>,

@@ -33,8 +33,7 @@ pub struct PendingEvent {
     pub notification_id: Uuid,
     /// The attempt that it belongs to.
     pub attempt: u32,
-    pub news: StatusChange,
-    /// When it happened.
+    pub change: StatusChange,
     pub at: DateTime<Utc>,
     /// How long ago, by the database's clock.
     pub age: Duration,
@@ -56,7 +55,6 @@ pub struct EventDetails {
     pub seq: Option<i64>,
     /// The producer's metadata.
     pub metadata: std::collections::BTreeMap<String, String>,
-    /// When nuncio accepted it.
     pub accepted_at: DateTime<Utc>,
     pub phase: Phase,
     /// What proves that it was sent.
@@ -172,11 +170,11 @@ impl Ledger {
         );
         let rows = self.fetch_all(query).await?.into_iter();
         let events = rows.filter_map(|row| {
-            let news = match (row.phase, row.delivery) {
+            let change = match (row.phase, row.delivery) {
                 (Some(phase), _) => StatusChange::Phase(phase),
                 (None, delivery) => StatusChange::Delivery(delivery?),
             };
-            let rested = |phase: Phase| phase.is_final().then_some(row.at);
+            let finalized = |phase: Phase| phase.is_final().then_some(row.at);
             let about = row.channel.zip(row.key).zip(row.accepted_at);
             let about = about.map(|((channel, key), accepted_at)| EventDetails {
                 channel,
@@ -192,7 +190,7 @@ impl Ledger {
                 accepted_at,
                 phase: row.phase.or(row.phase_now).unwrap_or(Phase::Sending),
                 settled_by: row.settled_by.or(row.settled_by_now),
-                settled_at: row.phase.map_or(row.settled_now_at, rested),
+                settled_at: row.phase.map_or(row.settled_now_at, finalized),
                 delivery: row.delivery.or(row.delivery_now),
                 delivery_at: row.delivery_at.or(row.delivery_now_at),
                 reason: row.reason,
@@ -206,7 +204,7 @@ impl Ledger {
                 row: row.row,
                 notification_id: row.notification_id,
                 attempt: count(row.attempt),
-                news,
+                change,
                 at: row.at,
                 age: age(row.age),
                 recent: row.recent,

@@ -16,7 +16,6 @@ pub struct RecipientEvent {
     pub id: Uuid,
     /// The type without its prefix, such as `suppression.added`.
     pub name: String,
-    /// When it happened.
     pub at: DateTime<Utc>,
     /// The recipient's keyed hash.
     pub recipient: Vec<u8>,

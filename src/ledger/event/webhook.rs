@@ -19,7 +19,6 @@ pub struct NewWebhookEvent {
     pub notification_id: Uuid,
     /// The CloudEvent id.
     pub event_id: String,
-    /// When it happened.
     pub at: DateTime<Utc>,
     /// The whole event, as JSON.
     pub body: String,
@@ -94,7 +93,7 @@ impl Ledger {
         let of: Vec<i64> = ready.iter().map(|one| one.row).collect();
         let ids: Vec<Uuid> = ready.iter().map(|one| one.notification_id).collect();
         let event_ids: Vec<&str> = ready.iter().map(|one| &*one.event_id).collect();
-        let ats: Vec<DateTime<Utc>> = ready.iter().map(|one| one.at).collect();
+        let timestamps: Vec<DateTime<Utc>> = ready.iter().map(|one| one.at).collect();
         let bodies: Vec<&str> = ready.iter().map(|one| &*one.body).collect();
         let query = sqlx::query!(
             "with taken as (
@@ -114,7 +113,7 @@ impl Ledger {
             &of,
             &ids,
             &event_ids as &[&str],
-            &ats,
+            &timestamps,
             &bodies as &[&str],
         );
         self.execute(query).await?;

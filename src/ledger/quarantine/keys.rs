@@ -36,7 +36,6 @@ pub struct QuarantineStatus {
     pub channel: String,
     /// The reason code.
     pub reason: String,
-    /// The explanation.
     pub detail: String,
     /// `held` or `dropped`.
     pub state: String,

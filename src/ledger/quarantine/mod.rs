@@ -50,7 +50,6 @@ pub struct StoredMessage {
 pub struct BodyDigest {
     /// Its size in bytes.
     pub size: usize,
-    /// Its hash.
     pub sha256: [u8; 32],
 }
 
@@ -114,7 +113,7 @@ struct QuarantineColumns {
     sources: Vec<Option<String>>,
     event_ids: Vec<Option<String>>,
     digests: Vec<Vec<u8>>,
-    occurred_ats: Vec<Option<DateTime<Utc>>>,
+    occurrence_times: Vec<Option<DateTime<Utc>>>,
     seen: Vec<i64>,
 }
 
@@ -162,7 +161,7 @@ impl QuarantineColumns {
         self.event_ids.push(event_id);
         self.digests.push(digest.to_vec());
         let occurred_at = message.occurred_at.filter(|time| time.year() > 0);
-        self.occurred_ats.push(occurred_at);
+        self.occurrence_times.push(occurred_at);
     }
 }
 
@@ -252,7 +251,7 @@ impl Ledger {
             &rows.sources as &[Option<String>],
             &rows.event_ids as &[Option<String>],
             &rows.digests,
-            &rows.occurred_ats as &[Option<DateTime<Utc>>],
+            &rows.occurrence_times as &[Option<DateTime<Utc>>],
             &rows.seen,
             &OVERFLOW_DIGEST[..],
         );

@@ -15,11 +15,9 @@ pub struct QuarantinedRow {
     pub queue: String,
     /// The reason code.
     pub reason: String,
-    /// The explanation.
     pub detail: String,
     /// Size of the body in bytes.
     pub body_size: i64,
-    /// SHA-256 of the body.
     pub body_sha256: Vec<u8>,
     /// Whether the body is stored.
     pub kept: bool,
@@ -27,9 +25,7 @@ pub struct QuarantinedRow {
     pub message_id: Option<String>,
     /// How often the same message arrived.
     pub seen: i64,
-    /// When it first arrived.
     pub first_at: DateTime<Utc>,
-    /// When it last arrived.
     pub last_at: DateTime<Utc>,
     /// `held`, `released` or `dropped`.
     pub state: String,
@@ -42,7 +38,6 @@ pub struct QuarantinedRow {
 pub struct QuarantineLine {
     /// When it happened.
     pub at: DateTime<Utc>,
-    /// The operator.
     pub actor: String,
     /// `taken` from its queue, `released`, `dropped` or `shown`.
     pub event: String,

@@ -20,7 +20,6 @@ const MAX_NEARBY_ROWS: i64 = 20_000;
 /// A notification that a provider has, or may have.
 #[derive(Clone, Debug)]
 pub struct Requested {
-    /// The notification.
     pub id: Uuid,
     pub channel: String,
     /// Empty if it was erased.

@@ -91,7 +91,6 @@ pub struct Filter {
 pub struct RowPosition {
     /// When its doubt began. Only stuck notifications are sorted by it.
     pub doubt_since: DateTime<Utc>,
-    /// When it was accepted.
     pub accepted_at: DateTime<Utc>,
     pub id: Uuid,
 }

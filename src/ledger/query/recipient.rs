@@ -25,12 +25,9 @@ pub type TextHash = [u8; 32];
 /// An erasure on request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Erasure {
-    /// When.
     pub at: DateTime<Utc>,
-    /// By whom.
     #[serde(rename = "by")]
     pub actor: String,
-    /// Why.
     pub reason: String,
     /// How many notifications were erased.
     pub notifications: i64,

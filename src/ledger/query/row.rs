@@ -37,7 +37,6 @@ pub struct Row {
     pub expires_at: Option<DateTime<Utc>>,
     /// When the row was committed.
     pub accepted_at: DateTime<Utc>,
-    /// The current phase.
     pub phase: Phase,
     /// The fence: a decision names the attempt that it is about.
     pub attempt: u32,
@@ -96,7 +95,7 @@ impl Row {
     ///
     /// In SQL, see `is_request_lease`.
     #[must_use]
-    pub fn is_claimed_by_a_worker(&self) -> bool {
+    pub fn is_claimed_by_worker(&self) -> bool {
         self.phase == Phase::Sending && !self.past_lease() && self.due_at == self.last_request_at
     }
 

@@ -75,11 +75,11 @@ impl Ledger {
             && !filter.stuck
             && let Some(ids) = self.by_details(filter).await?
         {
-            let these = Filter {
+            let selection = Filter {
                 ids: Some(ids),
                 ..filter.clone()
             };
-            return self.rows_in(&these, limit).await;
+            return self.rows_in(&selection, limit).await;
         }
         let parts = filter.parts();
         let mut rows = Vec::new();
@@ -131,11 +131,11 @@ impl Ledger {
             }
             // Too few matches among the newest rows: they may be rare enough for the receipt index.
             if let Some(ids) = self.with_bad_receipts(part).await? {
-                let these = Filter {
+                let selection = Filter {
                     ids: Some(ids),
                     ..part.clone()
                 };
-                return self.rows_in(&these, limit).await;
+                return self.rows_in(&selection, limit).await;
             }
         }
         Ok(rows)

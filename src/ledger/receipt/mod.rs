@@ -24,7 +24,6 @@ pub struct IncomingReceipt {
 /// A receipt's update to one row.
 #[derive(Clone, Debug)]
 pub struct DeliveryUpdate<'r> {
-    /// The row.
     pub id: Uuid,
     /// The reporting provider.
     pub provider: &'r str,
@@ -45,7 +44,6 @@ pub struct DeliveryUpdate<'r> {
 pub struct ReceiptTarget {
     /// The fencing token for a resulting transition.
     pub attempt: u32,
-    /// The current phase.
     pub phase: Phase,
     /// An attempt's outcome is unknown.
     pub in_doubt: bool,
@@ -60,7 +58,6 @@ pub struct ReceiptTarget {
 /// A receipt that belongs in a row's history.
 #[derive(Clone, Debug)]
 pub struct ReceiptHistoryEntry<'r> {
-    /// The row.
     pub id: Uuid,
     pub incoming: &'r IncomingReceipt,
     /// Its effect, as a metric label.
@@ -104,7 +101,7 @@ impl Ledger {
         let providers: Vec<&str> = each().map(|t| t.provider).collect();
         let provider_ids: Vec<Option<&str>> = each().map(|t| t.provider_id).collect();
         let deliveries: Vec<Delivery> = each().map(|t| t.delivery).collect();
-        let ats: Vec<Option<DateTime<Utc>>> = each().map(|t| t.at).collect();
+        let timestamps: Vec<Option<DateTime<Utc>>> = each().map(|t| t.at).collect();
         let codes: Vec<Option<&str>> = each().map(|t| t.error_code).collect();
         let texts = each().map(|t| t.delivery.is_failure().then_some(t.text));
         let failures: Vec<Option<&str>> = texts.collect();
@@ -161,7 +158,7 @@ impl Ledger {
             &providers as &[&str],
             &provider_ids as &[Option<&str>],
             &deliveries as &[Delivery],
-            &ats as &[Option<DateTime<Utc>>],
+            &timestamps as &[Option<DateTime<Utc>>],
             &Delivery::ALL as &[Delivery],
             &codes as &[Option<&str>],
             &failures as &[Option<&str>],

@@ -30,7 +30,7 @@ impl Ledger {
             each().map(|of| of.receipt.provider_id.as_deref()).collect();
         let deliveries: Vec<Delivery> = each().map(|of| of.receipt.delivery).collect();
         let opted_out: Vec<bool> = each().map(|of| of.receipt.opted_out).collect();
-        let ats: Vec<Option<DateTime<Utc>>> = each().map(|of| of.receipt.at).collect();
+        let timestamps: Vec<Option<DateTime<Utc>>> = each().map(|of| of.receipt.at).collect();
         let texts: Vec<&str> = each().map(|of| &*of.receipt.text).collect();
         let codes: Vec<Option<&str>> = each().map(|of| of.receipt.error_code.as_deref()).collect();
         let query = sqlx::query!(
@@ -50,7 +50,7 @@ impl Ledger {
             &provider_ids as &[Option<&str>],
             &deliveries as &[Delivery],
             &opted_out,
-            &ats as &[Option<DateTime<Utc>>],
+            &timestamps as &[Option<DateTime<Utc>>],
             &texts as &[&str],
             &codes as &[Option<&str>],
         );

@@ -24,7 +24,6 @@ pub const END_POSITION: i64 = 1 << 52;
 /// Notifications, and all records that could belong to them.
 #[derive(Clone, Debug, Default)]
 pub struct StagedPage {
-    /// The notifications.
     pub rows: Vec<ComparedRow>,
     pub records: Vec<StagedRecord>,
     /// The page has only part of a recipient with very many messages, so nothing can be matched by recipient.
@@ -63,7 +62,6 @@ pub struct ComparedRow {
     pub provider_id: Option<String>,
     /// The ids of the messages that an operator has resent, where they are known.
     pub earlier_ids: Vec<String>,
-    /// Its delivery status.
     pub delivery: Option<Delivery>,
     /// An attempt's outcome is unknown.
     pub is_in_doubt: bool,

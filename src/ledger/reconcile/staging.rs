@@ -53,7 +53,6 @@ pub struct NewRecord {
     pub at: DateTime<Utc>,
     /// See [`Delivery::as_str`].
     pub delivery: Option<&'static str>,
-    /// The provider's error code.
     pub error_code: Option<String>,
     /// The recipient has opted out.
     pub opted_out: bool,

@@ -36,11 +36,9 @@ pub struct DeclaredGap {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedGap {
-    /// Its period.
     pub gap: Gap,
     /// The evidence for it.
     pub sign: GapSignal,
-    /// When it was noticed.
     pub noticed_at: DateTime<Utc>,
     /// How many existing rows were marked as in doubt.
     pub doubted: i64,

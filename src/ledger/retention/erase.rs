@@ -26,7 +26,6 @@ const PAGE_BYTES: i64 = 50 << 20;
 pub struct ErasureRequest<'r> {
     /// The recipient, in canonical form.
     pub recipient: &'r str,
-    /// By whom.
     pub by: &'r str,
     /// Why. Must not name the recipient.
     pub reason: &'r str,

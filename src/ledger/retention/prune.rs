@@ -165,11 +165,11 @@ impl Ledger {
             seconds(age),
         );
         let counts = self.fetch_all(query).await?;
-        let mut rested = BTreeMap::new();
+        let mut finalized = BTreeMap::new();
         for row in counts.into_iter().filter(|row| row.rows > 0) {
-            *rested.entry(row.phase).or_default() += u64::try_from(row.rows).unwrap_or(0);
+            *finalized.entry(row.phase).or_default() += u64::try_from(row.rows).unwrap_or(0);
         }
-        Ok(rested)
+        Ok(finalized)
     }
 
     /// Deletes up to `limit` quarantined messages that last arrived at least `age` ago.

@@ -53,7 +53,7 @@ impl Ledger {
             self.connect().await?;
         }
         let mut connection = self.pool.acquire().await?;
-        let done = bring_up_to_date(&mut connection).await;
+        let done = apply_pending(&mut connection).await;
         if done.is_err() {
             // A session stays read-only even after its server is writable again.
             connection.close_on_drop();
@@ -82,7 +82,7 @@ impl Ledger {
     }
 }
 
-async fn bring_up_to_date(connection: &mut PgConnection) -> Result<(), LedgerError> {
+async fn apply_pending(connection: &mut PgConnection) -> Result<(), LedgerError> {
     let mut transaction = connection.begin().await?;
     let needs_owner =
         |error: LedgerError| match error.sqlstate().is_some_and(|code| code == "42501") {

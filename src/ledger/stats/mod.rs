@@ -29,7 +29,6 @@ pub struct StatsQuery {
     pub since: Moment,
     /// Its end. Defaults to now.
     pub until: Option<Moment>,
-    /// What to group by.
     pub by: Vec<Dimension>,
     /// Only this channel.
     pub channel: Option<String>,
@@ -67,7 +66,6 @@ impl StatsQuery {
 pub struct StatsGroup {
     /// What it has in common.
     pub key: GroupKey,
-    /// Its counts.
     pub totals: Totals,
 }
 

@@ -18,7 +18,6 @@ pub struct Backlog {
     pub provider: String,
     /// The channels they belong to.
     pub channels: Vec<String>,
-    /// How many there are.
     pub rows: usize,
     /// Recent checks per second by all resolvers. `None` if no resolver has reported within a minute.
     pub rate: Option<f64>,
@@ -113,7 +112,6 @@ pub struct SelectedChannel<'a> {
     pub name: &'a str,
     /// A paused channel makes no replays.
     pub paused: bool,
-    /// The channel's `resolve_within`.
     pub resolve_within: Duration,
 }
 

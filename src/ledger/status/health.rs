@@ -33,7 +33,6 @@ pub struct InDoubt {
     /// `sending` or `parked`.
     pub phase: String,
     pub cause: String,
-    /// How many rows.
     pub rows: i64,
 }
 

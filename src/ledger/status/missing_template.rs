@@ -11,7 +11,6 @@ pub struct MissingTemplate {
     pub channel: String,
     /// The provider they were routed to.
     pub provider: String,
-    /// How many there are.
     pub rows: i64,
     /// When the oldest of them began to wait.
     pub since: DateTime<Utc>,

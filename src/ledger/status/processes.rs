@@ -50,9 +50,7 @@ impl ProcessId {
 pub struct ProcessInfo {
     /// The host name of its machine or container.
     pub host: String,
-    /// Its process id.
     pub pid: u32,
-    /// nuncio's version.
     pub version: &'static str,
     /// Its roles, separated by commas.
     pub roles: String,
@@ -69,7 +67,6 @@ pub struct ProcessRecord {
     pub version: String,
     /// See [`ProcessInfo`].
     pub roles: String,
-    /// When it started.
     pub started_at: DateTime<Utc>,
     /// When it was last seen.
     pub seen_at: DateTime<Utc>,

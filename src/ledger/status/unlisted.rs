@@ -13,7 +13,6 @@ use crate::ledger::{Ledger, LedgerError, seconds, to_usize};
 pub struct RowsInDoubt {
     /// From the first request to the last.
     pub period: Range<DateTime<Utc>>,
-    /// How many there are.
     pub rows: usize,
 }
 

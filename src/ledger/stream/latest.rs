@@ -94,12 +94,12 @@ fn gaps(before: Vec<(String, Option<i64>)>, batch: &[NewClaim], claim_results: &
                     claim_result,
                     Claim::Duplicate(_) | Claim::Conflict { .. } | Claim::TooOldToKnow
                 );
-                let is_of_it = notification.stream.as_deref() == Some(&*stream);
+                let is_in_stream = notification.stream.as_deref() == Some(&*stream);
                 // It advances the stream when it comes due.
                 let is_for_later = *claim_result == Claim::Queued && notification.send_at.is_some();
                 notification
                     .seq
-                    .filter(|_| is_new && is_of_it && !is_for_later)
+                    .filter(|_| is_new && is_in_stream && !is_for_later)
             });
         gaps += Gaps::between(before, new.collect());
     }

@@ -127,8 +127,8 @@ impl Ledger {
     ) -> Result<HashMap<Uuid, Phase>, LedgerError> {
         let of = || steps.iter().map(|step| step.snapshot);
         let names: Vec<&str> = of().map(|s| &*s.stream).collect();
-        let taken_bys: Vec<Option<Uuid>> = of().map(|s| s.taken_by).collect();
-        let look_ats: Vec<Option<DateTime<Utc>>> = of().map(|s| s.look_at).collect();
+        let holders: Vec<Option<Uuid>> = of().map(|s| s.taken_by).collect();
+        let check_times: Vec<Option<DateTime<Utc>>> = of().map(|s| s.look_at).collect();
         let waiting = || of().map(|s| s.waiting);
         let ids: Vec<Option<Uuid>> = waiting().map(|w| Some(w?.id)).collect();
         let seqs: Vec<Option<i64>> = waiting().map(|w| Some(w?.line.next)).collect();
@@ -189,8 +189,8 @@ impl Ledger {
             "#,
             channel,
             &names as &[&str],
-            &taken_bys as &[Option<Uuid>],
-            &look_ats as _,
+            &holders as &[Option<Uuid>],
+            &check_times as _,
             &ids as &[Option<Uuid>],
             &seqs as &[Option<i64>],
             &leaves,

@@ -18,7 +18,6 @@ const IN_A_RECEIPT: &str = "said in a receipt";
 pub struct ReceiptSuppression<'a> {
     /// Its row.
     pub notification: Uuid,
-    /// Why.
     pub reason: SuppressionReason,
     /// The provider that sent the receipt.
     pub provider: &'a str,
@@ -29,7 +28,6 @@ pub struct ReceiptSuppression<'a> {
 /// A report that names a recipient but no message.
 #[derive(Clone, Copy, Debug)]
 pub struct RecipientReport<'a> {
-    /// Where it came from.
     pub origin: ReportOrigin<'a>,
     /// In canonical form.
     pub address: &'a str,

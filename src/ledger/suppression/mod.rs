@@ -23,7 +23,6 @@ use crate::domain::notification::Kind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SuppressionList<'a> {
-    /// SMS or email.
     pub kind: Kind,
     /// `None`: all messages of the kind.
     pub category: Option<&'a str>,
@@ -41,7 +40,6 @@ impl From<Kind> for SuppressionList<'_> {
 /// The source and reason of a new entry.
 #[derive(Clone, Copy, Debug)]
 pub struct SuppressionCause<'a> {
-    /// Why.
     pub reason: SuppressionReason,
     /// The provider's or operator's name.
     pub told_by: &'a str,
@@ -74,13 +72,10 @@ pub struct SuppressionEntry {
     pub told_by: String,
     /// Their explanation.
     pub detail: String,
-    /// When it was added.
     pub since: DateTime<Utc>,
     /// When it was removed; `None` while it is in effect.
     pub until: Option<DateTime<Utc>>,
-    /// Who removed it.
     pub removed_by: Option<String>,
-    /// Their explanation.
     pub why_removed: Option<String>,
     /// The database's clock.
     #[serde(skip)]

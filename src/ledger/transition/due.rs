@@ -16,7 +16,6 @@ use crate::ledger::{Ledger, LedgerError, count, seconds, to_deadline, to_usize};
 /// A due row that this process has just claimed.
 #[derive(Debug)]
 pub struct DueRow {
-    /// The notification to send.
     pub notification: Notification,
     /// If set, no request may be built from the row.
     pub undecodable: Option<Undecodable>,
@@ -44,7 +43,6 @@ pub struct DuePage {
 /// A due row that was given a final phase instead of being sent.
 #[derive(Debug)]
 pub struct FinalizedRow {
-    /// The final phase.
     pub phase: Phase,
     pub stream: Option<String>,
 }
@@ -73,7 +71,6 @@ pub struct DueQuery<'a> {
 /// The request that is about to be made under a claim.
 #[derive(Clone, Debug)]
 pub struct RequestRecord {
-    /// The row.
     pub id: Uuid,
     /// The fence.
     pub attempt: u32,

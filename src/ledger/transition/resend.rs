@@ -11,7 +11,6 @@ use crate::ledger::{Ledger, LedgerError, count};
 /// A notification to resend.
 #[derive(Clone, Copy, Debug)]
 pub struct UndeliveredResend<'a> {
-    /// The notification.
     pub id: Uuid,
     /// The attempt shown to the operator.
     pub attempt: u32,
@@ -26,19 +25,19 @@ impl Ledger {
     /// Their delivery status is cleared, and receipts for earlier send keys no longer count.
     pub async fn resend_undelivered(
         &self,
-        these: &[UndeliveredResend<'_>],
+        resends: &[UndeliveredResend<'_>],
         by: &str,
         detail: &str,
         action: Option<&BulkAction>,
     ) -> Result<HashSet<Uuid>, LedgerError> {
-        let mut these = these.to_vec();
-        these.sort_unstable_by_key(|one| one.id);
-        let ids: Vec<Uuid> = these.iter().map(|one| one.id).collect();
-        let attempts = these
+        let mut resends = resends.to_vec();
+        resends.sort_unstable_by_key(|one| one.id);
+        let ids: Vec<Uuid> = resends.iter().map(|one| one.id).collect();
+        let attempts = resends
             .iter()
             .map(|one| i32::try_from(one.attempt).unwrap_or(i32::MAX));
         let attempts: Vec<i32> = attempts.collect();
-        let providers: Vec<Option<&str>> = these.iter().map(|one| one.provider).collect();
+        let providers: Vec<Option<&str>> = resends.iter().map(|one| one.provider).collect();
         let query = sqlx::query_scalar!(
             "with again as (
                 update entry e set

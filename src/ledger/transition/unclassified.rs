@@ -44,7 +44,6 @@ pub struct StoredUnclassified {
     pub original: Option<UnclassifiedResponse>,
     /// The fence for a move that follows from it.
     pub attempt: u32,
-    /// The notification's phase.
     pub phase: Phase,
     /// The notification has moved to another provider, or has a receipt.
     pub is_obsolete: bool,

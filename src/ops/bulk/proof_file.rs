@@ -220,7 +220,7 @@ pub(super) async fn plan_by_file(
     let mut rest = Vec::new();
     let mut taken: HashSet<String> = HashSet::new();
     for (index, row) in rows.into_iter().enumerate() {
-        match found.of_rows.get(&row.id) {
+        match found.by_row.get(&row.id) {
             Some(ExportVerdict::Sent {
                 line,
                 provider_id,
@@ -274,7 +274,7 @@ pub(super) async fn plan_by_file(
         let ids: Vec<Uuid> = rest.iter().map(|row| row.id).collect();
         let in_gap = ledger.in_gap(&ids).await?;
         for row in rest.into_iter().filter(|_| report.rest_refused.is_none()) {
-            let is_absent = !found.of_rows.contains_key(&row.id);
+            let is_absent = !found.by_row.contains_key(&row.id);
             if decision == Decision::Resend && is_absent && in_gap.contains(&row.id) {
                 *plan.refused.entry(Declined::new(IN_GAP, &[])).or_default() += 1;
             } else {

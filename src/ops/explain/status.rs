@@ -129,7 +129,7 @@ fn sending(row: &Row) -> Vec<RichText> {
     let mut lines = vec![doubt("In doubt", row).unwrap_or_else(|| claimed.into())];
     let Some(due) = row.due_at else { return lines };
     let span = format::span((due - row.now).abs());
-    lines.push(text![if row.is_claimed_by_a_worker() {
+    lines.push(text![if row.is_claimed_by_worker() {
         format!("The lease of attempt {} ends in {span}.", row.attempt)
     } else if due > row.now {
         format!("The resolver checks it again in {span}.")

@@ -68,12 +68,12 @@ impl HealthData {
         names: &ConfiguredNames,
         provider: &str,
     ) -> ReconciliationHistory<'_> {
-        let is_its = |run: &&Reconciliation| run.provider == provider;
+        let is_for_provider = |run: &&Reconciliation| run.provider == provider;
         ReconciliationHistory {
             is_continuous: names.reconciled.iter().any(|name| name == provider),
-            last: self.reconciliations.iter().find(is_its),
-            contradicted: self.contradictions.iter().find(is_its),
-            unresolved: self.unresolved.iter().find(is_its),
+            last: self.reconciliations.iter().find(is_for_provider),
+            contradicted: self.contradictions.iter().find(is_for_provider),
+            unresolved: self.unresolved.iter().find(is_for_provider),
         }
     }
 }

@@ -35,7 +35,7 @@ impl Outages {
         let stored = ledger.availability_snapshot().await?;
         let (mut unavailable, pauses) = (stored.unavailable, stored.pauses);
         unavailable.retain(|one| {
-            one.detail != PAUSED_DETAIL && (one.trouble.needs_probe() || !one.pause_left.is_zero())
+            one.detail != PAUSED_DETAIL && (one.cause.needs_probe() || !one.pause_left.is_zero())
         });
         Ok(Self {
             unavailable,
@@ -71,7 +71,7 @@ impl Outages {
             })
         };
         let unavailable = |name: &str| {
-            let provider = self.provider(name).filter(|one| one.trouble.needs_probe());
+            let provider = self.provider(name).filter(|one| one.cause.needs_probe());
             provider.map(|one| ChannelStop {
                 since: one.since,
                 until: None,
@@ -119,7 +119,7 @@ pub(crate) struct ProviderOutage<'a> {
 impl<'a> From<&'a UnavailableProvider> for ProviderOutage<'a> {
     fn from(provider: &'a UnavailableProvider) -> Self {
         let detail = format::name(&provider.detail);
-        let why = match provider.trouble {
+        let why = match provider.cause {
             TripCause::Account if provider.detail == RUN_DETAIL => {
                 "it refuses every message; `nuncio list --phase queued,failed` shows its response"
                     .to_owned()
@@ -135,7 +135,7 @@ impl<'a> From<&'a UnavailableProvider> for ProviderOutage<'a> {
             TripCause::Throttled => "it is rate limiting requests".to_owned(),
         };
         let wait = format::duration(provider.pause_left);
-        let next = if !provider.trouble.needs_probe() {
+        let next = if !provider.cause.needs_probe() {
             format!("available in {wait}")
         } else if !provider.pause_left.is_zero() {
             format!("test with one message in {wait}")
@@ -146,7 +146,7 @@ impl<'a> From<&'a UnavailableProvider> for ProviderOutage<'a> {
         };
         Self {
             provider: &provider.provider,
-            cause: provider.trouble.as_str(),
+            cause: provider.cause.as_str(),
             detail: &provider.detail,
             since: provider.since,
             times: provider.times,

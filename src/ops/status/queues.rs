@@ -11,7 +11,7 @@ use crate::broker::queue_depth::{QueueDepth, depths};
 use crate::broker::topology::dead_queue;
 use crate::config::{Channel, Config, ConfigErrors};
 use crate::output::format;
-use crate::section::values::format_duration as in_its_unit;
+use crate::section::values::format_duration;
 
 /// Short, because an operator may be asking precisely because the broker is down.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,7 +31,7 @@ pub struct ChannelQueues {
 impl ChannelQueues {
     /// Explains when the waiting messages expire, if they do.
     pub(crate) fn describe_expiry(&self) -> Option<String> {
-        let after = in_its_unit(self.expires_after.filter(|_| self.own.messages > 0)?);
+        let after = format_duration(self.expires_after.filter(|_| self.own.messages > 0)?);
         Some(format!(
             "Messages in queue {} expire {after} after they were created. Without a creation time (occurred_at or the \
              AMQP timestamp), the {after} start when a message leaves the queue.",

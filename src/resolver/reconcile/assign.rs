@@ -131,15 +131,15 @@ impl<'p> Assignment<'p> {
                 continue;
             };
             let Assigned { row, links, .. } = &mut self.rows[indexes[&id]];
-            let has_its_id = record.provider_id.is_some() && record.provider_id == row.provider_id;
-            if record.is_rejected && !(has_its_id && row.phase == Phase::Sent) {
+            let has_same_id = record.provider_id.is_some() && record.provider_id == row.provider_id;
+            if record.is_rejected && !(has_same_id && row.phase == Phase::Sent) {
                 continue;
             }
             let generation = record.reference.map_or(1, generation_of);
             links.push(Link {
                 record,
                 basis: Basis::Named,
-                is_current: has_its_id || generation >= row.first_generation,
+                is_current: has_same_id || generation >= row.first_generation,
             });
         }
         for Assigned { links, .. } in &mut self.rows {

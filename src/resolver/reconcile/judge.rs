@@ -126,10 +126,11 @@ fn receipt(
         return None;
     }
     let delivery = best.record.delivery.unwrap_or(Delivery::Accepted);
-    let is_news = Some(delivery) > row.delivery && (delivery > Delivery::Accepted || contradicts);
+    let is_new_information =
+        Some(delivery) > row.delivery && (delivery > Delivery::Accepted || contradicts);
     let opt_outs = links.iter().filter_map(|link| link.record.opted_out_at);
     let opted_out_at = opt_outs.max();
-    (is_news || opted_out_at.is_some()).then(|| Receipt {
+    (is_new_information || opted_out_at.is_some()).then(|| Receipt {
         reference: Some(of_generation(row.id, row.generation)),
         // A second id is reported as a copy instead.
         provider_id: (best.record.provider_id.clone()).filter(|_| row.provider_id.is_none()),

@@ -65,12 +65,12 @@ fn share(text: &str) -> Result<Probability, String> {
 
 /// Accepts a name that is a valid Postgres identifier and cannot belong to real data.
 pub(super) fn name(text: &str) -> Result<String, String> {
-    let fits = text.len() <= 40
+    let is_valid = text.len() <= 40
         && text.starts_with(NAME)
         && text
             .bytes()
             .all(|b| b == b'-' || b.is_ascii_lowercase() || b.is_ascii_digit());
-    if fits {
+    if is_valid {
         Ok(text.to_owned())
     } else {
         Err(format!(

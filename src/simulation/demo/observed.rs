@@ -140,7 +140,7 @@ impl ChannelObservation {
     }
 
     /// The first parked key, as an example.
-    pub(super) fn a_parked_key(&self) -> Option<&str> {
+    pub(super) fn first_parked_key(&self) -> Option<&str> {
         let mut rows = self.rows.iter().map(|compared| &compared.row);
         let parked = rows.find(|row| row.phase == Phase::Parked);
         parked.map(|row| &*row.key)

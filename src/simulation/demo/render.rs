@@ -201,7 +201,7 @@ fn next(report: &DemoReport) -> String {
     let program = program.display();
     let config = report.config.display();
     let parked = report.channels.iter().find_map(|result| {
-        let key = result.observed.a_parked_key()?;
+        let key = result.observed.first_parked_key()?;
         Some((result.channel.name, key))
     });
     let explain = parked.map_or_else(String::new, |(channel, key)| {

@@ -57,13 +57,13 @@ pub(super) async fn run(
         killed: 0,
         published,
     };
-    let rested = stop.run_until_cancelled(run.until_nothing_is_open()).await;
+    let finalized = stop.run_until_cancelled(run.wait_until_terminal()).await;
     let killed = run.killed;
     workers.stop().await?;
-    let Some(rested) = rested else {
+    let Some(finalized) = finalized else {
         return Ok(None);
     };
-    rested?;
+    finalized?;
     let names = CHANNELS.map(|channel| channel.name);
     let Some(reconciled) = stop.run_until_cancelled(reconcile(setup, &names)).await else {
         return Ok(None);
@@ -103,7 +103,7 @@ struct DemoRun<'a, 'f> {
 }
 
 impl DemoRun<'_, '_> {
-    async fn until_nothing_is_open(&mut self) -> anyhow::Result<()> {
+    async fn wait_until_terminal(&mut self) -> anyhow::Result<()> {
         let (mut seen, mut moved) = (LedgerSnapshot::default(), Instant::now());
         loop {
             let polled_at = Instant::now();

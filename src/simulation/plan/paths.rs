@@ -80,8 +80,8 @@ fn follow(
     visit: &mut impl FnMut(f64, MessagePath),
 ) {
     let tries = situation.tries.max(1);
-    let (lost, unheard) = (situation.request_lost(), situation.response_lost());
-    let responded = lost.not().and(unheard.not());
+    let (lost, response_lost) = (situation.request_lost(), situation.response_lost());
+    let responded = lost.not().and(response_lost.not());
     let mut open = BTreeMap::from([(Truth::default(), share.get())]);
     for request in 1..=tries {
         let mut next = BTreeMap::new();
@@ -99,7 +99,10 @@ fn follow(
         for (before, chance) in open {
             let arrived = before.arrived();
             rest(chance * responded.get(), arrived, FinalPhase::Sent);
-            for (doubt, truth) in [(lost, before.lost()), (lost.not().and(unheard), arrived)] {
+            for (doubt, truth) in [
+                (lost, before.lost()),
+                (lost.not().and(response_lost), arrived),
+            ] {
                 let late = match truth.newest {
                     true => situation.late_log,
                     false => Probability::ZERO,

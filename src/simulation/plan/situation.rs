@@ -117,13 +117,16 @@ mod tests {
 
     #[test]
     fn a_crash_counts_as_a_lost_request_or_a_lost_response() {
-        let [crash, lost, unheard] = [0.1, 0.1, 0.2].map(Probability::clamped);
-        let deadly = Situation {
+        let [crash, lost, response_lost] = [0.1, 0.1, 0.2].map(Probability::clamped);
+        let always_crashing = Situation {
             crash,
-            ..Situation::new(Dedupe::None, Lookup::None, lost, unheard)
+            ..Situation::new(Dedupe::None, Lookup::None, lost, response_lost)
         };
-        let (lost, unheard) = (deadly.request_lost().get(), deadly.response_lost().get());
+        let (lost, response_lost) = (
+            always_crashing.request_lost().get(),
+            always_crashing.response_lost().get(),
+        );
         assert!((lost - (1.0 - 0.95 * 0.9)).abs() < 1e-12);
-        assert!((unheard - (1.0 - (0.90 / 0.95) * 0.8)).abs() < 1e-12);
+        assert!((response_lost - (1.0 - (0.90 / 0.95) * 0.8)).abs() < 1e-12);
     }
 }

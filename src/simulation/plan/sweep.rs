@@ -234,10 +234,10 @@ mod tests {
             parked_minutes: 1.0,
             minute: 1.0,
         };
-        let [lost, unheard, crash] = [0.4, 0.3, 0.001].map(Probability::clamped);
+        let [lost, response_lost, crash] = [0.4, 0.3, 0.001].map(Probability::clamped);
         let situation = Situation {
             crash,
-            ..Situation::new(Dedupe::None, Lookup::None, lost, unheard)
+            ..Situation::new(Dedupe::None, Lookup::None, lost, response_lost)
         };
         for over in Sweep::ALL {
             let points = sweep(over, &situation, &prices);

@@ -160,13 +160,13 @@ impl Fault {
 }
 
 /// An error message that lists the known faults.
-fn unknown(given: &str, problem: &str) -> String {
+fn unknown(input: &str, problem: &str) -> String {
     let forms = TABLE.each_ref().map(|(name, make)| match make {
         FaultConstructor::Plain(_) => (*name).to_owned(),
         FaultConstructor::Timed(_, Some(_)) => format!("{name}[:DURATION]"),
         FaultConstructor::Timed(_, None) => format!("{name}:DURATION"),
     });
-    format!("{given:?} {problem}; known faults: {}", forms.join(" "))
+    format!("{input:?} {problem}; known faults: {}", forms.join(" "))
 }
 
 impl FromStr for Fault {

@@ -11,7 +11,7 @@ use super::store::{RecordKey, locked};
 
 const SHARDS: usize = 64;
 /// A shard is swept for expired keys when it has doubled since the last sweep, at least to this.
-const SWEEP_AT_LEAST: usize = 1024;
+const MIN_SWEEP_SIZE: usize = 1024;
 
 /// The keys of one sandbox.
 #[derive(Debug)]
@@ -132,7 +132,7 @@ impl KeyRecord {
 
 impl KeyShard {
     fn sweep(&mut self, now_us: u64, window_us: u64) {
-        if self.known.len() >= self.sweep_at.max(SWEEP_AT_LEAST) {
+        if self.known.len() >= self.sweep_at.max(MIN_SWEEP_SIZE) {
             self.known
                 .retain(|_, known| !known.expired(now_us, window_us));
             self.sweep_at = self.known.len() * 2;

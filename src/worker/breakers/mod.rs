@@ -115,7 +115,7 @@ impl Breakers {
     pub fn needs_recovery(&self, provider: &Provider) -> bool {
         let states = self.states();
         let trip = states.get(&provider.name).and_then(|state| state.trip);
-        trip.is_some_and(|trip| trip.trouble.needs_probe())
+        trip.is_some_and(|trip| trip.cause.needs_probe())
     }
 
     /// Takes the probe if one is due.
@@ -204,9 +204,9 @@ impl Breakers {
             }
             BreakerTransition::Tripped { trip, pause } => {
                 let detail = detail(outcome);
-                let (trouble, times) = (trip.trouble, trip.times);
+                let (cause, times) = (trip.cause, trip.times);
                 self.ledger
-                    .mark_unavailable(name, trouble, detail, *pause, times)
+                    .mark_unavailable(name, cause, detail, *pause, times)
                     .await
             }
         };
@@ -220,7 +220,7 @@ impl Breakers {
             }
             (Ok(true), BreakerTransition::Tripped { trip, pause }) => {
                 let (why, seconds) = (detail(outcome), pause.as_secs());
-                match trip.trouble {
+                match trip.cause {
                     TripCause::Account => {
                         tracing::error!(provider = %name, why, seconds, "the provider refuses the account: marked unavailable for all workers");
                     }
@@ -325,7 +325,7 @@ impl Breakers {
             let trip = state.trip.filter(|_| is_unavailable)?;
             let label = ByProviderCause {
                 provider: LabelValue::Configured(name.clone()),
-                cause: trip.trouble.as_str().into(),
+                cause: trip.cause.as_str().into(),
             };
             let is_paused = paused.iter().any(|paused| **paused == **name);
             (!is_paused).then_some((label, 1))

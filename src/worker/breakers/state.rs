@@ -24,7 +24,6 @@ pub struct BreakerPermit {
 #[derive(Default)]
 pub(super) struct BreakerState {
     pub(super) trip: Option<Trip>,
-    /// Consecutive failures.
     pub(super) failures: u32,
     /// Incremented on every transition, so that outcomes of earlier requests are ignored.
     pub(super) epoch: u64,
@@ -36,7 +35,7 @@ pub(super) struct BreakerState {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Trip {
-    pub(super) trouble: TripCause,
+    pub(super) cause: TripCause,
     pub(super) times: u32,
     pub(super) until: Instant,
     pub(super) probed_until: Instant,
@@ -59,9 +58,7 @@ impl BreakerState {
         let now = Instant::now();
         let until = trip.until.max(trip.probed_until);
         match until.saturating_duration_since(now) {
-            Duration::ZERO if trip.trouble.needs_probe() => {
-                (Availability::ProbeDue, Duration::ZERO)
-            }
+            Duration::ZERO if trip.cause.needs_probe() => (Availability::ProbeDue, Duration::ZERO),
             Duration::ZERO => (Availability::Available, Duration::ZERO),
             left => (Availability::Unavailable, left),
         }
@@ -85,7 +82,7 @@ impl BreakerState {
         if permit.epoch != self.epoch || late {
             return None;
         }
-        let trouble = match health_signal(outcome) {
+        let cause = match health_signal(outcome) {
             HealthSignal::NoSignal => return None,
             HealthSignal::Healthy => {
                 self.failures = 0;
@@ -103,24 +100,24 @@ impl BreakerState {
                 }
                 TripCause::Failing
             }
-            HealthSignal::Trips(trouble) => trouble,
+            HealthSignal::Trips(cause) => cause,
         };
         let requested = match outcome {
-            Outcome::NotSent { retry_after, .. } if trouble == TripCause::Throttled => *retry_after,
+            Outcome::NotSent { retry_after, .. } if cause == TripCause::Throttled => *retry_after,
             Outcome::NotSent { .. }
             | Outcome::Accepted { .. }
             | Outcome::Refused { .. }
             | Outcome::Unknown { .. } => None,
         };
         // Throttling is the limiter's job. It makes the provider unavailable only for a `Retry-After`, or to end a probe.
-        if trouble == TripCause::Throttled && requested.is_none() && permit.probe_ends.is_none() {
+        if cause == TripCause::Throttled && requested.is_none() && permit.probe_ends.is_none() {
             return None;
         }
         let mut pause = pause(self.consecutive_trips(), requested, schedule);
         if matches!(outcome, Outcome::NotSent { cause, .. } if *cause == NotSent::RefusalRun) {
             pause = pause.min(MAX_RUN_PAUSE);
         }
-        Some(self.trip(trouble, pause))
+        Some(self.trip(cause, pause))
     }
 
     /// Whether another failure may be logged now.
@@ -140,10 +137,10 @@ impl BreakerState {
         self.trip.map_or(1, |trip| trip.times.saturating_add(1))
     }
 
-    fn trip(&mut self, trouble: TripCause, pause: Duration) -> BreakerTransition {
+    fn trip(&mut self, cause: TripCause, pause: Duration) -> BreakerTransition {
         let now = Instant::now();
         let trip = Trip {
-            trouble,
+            cause,
             times: self.consecutive_trips(),
             until: now + pause,
             probed_until: now,
@@ -157,11 +154,11 @@ impl BreakerState {
 impl Trip {
     pub(super) fn read(row: &UnavailableProvider, now: Instant) -> Self {
         Self {
-            trouble: row.trouble,
+            cause: row.cause,
             times: row.times,
             until: now + row.pause_left,
             probed_until: now + row.probe_left,
-            reported: row.trouble == TripCause::Account && row.detail == RECEIPT_DETAIL,
+            reported: row.cause == TripCause::Account && row.detail == RECEIPT_DETAIL,
         }
     }
 }

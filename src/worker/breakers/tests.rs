@@ -7,7 +7,7 @@ use crate::domain::breaker::RECEIPT_WAIT;
 fn an_accepted_probe_is_not_enough_for_a_provider_that_refuses_the_account_in_receipts() {
     let now = Instant::now();
     let trip = Trip {
-        trouble: TripCause::Account,
+        cause: TripCause::Account,
         times: 1,
         until: now,
         probed_until: now,
@@ -33,7 +33,7 @@ fn an_accepted_probe_is_not_enough_for_a_provider_that_refuses_the_account_in_re
     assert_eq!((trip.times, pause), (2, RECEIPT_WAIT));
     assert_eq!(state.availability().0, Availability::Unavailable);
     // It then becomes available without another probe, and the next message clears the trip.
-    assert!(!trip.trouble.needs_probe());
+    assert!(!trip.cause.needs_probe());
     let permit = BreakerPermit {
         issued: now,
         epoch: 1,

@@ -202,8 +202,8 @@ mod tests {
     /// A limiter that has learned a concurrency limit of one and does not probe, and the permit that fills it.
     fn full() -> (Arc<Limiter>, Permit) {
         // Connects when first used, which is never.
-        let nowhere = "postgres://127.0.0.1:1/none";
-        let ledger = Ledger::open(nowhere).expect("a URL");
+        let unreachable = "postgres://127.0.0.1:1/none";
+        let ledger = Ledger::open(unreachable).expect("a URL");
         let config = "[providers.p]\nkind = \"resend\"\napi_key = \"env:KEY\"";
         let providers = crate::provider::settings::parse(config).expect("a provider");
         let limiter = Limiter::new(
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_free_place_goes_to_high_priority_first_and_then_in_order_of_arrival() {
+    async fn a_free_permit_goes_to_high_priority_first_and_then_in_order_of_arrival() {
         let (limiter, mut permit) = full();
         let priorities = [Priority::Normal, Priority::Normal, Priority::High];
         let mut waiting = priorities.map(|priority| limiter.redeem(None, priority).boxed().fuse());

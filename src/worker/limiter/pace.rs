@@ -121,7 +121,7 @@ impl Pace {
                     self.spare().extend(times);
                 }
                 // With jitter, since every process gets the same response.
-                Ok(Span::Full(room_in)) => return room_in + JITTER.mul_f64(fastrand::f64()),
+                Ok(Span::Full(free_in)) => return free_in + JITTER.mul_f64(fastrand::f64()),
                 Err(error) => {
                     self.metrics.ledger_errors.inc();
                     tracing::warn!(provider = %self.name, %error, "cannot reserve requests under the provider's rate yet");
@@ -185,11 +185,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_standstill_has_missed_is_lost_and_a_late_claim_at_a_low_rate_is_not() {
+    async fn turns_missed_in_a_stall_are_lost_but_a_late_claim_at_a_low_rate_is_not() {
         for (rate, left) in [("40/s", 1), ("60/m", 2)] {
             // Connects when first used, which is never.
-            let nowhere = "postgres://127.0.0.1:1/none";
-            let ledger = Ledger::open(nowhere).expect("a URL");
+            let unreachable = "postgres://127.0.0.1:1/none";
+            let ledger = Ledger::open(unreachable).expect("a URL");
             let pace = Pace::new("p".into(), false, ledger, Arc::default());
             let now = Instant::now();
             let missed = now - Duration::from_millis(300);

@@ -10,7 +10,7 @@ use fastrand::Rng;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 
 use super::journal::{DAY, Millis};
-use crate::harness::{Channel, Gives};
+use crate::harness::{Channel, Supports};
 
 /// The levels of each factor. An empty name means that the feature is off.
 const FACTORS: &[&[&str]] = &[
@@ -212,20 +212,24 @@ impl Case {
             AtLeastOnce
         };
         let capabilities = [
-            ("replay", Gives::Replay),
-            ("log", Gives::LookUp),
-            ("replay+log", Gives::ReplayAndLookUp),
-            ("fuzzy-log", Gives::FuzzyLookUp),
+            ("replay", Supports::Replay),
+            ("log", Supports::Lookup),
+            ("replay+log", Supports::ReplayAndLookup),
+            ("fuzzy-log", Supports::FuzzyLookup),
         ];
-        let gives = capabilities.into_iter().find(|(level, _)| self.has(level));
-        let mut channel = Channel::new(name, policy, gives.map_or(Gives::Nothing, |found| found.1))
-            .times("6s", "14s")
-            .max_sends(100)
-            .through(providers[0])
-            .field("from", "{{ from }}");
+        let supports = capabilities.into_iter().find(|(level, _)| self.has(level));
+        let mut channel = Channel::new(
+            name,
+            policy,
+            supports.map_or(Supports::Nothing, |found| found.1),
+        )
+        .timeouts("6s", "14s")
+        .max_sends(100)
+        .provider_at(providers[0])
+        .field("from", "{{ from }}");
         // Lookups that prove nothing must leave the decision to the policy within the round.
         let resolve_within = if self.has_complete_log() { "1d" } else { "8s" };
-        channel = channel.line(&format!("resolve_within = \"{resolve_within}\""));
+        channel = channel.setting(&format!("resolve_within = \"{resolve_within}\""));
         channel.settle = format!("{}ms", self.settle());
         channel.window = "1d".into();
         channel.retention = "1d".into();
@@ -238,21 +242,21 @@ impl Case {
             if period == DAY && deployment == Deployment::Funded {
                 limit = 1000;
             }
-            channel = channel.line(&format!("budget = \"{limit}/{}s\"", period / 1000));
+            channel = channel.setting(&format!("budget = \"{limit}/{}s\"", period / 1000));
         }
         if self.has_regions() {
-            channel = channel.line("regions = [\"DE\", \"GB\"]");
+            channel = channel.setting("regions = [\"DE\", \"GB\"]");
             if self.has("two-providers") {
-                channel.more_of_first_provider = "regions = \"DE\"".into();
+                channel.first_provider_extra = "regions = \"DE\"".into();
             }
         }
         if self.is_sms() {
-            channel = channel.line(&format!("from = \"{sender}\"\nmax_segments = 1"));
+            channel = channel.setting(&format!("from = \"{sender}\"\nmax_segments = 1"));
         } else {
             channel.kind = "email";
-            channel = channel.line(&format!("from = \"{sender}@example.com\""));
+            channel = channel.setting(&format!("from = \"{sender}@example.com\""));
             if self.has("category-opt-out") {
-                channel = channel.line("complaint_scope = \"category\"");
+                channel = channel.setting("complaint_scope = \"category\"");
             }
         }
         let window = format!(
@@ -274,32 +278,32 @@ impl Case {
             ("send-window", &window),
         ] {
             if self.has(level) {
-                channel = channel.line(line);
+                channel = channel.setting(line);
             }
         }
         if self.has("two-providers") {
-            channel = channel.then(&format!("{name}-fallback"), providers[1]);
+            channel = channel.fallback(&format!("{name}-fallback"), providers[1]);
         }
         if self.has("attachments") {
             // Only the first provider's request has the field, so files must not fail over.
             channel = channel.field("attachments", "{{ attachments }}");
         }
         if self.has("fuzzy-log") {
-            channel.more_of_lookup = "text = \"$.request.text\"".into();
-            channel.more_of_listing = channel.more_of_lookup.clone();
+            channel.lookup_extra = "text = \"$.request.text\"".into();
+            channel.listing_extra = channel.lookup_extra.clone();
         }
         if self.has("rate") {
-            channel.more_of_provider = "rate = \"3/s\"\n".into();
+            channel.provider_extra = "rate = \"3/s\"\n".into();
         }
         if self.has("reconcile-every") {
-            channel.more_of_provider += "reconcile_every = \"2s\"\nreconcile_window = \"1h\"";
+            channel.provider_extra += "reconcile_every = \"2s\"\nreconcile_window = \"1h\"";
         }
         if self.has("receipts") {
             channel.service = Some(format!(
                 "kind = \"postmark\"\nserver_token = \"token\"\nrequest_timeout = \"6s\"\n\
                  settle = \"{}\"\nmessage_stream = \"{stream}\"\ntest_url = \"http://{{address}}\"\n{}\n\
                  receipts = {{ user = \"{RECEIPTS_LOGIN}\", password = \"{RECEIPTS_LOGIN}\" }}",
-                channel.settle, channel.more_of_provider
+                channel.settle, channel.provider_extra
             ));
         }
         channel

@@ -68,19 +68,19 @@ impl Fault {
             }
             Self::Stop => {
                 let since = clock.now();
-                fleet.stand_still(VICTIM);
+                fleet.suspend(VICTIM);
                 // Longer than a lease and its grace period.
                 clock.sleep_until(since + 26_000).await;
-                fleet.go_on(VICTIM);
+                fleet.resume(VICTIM);
                 stage.record(&Fact::Stalled { since });
             }
             Self::Disconnect => {
                 for proxy in [stage.database, stage.broker, stage.database] {
                     let since = clock.now();
-                    proxy.flow(Flow::HoldAnswers);
+                    proxy.set_flow(Flow::HoldResponses);
                     clock.sleep_until(since + 500).await;
                     proxy.cut();
-                    proxy.flow(Flow::Pass);
+                    proxy.set_flow(Flow::Pass);
                     fleet.ready().await;
                     stage.record(&Fact::Stalled { since });
                     clock.sleep_until(clock.now() + rng.i64(500..2500)).await;
@@ -120,9 +120,9 @@ impl Fault {
         if self == Self::RestoreAlone {
             fleet.stop().await;
         }
-        stage.database.flow(Flow::Refuse);
+        stage.database.set_flow(Flow::Refuse);
         stage.database.cut();
-        stage.world.database.end_sessions_of_programs().await;
+        stage.world.database.terminate_program_sessions().await;
         let before = possible_duplicates(stage).await;
         stage.world.database.restore(&dump).await;
         let after = possible_duplicates(stage).await;
@@ -141,7 +141,7 @@ impl Fault {
             }
         }
         stage.record(&Fact::Restored { backup });
-        stage.database.flow(Flow::Pass);
+        stage.database.set_flow(Flow::Pass);
         if self == Self::RestoreAlone {
             fleet.start(workers);
         }

@@ -124,8 +124,8 @@ impl Round {
         let stage = Stage {
             world: &world,
             config: &config,
-            database: &Proxy::before_url(&world.database.url).await,
-            broker: &Proxy::before_url(&world.broker.url).await,
+            database: &Proxy::for_url(&world.database.url).await,
+            broker: &Proxy::for_url(&world.broker.url).await,
             workloads: &workloads,
             application: Application {
                 publisher: world.publisher(&config).await,
@@ -168,7 +168,7 @@ impl Round {
             () = stage.record_stalls() => {}
         }
         fleet.stop().await;
-        assert_eq!(world.said("panicked"), 0, "a worker panicked");
+        assert_eq!(world.count_log_lines("panicked"), 0, "a worker panicked");
         self.judge(&stage).await
     }
 

@@ -12,7 +12,7 @@ use super::application::Application;
 use super::journal::{Fact, Journal, Millis};
 use super::workload::Workload;
 use crate::fleet::Fleet;
-use crate::harness::{Config, Patience, Proxy, World};
+use crate::harness::{Config, Deadline, Proxy, World};
 
 /// After this long without progress, the remaining rows wait for a lease or a receipt.
 const IDLE: Millis = 7000;
@@ -60,8 +60,8 @@ impl<'a> Stage<'a> {
     fn proxied(&self, config: &Config) -> Config {
         config
             .clone()
-            .database_through(self.database.address)
-            .broker_through(self.broker.address)
+            .database_via(self.database.address)
+            .broker_via(self.broker.address)
     }
 
     pub fn clock(&self) -> &Journal {
@@ -166,15 +166,15 @@ impl<'a> Stage<'a> {
     pub async fn drain(&self, fleet: &mut Fleet<'_>, funded: &Config) {
         let mut has_skipped = false;
         let clock = self.clock();
-        let (mut last, mut idle_since, mut patience) = ((0, 0), clock.now(), Patience::new());
-        while !patience.is_over() {
+        let (mut last, mut idle_since, mut patience) = ((0, 0), clock.now(), Deadline::new());
+        while !patience.has_expired() {
             fleet.assert_all_running();
             let pending = self.pending().await;
             if pending == (0, 0) {
                 return;
             }
             if pending != last {
-                (last, idle_since, patience) = (pending, clock.now(), Patience::new());
+                (last, idle_since, patience) = (pending, clock.now(), Deadline::new());
             } else if pending.0 > 0 && clock.now() - idle_since > IDLE {
                 fleet.stop().await;
                 // The skip does not age the providers' logs.
@@ -184,7 +184,7 @@ impl<'a> Stage<'a> {
                     copies.map(|at| at + workload.case.settle())
                 });
                 clock.sleep_until(logged.max().unwrap_or(0)).await;
-                self.world.let_pass(TIME_SKIP).await;
+                self.world.advance_time(TIME_SKIP).await;
                 let rows = self.world.rows().await;
                 if has_skipped || rows.iter().all(|row| row.phase != Phase::Sending) {
                     self.record(&Fact::BudgetRaised);

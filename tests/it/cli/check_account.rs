@@ -15,7 +15,9 @@ use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::net::TcpListener;
 use tokio::process::{Child, ChildStderr, Command};
 
-use crate::harness::{Channel, Config, Gives, Http, PATIENCE, Sandbox, World, wait_until};
+use crate::harness::{
+    Channel, Config, HttpClient, Sandbox, Supports, WAIT_TIMEOUT, World, wait_until,
+};
 use crate::providers::fake::Fake;
 use crate::providers::{infobip, twilio};
 
@@ -26,15 +28,15 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// Long enough for evidence to arrive in time on a busy machine.
 const LONG: &str = "30m";
 
-fn channel(gives: Gives, settle: &str) -> Channel {
-    let mut channel = Channel::new("sms", Policy::AtMostOnce, gives);
+fn channel(supports: Supports, settle: &str) -> Channel {
+    let mut channel = Channel::new("sms", Policy::AtMostOnce, supports);
     channel.settle = settle.into();
     channel
 }
 
 async fn migrated(settings: Settings) -> World {
     let world = World::with_sandbox(settings).await;
-    let config = world.config().channel(channel(Gives::Nothing, LONG));
+    let config = world.config().channel(channel(Supports::Nothing, LONG));
     assert_eq!(world.nuncio(&config, &["migrate"]).await.code, Some(0));
     world
 }
@@ -100,7 +102,9 @@ impl Running {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, reading).await.expect(text)
+        tokio::time::timeout(WAIT_TIMEOUT, reading)
+            .await
+            .expect(text)
     }
 
     /// Starts a run that listens for receipts itself, and holds its message until the sandbox knows the address.
@@ -110,8 +114,8 @@ impl Running {
         let address = running.prints("listening for receipts on ").await;
         let webhook = json!({"url": format!("http://{address}/receipts/sms"), "token": token});
         let url = format!("http://{}/receipts", world.sandbox.address);
-        Http::new()
-            .ask(Method::PUT, &url, webhook.to_string())
+        HttpClient::new()
+            .request(Method::PUT, &url, webhook.to_string())
             .await;
         let is_held = async || (world.sandbox.summary().await["holding"] == 1).then_some(());
         wait_until("the request arrives", is_held).await;
@@ -126,7 +130,7 @@ impl Running {
     }
 
     async fn report(self) -> Report {
-        let output = tokio::time::timeout(PATIENCE, self.0.wait_with_output()).await;
+        let output = tokio::time::timeout(WAIT_TIMEOUT, self.0.wait_with_output()).await;
         let output = output.expect("the process exits").unwrap();
         Report(
             output.status.code(),
@@ -151,7 +155,7 @@ async fn an_honest_account_is_confirmed_with_one_message_and_no_worker() {
     let world = migrated(Settings::default()).await;
     let config = world
         .config()
-        .channel(channel(Gives::LookUp, LONG))
+        .channel(channel(Supports::Lookup, LONG))
         .receipts();
     let report = Running::with_own_listener(&world, &config, "sandbox")
         .await
@@ -172,11 +176,11 @@ async fn a_receipt_is_confirmed_through_a_running_workers_listener() {
     let world = World::new().await;
     let mut config = world
         .config()
-        .channel(channel(Gives::Nothing, LONG))
+        .channel(channel(Supports::Nothing, LONG))
         .receipts();
-    let mut worker = world.start_as(&config, "receipts").await;
+    let mut worker = world.start_with_roles(&config, "receipts").await;
     world.sandbox.post_receipts_to(&mut worker, "sms").await;
-    let line = worker.says("listening for receipts address=").await;
+    let line = worker.wait_for_log("listening for receipts address=").await;
     let address = line
         .split("address=")
         .nth(1)
@@ -202,7 +206,7 @@ async fn a_wrong_receipt_secret_is_contradicted() {
     let world = migrated(Settings::default()).await;
     let config = world
         .config()
-        .channel(channel(Gives::Nothing, LONG))
+        .channel(channel(Supports::Nothing, LONG))
         .receipts();
     let mut running = Running::with_own_listener(&world, &config, "another").await;
     running.prints("waiting for the receipt of sms").await;
@@ -218,7 +222,7 @@ async fn a_receipt_that_never_arrives_is_contradicted() {
     let world = migrated(Settings::default()).await;
     let config = world
         .config()
-        .channel(channel(Gives::Nothing, "1s"))
+        .channel(channel(Supports::Nothing, "1s"))
         .receipts();
     let report = Report::of(&world, &config, &[]).await;
     report.assert_contradicts("receipt", "receipts.url");
@@ -229,11 +233,11 @@ async fn a_receipt_without_the_reference_is_contradicted() {
     let world = migrated(Settings::default()).await;
     let mut config = world
         .config()
-        .channel(channel(Gives::Nothing, "1s"))
+        .channel(channel(Supports::Nothing, "1s"))
         .receipts();
     let field = |name| format!("records = \"$.events\"\nreference = \"$.{name}\"");
     config.whole = Some(config.toml().replace(&field("reference"), &field("absent")));
-    let mut worker = world.start_as(&config, "receipts").await;
+    let mut worker = world.start_with_roles(&config, "receipts").await;
     world.sandbox.post_receipts_to(&mut worker, "sms").await;
     let mut running = Running::start(&world, &config, &["--wait", "1h"]);
     let is_posted = async || (world.sandbox.summary().await["receipts_posted"] == 1).then_some(());
@@ -247,7 +251,7 @@ async fn a_receipt_without_the_reference_is_contradicted() {
 async fn a_log_that_misses_the_message_is_contradicted() {
     let world = migrated(Settings::default()).await;
     world.sandbox.script([("*", vec![Fault::Lying2xx])]).await;
-    let config = world.config().channel(channel(Gives::LookUp, "1s"));
+    let config = world.config().channel(channel(Supports::Lookup, "1s"));
     let report = Report::of(&world, &config, &[]).await;
     report.assert("accepted", "confirmed");
     report.assert_contradicts("log", "providers.sms.lookup");
@@ -262,7 +266,7 @@ async fn a_late_log_is_contradicted_and_its_delay_measured() {
         ..FaultPlan::default()
     };
     world.sandbox.plan(late).await;
-    let config = world.config().channel(channel(Gives::LookUp, "1s"));
+    let config = world.config().channel(channel(Supports::Lookup, "1s"));
     let mut running = Running::start(&world, &config, &["--wait", "1h"]);
     running
         .prints("the listing of sms (overdue), the log of sms (overdue)")
@@ -281,7 +285,7 @@ async fn a_wait_that_ends_before_settle_proves_nothing_and_exits_2() {
         ..Settings::default()
     })
     .await;
-    let config = world.config().channel(channel(Gives::LookUp, LONG));
+    let config = world.config().channel(channel(Supports::Lookup, LONG));
     let mut running = Running::start(&world, &config, &[]);
     running.prints("the log of sms").await;
     for report in [
@@ -296,7 +300,11 @@ async fn a_wait_that_ends_before_settle_proves_nothing_and_exits_2() {
 #[tokio::test]
 async fn an_earlier_message_does_not_confirm_a_lookup_by_recipient() {
     let world = migrated(Settings::default()).await;
-    let config = |settle| world.config().channel(channel(Gives::FuzzyLookUp, settle));
+    let config = |settle| {
+        world
+            .config()
+            .channel(channel(Supports::FuzzyLookup, settle))
+    };
     let report = Report::of(&world, &config(LONG), &[]).await;
     report.assert("log", "confirmed");
     report.assert("listing", "confirmed");
@@ -316,7 +324,9 @@ async fn a_log_that_finds_everything_or_cannot_be_read_is_contradicted() {
     for log in [echo, get(async || StatusCode::FORBIDDEN)] {
         let accept = post(async || json!({"status": "accepted", "id": "1"}).to_string());
         let address = serve(Router::new().route("/send", accept).route("/log", log)).await;
-        let channel = channel(Gives::LookUp, LONG).unlisted().through(address);
+        let channel = channel(Supports::Lookup, LONG)
+            .without_listing()
+            .provider_at(address);
         let report = Report::of(&world, &world.config().channel(channel), &[]).await;
         report.assert_contradicts("log", "providers.sms.lookup");
     }
@@ -330,10 +340,10 @@ async fn a_repeated_key_is_confirmed_only_if_the_provider_deduplicates() {
             ..Settings::default()
         })
         .await;
-        let without_log = channel(Gives::Tombstone, "1s").unlisted();
-        let with_listing = channel(Gives::Replay, "1s");
+        let without_log = channel(Supports::Tombstone, "1s").without_listing();
+        let with_listing = channel(Supports::Replay, "1s");
         for channel in [
-            channel(Gives::ReplayAndLookUp, "1s"),
+            channel(Supports::ReplayAndLookup, "1s"),
             with_listing,
             without_log,
         ] {
@@ -353,7 +363,7 @@ async fn a_second_copy_in_the_log_outweighs_a_replayed_response() {
     world.sandbox.script([("*", vec![Fault::Twice])]).await;
     let config = world
         .config()
-        .channel(channel(Gives::ReplayAndLookUp, "1s"));
+        .channel(channel(Supports::ReplayAndLookup, "1s"));
     let report = Report::of(&world, &config, &[]).await;
     report.assert_contradicts("repeated_key", "providers.sms.dedupe");
 }
@@ -366,7 +376,7 @@ async fn a_lost_response_is_not_resent_but_a_throttled_request_is() {
         Fault::CutAfterAccept,
     ];
     world.sandbox.script([("*", faults)]).await;
-    let config = world.config().channel(channel(Gives::LookUp, LONG));
+    let config = world.config().channel(channel(Supports::Lookup, LONG));
     let report = Report::of(&world, &config, &[]).await;
     report.assert("accepted", "not_tested");
     assert_eq!((report.0, sent(&world).await), (Some(2), 1));
@@ -380,7 +390,7 @@ async fn a_refusal_is_quoted_in_the_text_but_not_in_the_json() {
     let address = serve(Router::new().route("/send", refuse)).await;
     let config = world
         .config()
-        .channel(channel(Gives::Nothing, LONG).through(address));
+        .channel(channel(Supports::Nothing, LONG).provider_at(address));
     let report = Report::of(&world, &config, &[]).await;
     report.assert_contradicts("accepted", "providers.sms");
     for private in ["sk_live", &TO[3..], "127.0.0.1"] {
@@ -402,7 +412,7 @@ async fn a_refusal_is_quoted_in_the_text_but_not_in_the_json() {
 #[tokio::test]
 async fn nothing_is_sent_without_confirmation_or_with_invalid_arguments() {
     let world = migrated(Settings::default()).await;
-    let config = world.config().channel(channel(Gives::Nothing, LONG));
+    let config = world.config().channel(channel(Supports::Nothing, LONG));
     for (arguments, error) in [
         (&[TO][..], "give --yes"),
         (&["12", "--yes"], "--send-to: "),
@@ -420,20 +430,20 @@ async fn nothing_is_sent_without_confirmation_or_with_invalid_arguments() {
 #[tokio::test]
 async fn only_to_regions_pauses_and_the_suppression_list_stop_a_test_message() {
     let world = migrated(Settings::default()).await;
-    let plain = || channel(Gives::Nothing, LONG);
+    let plain = || channel(Supports::Nothing, LONG);
     let is_stopped = async |channel: Channel, cause: &str| {
         let report = Report::of(&world, &world.config().channel(channel), &[]).await;
         let detail = report.get("accepted")["detail"].as_str().unwrap();
         assert!(report.0 == Some(2) && detail.contains(cause), "{report:#?}");
     };
     is_stopped(
-        plain().line("only_to = [\"+447400123457\"]"),
+        plain().setting("only_to = [\"+447400123457\"]"),
         "not_in_only_to",
     )
     .await;
-    is_stopped(plain().line("regions = [\"DE\"]"), "outside_regions").await;
-    let mut regional = plain().then("spare", world.sandbox.address);
-    regional.more_of_first_provider = "regions = [\"DE\"]".into();
+    is_stopped(plain().setting("regions = [\"DE\"]"), "outside_regions").await;
+    let mut regional = plain().fallback("spare", world.sandbox.address);
+    regional.first_provider_extra = "regions = [\"DE\"]".into();
     let config = world.config().channel(regional);
     let report = Report::of(&world, &config, &["--provider", "sms"]).await;
     report.assert("accepted", "not_tested");
@@ -448,7 +458,7 @@ async fn only_to_regions_pauses_and_the_suppression_list_stop_a_test_message() {
         let command = [command, &["--by", "ann", "--reason", "test"]].concat();
         let ended = world.nuncio(&config, &command).await;
         assert_eq!(ended.code, Some(0), "{ended:?}");
-        is_stopped(plain().line("ignores_suppression = true"), cause).await;
+        is_stopped(plain().setting("ignores_suppression = true"), cause).await;
     }
     assert_eq!(world.sandbox.summary().await["requests"], 0);
 }
@@ -457,7 +467,7 @@ async fn only_to_regions_pauses_and_the_suppression_list_stop_a_test_message() {
 async fn every_provider_of_a_channel_is_tested_unless_one_is_named() {
     let world = migrated(Settings::default()).await;
     let spare = Sandbox::serve(Settings::default()).await;
-    let mut email = channel(Gives::LookUp, LONG).then("spare", spare.address);
+    let mut email = channel(Supports::Lookup, LONG).fallback("spare", spare.address);
     email.kind = "email";
     let config = world.config().channel(email);
     let check = ["check", "--send-to", "ann@example.org", "--yes"];
@@ -472,7 +482,7 @@ async fn every_provider_of_a_channel_is_tested_unless_one_is_named() {
 async fn built_in_adapters_are_verified_and_name_their_own_settings() {
     let world = migrated(Settings::default()).await;
     let check = async |fake: &Fake, settings: &str, settle: &str| {
-        let mut channel = channel(Gives::Nothing, LONG).line("from = \"+15005550006\"");
+        let mut channel = channel(Supports::Nothing, LONG).setting("from = \"+15005550006\"");
         let url = &fake.url;
         channel.service = Some(format!(
             "{settings}\ntest_url = \"{url}\"\nsettle = \"{settle}\""
@@ -484,7 +494,7 @@ async fn built_in_adapters_are_verified_and_name_their_own_settings() {
     let report = check(&fake, settings, LONG).await;
     assert_eq!(report.0, Some(0), "{report:#?}");
     report.assert("listing", "confirmed");
-    fake.book().log_lags = 1;
+    fake.state().log_lag = 1;
     let report = check(&fake, settings, "1s").await;
     report.assert_contradicts("log", "providers.sms");
     assert_eq!(report.get("log")["settings"][1], "providers.sms.settle");
@@ -494,13 +504,13 @@ async fn built_in_adapters_are_verified_and_name_their_own_settings() {
     check(&fake, settings, "1s")
         .await
         .assert("repeated_key", "confirmed");
-    assert_eq!(fake.book().taken.len(), 1);
+    assert_eq!(fake.state().accepted.len(), 1);
 }
 
 #[tokio::test]
 async fn reconciliation_reports_a_test_message_as_the_manual_says() {
     let world = migrated(Settings::default()).await;
-    let config = world.config().channel(channel(Gives::LookUp, "1s"));
+    let config = world.config().channel(channel(Supports::Lookup, "1s"));
     Report::of(&world, &config, &[]).await;
     let arguments = ["reconcile", "--full", "--since", "1h", "--json"];
     let ended = world.nuncio(&config, &arguments).await;

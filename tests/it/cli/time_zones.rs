@@ -3,10 +3,10 @@
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
-use crate::harness::{Channel, Config, Gives, World, body, wait_until};
+use crate::harness::{Channel, Config, Supports, World, body, wait_until};
 
 fn config(world: &World) -> Config {
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     world.config().channel(channel)
 }
 

@@ -6,24 +6,24 @@ use std::process::{Command, Stdio};
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use crate::harness::wording::{last_line, lines_with, stable, transcript};
-use crate::harness::{Channel, Config, Ended, Gives, Row, World};
+use crate::harness::wording::{last_line, lines_with, normalize, transcript};
+use crate::harness::{Channel, Config, Exit, Row, Supports, World};
 
 fn channel(name: &str) -> Channel {
-    Channel::new(name, AtMostOnce, Gives::Nothing)
+    Channel::new(name, AtMostOnce, Supports::Nothing)
 }
 
 /// A configuration whose provider has a secret that this environment lacks.
 fn without_secrets(world: &World) -> Config {
     let secret = "auth = { bearer = \"env:NUNCIO_TEST_NOT_SET\" }";
     world.config().channel(Channel {
-        more_of_provider: secret.into(),
+        provider_extra: secret.into(),
         ..channel("sms-otp")
     })
 }
 
 /// Asserts the exit code, and that the output contains `part`.
-fn assert_mentions(ended: &Ended, code: i32, part: &str) {
+fn assert_mentions(ended: &Exit, code: i32, part: &str) {
     let output = format!("{}{}", ended.stdout, ended.stderr);
     assert!(
         ended.code == Some(code) && output.contains(part),
@@ -39,7 +39,7 @@ async fn an_unknown_name_is_an_error_that_lists_the_valid_ones() {
     let worker = world.start(&with_old).await;
     world.publisher(&with_old).await.send("old", "k").await;
     let sent = |row: &Row| row.phase == Sent;
-    world.row_when("is sent", "old", "k", sent).await;
+    world.wait_for_row("is sent", "old", "k", sent).await;
     worker.stop().await;
 
     let config = world.config().channel(channel("sms-otp"));
@@ -72,7 +72,7 @@ async fn an_unknown_name_is_an_error_that_lists_the_valid_ones() {
         assert_mentions(&ended, 64, suggestion);
         errors += &ended.stderr;
     }
-    insta::assert_snapshot!(stable(&errors), @r#"
+    insta::assert_snapshot!(normalize(&errors), @r#"
     nuncio: there is no channel "sms-opt": did you mean sms-otp? There are old and sms-otp
     nuncio: there is no provider "sms-opt": did you mean sms-otp? There are old and sms-otp
     nuncio: there is no channel "SMS-OTP": did you mean sms-otp? There are old and sms-otp
@@ -193,7 +193,7 @@ async fn commands_name_the_address_of_an_unreachable_database() {
     let closed_port = free.local_addr().expect("bound");
     drop(free);
     let config = world.config().channel(channel("sms"));
-    let config = config.database_through(closed_port);
+    let config = config.database_via(closed_port);
     let expected = format!("the database at {closed_port} cannot be reached: Connection refused");
     for (line, code) in [
         (&["list"][..], 2),
@@ -244,7 +244,7 @@ async fn a_whole_message_is_published_from_a_file() {
     See it with: nuncio explain --channel sms k
     ");
     let sent = |row: &Row| row.phase == Sent;
-    world.row_when("is sent", "sms", "k", sent).await;
+    world.wait_for_row("is sent", "sms", "k", sent).await;
     let missing = world
         .nuncio(&config, &[&publish[..], &["/nowhere"]].concat())
         .await;

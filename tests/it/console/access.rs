@@ -40,7 +40,7 @@ async fn changes_require_the_act_role_and_a_valid_csrf_token() {
     let world = World::new().await;
     let users = token_config("ann", "act") + &token_config("bob", "read");
     let config = config(&world, &users);
-    let mut worker = world.start_as(&config, "console").await;
+    let mut worker = world.start_with_roles(&config, "console").await;
     let console = ConsoleClient::new(address(&mut worker).await);
     let id = park(&world, "timeout", &[Parked::new("order-1")]).await[0];
     let before = world.snapshot().await;
@@ -101,7 +101,7 @@ async fn changes_require_the_act_role_and_a_valid_csrf_token() {
 async fn pages_require_login_and_forbid_framing_and_caching() {
     let world = World::new().await;
     let config = config(&world, &token_config("bob", "read"));
-    let mut worker = world.start_as(&config, "console").await;
+    let mut worker = world.start_with_roles(&config, "console").await;
     let console = ConsoleClient::new(address(&mut worker).await);
     let id = park(&world, "timeout", &[Parked::new("order-1")]).await[0];
     let bob = console.log_in("bobbob").await;
@@ -172,8 +172,8 @@ async fn a_session_is_valid_on_every_process_until_its_token_is_removed() {
         &world,
         &(token_config("ann", "act") + &token_config("bob", "read")),
     );
-    let mut one = world.start_as(&with_ann, "console").await;
-    let mut other = world.start_as(&with_ann, "console").await;
+    let mut one = world.start_with_roles(&with_ann, "console").await;
+    let mut other = world.start_with_roles(&with_ann, "console").await;
     let ann = ConsoleClient::new(address(&mut one).await)
         .log_in("annann")
         .await;
@@ -185,7 +185,7 @@ async fn a_session_is_valid_on_every_process_until_its_token_is_removed() {
     assert!(wrong.text.contains("Invalid token"), "{}", wrong.text);
     other.stop().await;
     let without_ann = config(&world, &token_config("bob", "read"));
-    let mut other = world.start_as(&without_ann, "console").await;
+    let mut other = world.start_with_roles(&without_ann, "console").await;
     let console = ConsoleClient::new(address(&mut other).await);
     assert_eq!(console.get("/", &ann).await.status, 303);
     one.stop().await;
@@ -202,7 +202,9 @@ async fn only_a_trusted_proxy_can_set_the_user_header() {
             &format!("[console.proxy]\nfrom = \"{from}\"\n{lines}"),
         )
     };
-    let mut trusting = world.start_as(&proxy("127.0.0.0/8"), "console").await;
+    let mut trusting = world
+        .start_with_roles(&proxy("127.0.0.0/8"), "console")
+        .await;
     let console = ConsoleClient::new(address(&mut trusting).await);
     let id = park(&world, "timeout", &[Parked::new("order-1")]).await[0];
     let path = format!("/notifications/{id}");
@@ -225,7 +227,7 @@ async fn only_a_trusted_proxy_can_set_the_user_header() {
     assert_eq!(last.actor, "ann@example.org");
     trusting.stop().await;
 
-    let mut distrusting = world.start_as(&proxy("192.0.2.7"), "console").await;
+    let mut distrusting = world.start_with_roles(&proxy("192.0.2.7"), "console").await;
     let console = ConsoleClient::new(address(&mut distrusting).await);
     assert_eq!(console.get("/", &ann).await.status, 303);
     distrusting.stop().await;
@@ -234,7 +236,7 @@ async fn only_a_trusted_proxy_can_set_the_user_header() {
 #[tokio::test]
 async fn without_tokens_localhost_can_read_and_needs_a_name_to_act() {
     let world = World::new().await;
-    let mut worker = world.start_as(&config(&world, ""), "console").await;
+    let mut worker = world.start_with_roles(&config(&world, ""), "console").await;
     let console = ConsoleClient::new(address(&mut worker).await);
     let id = park(&world, "timeout", &[Parked::new("order-1")]).await[0];
     // DNS rebinding: another site's name that resolves to this machine.

@@ -21,7 +21,7 @@ async fn an_operator_finds_inspects_and_settles_notifications_in_a_browser() {
         &world,
         &(token_config("ann", "act") + &token_config("bob", "read")),
     );
-    let mut worker = world.start_as(&config, "console").await;
+    let mut worker = world.start_with_roles(&config, "console").await;
     let address = address(&mut worker).await;
     let plain = ["order-1", "order-2", "order-3", "order-4"].map(Parked::new);
     let ids = park(&world, "timeout", &plain).await;

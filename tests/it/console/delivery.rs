@@ -34,7 +34,7 @@ fn link_after(html: &str, marker: &str) -> String {
 #[tokio::test]
 async fn a_failing_country_is_reported_with_links_to_its_notifications() {
     let world = World::new().await;
-    let mut process = world.start_as(&config(&world, ""), "console").await;
+    let mut process = world.start_with_roles(&config(&world, ""), "console").await;
     let console = ConsoleClient::new(address(&mut process).await);
     let json = async |path: &str| {
         let page = console.get(path, &[("accept", "application/json")]).await;
@@ -84,7 +84,7 @@ async fn a_failing_country_is_reported_with_links_to_its_notifications() {
 #[tokio::test]
 async fn an_incomplete_reconciliation_says_why_and_is_not_green() {
     let world = World::new().await;
-    let mut process = world.start_as(&config(&world, ""), "console").await;
+    let mut process = world.start_with_roles(&config(&world, ""), "console").await;
     let console = ConsoleClient::new(address(&mut process).await);
     let summary = console.get("/reconciliation.json", &[]).await.json();
     assert_eq!(summary["not_reconciled"], json!(["sms"]));

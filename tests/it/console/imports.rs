@@ -9,7 +9,7 @@ async fn the_forms_accept_proof_file_options_and_national_numbers() {
     let world = World::new().await;
     let mut config = config(&world, &token_config("ann", "act"));
     config.channels[0].more += "default_region = \"GB\"\n";
-    let mut worker = world.start_as(&config, "console").await;
+    let mut worker = world.start_with_roles(&config, "console").await;
     stage(&world.database.pool, EMAIL, "parked", [3, 10, 21, 27, 30]).await;
     let console = ConsoleClient::new(address(&mut worker).await);
     let cookie = console.log_in("annann").await;

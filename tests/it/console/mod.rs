@@ -19,11 +19,11 @@ use reqwest::{Client, Method};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use crate::harness::{Channel, Config, Gives, Worker, World};
+use crate::harness::{Channel, Config, Supports, Worker, World};
 
 /// A configuration with one channel, and `lines` in the `[console]` section.
 fn config(world: &World, lines: &str) -> Config {
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let mut config = world.config().channel(channel);
     config.end = format!("[console]\nlisten = \"127.0.0.1:0\"\n{lines}");
     config
@@ -36,7 +36,7 @@ fn token_config(name: &str, role: &str) -> String {
 }
 
 pub async fn address(worker: &mut Worker) -> SocketAddr {
-    let line = worker.says("console listening").await;
+    let line = worker.wait_for_log("console listening").await;
     let (_, address) = line
         .split_once("address=")
         .expect("the log has the address");

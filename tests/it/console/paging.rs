@@ -37,7 +37,7 @@ const FIXTURES: [&str; 6] = [
 #[tokio::test]
 async fn paging_returns_each_row_of_every_list_once() {
     let world = World::new().await;
-    let mut process = world.start_as(&config(&world, ""), "console").await;
+    let mut process = world.start_with_roles(&config(&world, ""), "console").await;
     let console = ConsoleClient::new(address(&mut process).await);
     let rows: Vec<Parked> = (0..ROWS).map(|n| Parked::new(format!("k-{n}"))).collect();
     park(&world, "timeout", &rows).await;

@@ -21,7 +21,7 @@ fn problem_messages(page: &Response) -> Vec<String> {
 async fn the_overview_reports_provider_and_worker_problems_with_their_actions() {
     let world = World::new().await;
     let config = config(&world, &token_config("ann", "act"));
-    let mut process = world.start_as(&config, "console").await;
+    let mut process = world.start_with_roles(&config, "console").await;
     let console = ConsoleClient::new(address(&mut process).await);
     assert_eq!(problem_messages(&console.get("/", &ANN).await), [""; 0]);
     for statement in [
@@ -81,7 +81,7 @@ async fn a_shrinking_resolver_backlog_shows_an_estimate_and_is_not_urgent() {
     let world = World::new().await;
     let config = config(&world, &token_config("ann", "act"));
     crate::resolver::backlog::seed(&world, "sms", 600).await;
-    let mut process = world.start_as(&config, "console").await;
+    let mut process = world.start_with_roles(&config, "console").await;
     let console = ConsoleClient::new(address(&mut process).await);
     assert_eq!(console.get("/", &ANN).await.json()["urgent"], 1);
     let progress = sqlx::query("insert into resolver_progress values ('sms', 60, 30)");

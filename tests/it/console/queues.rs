@@ -10,7 +10,7 @@ use crate::harness::{World, body, wait_until};
 async fn a_quarantined_message_goes_back_to_its_queue_and_is_sent() {
     let world = World::new().await;
     let config = config(&world, &token_config("ann", "act"));
-    let mut worker = world.start_as(&config, "worker,console").await;
+    let mut worker = world.start_with_roles(&config, "worker,console").await;
     let console = ConsoleClient::new(address(&mut worker).await);
     let ledger = Ledger::open(world.database.url.as_str()).expect("opened");
     // Quarantined by an older worker that did not support this message version.
@@ -41,7 +41,7 @@ async fn a_quarantined_message_goes_back_to_its_queue_and_is_sent() {
         done.json()["notice"],
         "There is no quarantined message 9.\nReleased 1 message.\n"
     );
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     let again = console.post(path, &ann, &[("id", "1")]).await;
     assert!(again.text.contains("already released"), "{}", again.text);
     worker.stop().await;
@@ -55,7 +55,7 @@ async fn the_overview_reports_waiting_messages_when_no_worker_runs() {
     for key in ["order-1", "order-2"] {
         publisher.send("sms", key).await;
     }
-    let mut process = world.start_as(&config, "console").await;
+    let mut process = world.start_with_roles(&config, "console").await;
     let console = ConsoleClient::new(address(&mut process).await);
     let bob = [("authorization", "Bearer bobbob")];
     let message = wait_until("the console has seen the queue", async || {

@@ -18,8 +18,8 @@ async fn failed_notifications_are_resent_singly_and_in_bulk_after_a_warning() {
     for key in keys {
         publisher.send("sms", key).await;
     }
-    let mut worker = world.start_as(&config, "worker,console").await;
-    world.rest(4).await;
+    let mut worker = world.start_with_roles(&config, "worker,console").await;
+    world.wait_until_terminal(4).await;
     sqlx::query("update entry set expires_at = now() where key = 'expired'")
         .execute(&world.database.pool)
         .await
@@ -57,7 +57,7 @@ async fn failed_notifications_are_resent_singly_and_in_bulk_after_a_warning() {
         (world.sandbox.summary().await["sent"] == 3).then_some(())
     })
     .await;
-    for row in world.rest(4).await {
+    for row in world.wait_until_terminal(4).await {
         let expected = match &*row.key {
             "expired" => (Phase::Failed, 1),
             _ => (Phase::Sent, 2),

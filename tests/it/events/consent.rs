@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::{Listener, exchange, execute};
-use crate::harness::{Channel, Config, Gives, Http, Proxy, Worker, World, body, wait_until};
+use crate::harness::{
+    Channel, Config, HttpClient, Proxy, Supports, Worker, World, body, wait_until,
+};
 use crate::providers::fake::Fake;
 use crate::providers::postmark::postmark;
 
@@ -23,7 +25,7 @@ const PUBLIC_URL: &str = "https://hooks.example.com";
 /// A channel that texts from +15550001111 and receives Twilio's webhooks.
 fn twilio_channel() -> Channel {
     let mut channel =
-        Channel::new("sms", AtMostOnce, Gives::Nothing).line("from = \"+15550001111\"");
+        Channel::new("sms", AtMostOnce, Supports::Nothing).setting("from = \"+15550001111\"");
     channel.service = Some(
         "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"SWORDFISH\"\ntest_url = \"http://{address}\"\n\
          receipts = { secret = \"SWORDFISH\" }"
@@ -55,10 +57,10 @@ impl Shop {
         );
         let events = Listener::bound(world, &exchange(&config), "nuncio.*.*").await;
         let mut worker = world
-            .start_as(&config, "worker,resolver,receipts,intake,events")
+            .start_with_roles(&config, "worker,resolver,receipts,intake,events")
             .await;
         let mut address_of = async |listener| {
-            let line = worker.says(listener).await;
+            let line = worker.wait_for_log(listener).await;
             let address = line
                 .split_once("address=")
                 .unwrap()
@@ -102,7 +104,7 @@ impl Shop {
         let (status, response) = self.call("sender", "notifications", message).await;
         assert_eq!(status, 202, "{response}");
         world
-            .row_when("is final", channel, key, |row| row.phase.is_final())
+            .wait_for_row("is final", channel, key, |row| row.phase.is_final())
             .await
             .phase
     }
@@ -141,19 +143,19 @@ async fn an_unsubscribe_link_outlives_its_notification_and_stops_only_its_catego
     let world = World::new().await;
     let links = Arc::<Mutex<Vec<String>>>::default();
     let seen_links = links.clone();
-    let fake = Fake::serve(move |book, seen| {
+    let fake = Fake::serve(move |state, seen| {
         let request: Value = serde_json::from_slice(&seen.body).unwrap_or_default();
         let headers = request["Headers"].as_array().into_iter().flatten();
         let found = headers.filter(|header| header["Name"] == "List-Unsubscribe");
         let found = found.map(|header| header["Value"].as_str().unwrap().to_owned());
         seen_links.lock().unwrap().extend(found);
-        postmark(book, seen)
+        postmark(state, seen)
     })
     .await;
-    let provider = Proxy::before_url(&fake.url).await;
+    let provider = Proxy::for_url(&fake.url).await;
     let channel = |name| {
-        let mut channel =
-            Channel::new(name, AtMostOnce, Gives::Nothing).line("from = \"shop@example.com\"");
+        let mut channel = Channel::new(name, AtMostOnce, Supports::Nothing)
+            .setting("from = \"shop@example.com\"");
         channel.kind = "email";
         channel.service = Some(format!(
             "kind = \"postmark\"\nserver_token = \"server_token\"\nrequest_timeout = \"20s\"\n\
@@ -162,14 +164,14 @@ async fn an_unsubscribe_link_outlives_its_notification_and_stops_only_its_catego
         ));
         channel
     };
-    let news = channel("news").line("category = \"marketing\"\none_click_unsubscribe = true");
+    let news = channel("news").setting("category = \"marketing\"\none_click_unsubscribe = true");
     let shop = Shop::start(&world, vec![news, channel("orders")], "suppressions = true").await;
 
     assert_eq!(shop.send(&world, "news", "1", ANN).await, Sent);
     let link = links.lock().unwrap()[0]
         .trim_matches(['<', '>'])
         .replace(PUBLIC_URL, &shop.receipts);
-    let page = Http::new().get(&link).await;
+    let page = HttpClient::new().get(&link).await;
     assert_eq!(page.status, 200);
     assert_eq!(
         shop.send(&world, "news", "2", ANN).await,
@@ -177,8 +179,8 @@ async fn an_unsubscribe_link_outlives_its_notification_and_stops_only_its_catego
         "GET changes nothing"
     );
     let click = async |link: &str| {
-        Http::new()
-            .ask(Method::POST, link, "List-Unsubscribe=One-Click".into())
+        HttpClient::new()
+            .request(Method::POST, link, "List-Unsubscribe=One-Click".into())
             .await
             .status
     };
@@ -241,8 +243,8 @@ async fn an_unsubscribe_link_outlives_its_notification_and_stops_only_its_catego
 #[tokio::test(flavor = "multi_thread")]
 async fn the_api_the_cli_and_a_refusal_update_a_categorys_suppressions() {
     let world = World::new().await;
-    let channel = |name| Channel::new(name, AtMostOnce, Gives::Nothing);
-    let offers = channel("offers").line("category = \"marketing\"\nstop_scope = \"category\"");
+    let channel = |name| Channel::new(name, AtMostOnce, Supports::Nothing);
+    let offers = channel("offers").setting("category = \"marketing\"\nstop_scope = \"category\"");
     let shop = Shop::start(
         &world,
         vec![offers, channel("orders")],
@@ -341,8 +343,8 @@ async fn signed_stop_and_start_texts_apply_and_other_replies_become_events() {
     let world = World::new().await;
     let posted = Arc::<Mutex<Vec<Value>>>::default();
     let received = posted.clone();
-    let application = Fake::serve(move |_, seen| {
-        received.lock().unwrap().push(seen.json());
+    let application = Fake::serve(move |_, request| {
+        received.lock().unwrap().push(request.json());
         crate::providers::fake::Reply::text(200, "")
     })
     .await;
@@ -398,15 +400,15 @@ async fn stop_and_start_cover_every_channel_that_used_the_sender_number() {
     let world = World::new().await;
     let limited = |channel: Channel| {
         let line = format!("category = \"{}\"\nstop_scope = \"category\"", channel.name);
-        channel.line(&line)
+        channel.setting(&line)
     };
     let channel =
-        |name| Channel::new(name, AtMostOnce, Gives::Nothing).line("from = \"+15550002222\"");
+        |name| Channel::new(name, AtMostOnce, Supports::Nothing).setting("from = \"+15550002222\"");
     let channels = [
         twilio_channel(),
         channel("offers"),
-        channel("erased").line("keep_content = \"0s\""),
-        channel("orders").line("keep_content = \"0s\""),
+        channel("erased").setting("keep_content = \"0s\""),
+        channel("orders").setting("keep_content = \"0s\""),
     ];
     let shop = Shop::start(&world, channels.map(limited).into(), "").await;
     for (channel, key, to, from) in [
@@ -420,7 +422,7 @@ async fn stop_and_start_cover_every_channel_that_used_the_sender_number() {
         (message["to"], message["from"]) = (json!(to), json!(from));
         assert_eq!(shop.call("sender", "notifications", message).await.0, 202);
         world
-            .row_when("is sent", channel, key, |row| row.phase == Sent)
+            .wait_for_row("is sent", channel, key, |row| row.phase == Sent)
             .await;
     }
     wait_until("content is erased", async || {

@@ -30,7 +30,7 @@ async fn an_operator_lists_retries_and_drops_events_that_the_webhook_rejects() {
         sent(&world, key).await;
     }
     deliver_all(&world).await;
-    let sender = world.start_as(&config, "events").await;
+    let sender = world.start_with_roles(&config, "events").await;
     wait_for_count(
         &world,
         "select count(*) from webhook_event where tries > 0",
@@ -95,7 +95,7 @@ async fn an_operator_lists_retries_and_drops_events_that_the_webhook_rejects() {
     assert_eq!(retried["retried"], 1);
 
     let (repaired, config) = Receiver::start(&world, async |_: String| ().into_response()).await;
-    let sender = world.start_as(&config, "events").await;
+    let sender = world.start_with_roles(&config, "events").await;
     wait_until_drained(&world).await;
     assert_eq!(
         json!(repaired.by_key()),
@@ -121,7 +121,7 @@ async fn a_full_queue_gets_bounded_retries_and_blocks_no_other_queue() {
     let config = config(&world, "recipient = true");
     let healthy = Listener::bound(&world, &exchange(&config), "#").await;
     let full = Listener::with_capacity_one(&world, &exchange(&config)).await;
-    let sender = world.start_as(&config, "events").await;
+    let sender = world.start_with_roles(&config, "events").await;
     for key in ["fits", "refused", "later"] {
         sent(&world, key).await;
         while healthy.next().await.key() != key {}
@@ -135,7 +135,7 @@ async fn a_full_queue_gets_bounded_retries_and_blocks_no_other_queue() {
         "update refused_event set tries = 5, due_at = now()".into(),
     )
     .await;
-    let sender = world.start_as(&config, "events").await;
+    let sender = world.start_with_roles(&config, "events").await;
     let held = "select count(*) from refused_event where due_at = 'infinity' and tries = 6";
     wait_for_count(&world, held, 2).await;
     let listed = events(&world, &config, "list", 0).await;

@@ -14,12 +14,12 @@ use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
 use crate::harness::wording::{last_line, lines_with};
-use crate::harness::{Channel, Config, Flow, Gives, Proxy, World, recipient, wait_until};
+use crate::harness::{Channel, Config, Flow, Proxy, Supports, World, recipient, wait_until};
 use listener::Listener;
 
 /// A configuration with an `[events]` section that includes the lines in `more`.
 fn config(world: &World, more: &str) -> Config {
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let mut config = world.config().channel(channel);
     let exchange = exchange(&config);
     config.end = format!("[events]\nexchange = \"{exchange}\"\n{more}\n");
@@ -77,7 +77,9 @@ async fn a_sent_event_has_neither_content_nor_recipient() {
     let world = World::new().await;
     let config = config(&world, "");
     let listener = Listener::bound(&world, &exchange(&config), "sms.*").await;
-    let worker = world.start_as(&config, "worker,resolver,events").await;
+    let worker = world
+        .start_with_roles(&config, "worker,resolver,events")
+        .await;
     let message = json!({
         "key": "order/42", "to": recipient("order/42"), "text": "the secret code",
         "stream": "order", "seq": 7, "metadata": { "customer": "4711" },
@@ -115,7 +117,7 @@ async fn events_include_the_recipient_if_configured() {
     let world = World::new().await;
     let config = config(&world, "recipient = true");
     let listener = Listener::bound(&world, &exchange(&config), "#").await;
-    let sender = world.start_as(&config, "events").await;
+    let sender = world.start_with_roles(&config, "events").await;
     sent(&world, "one").await;
     assert_eq!(listener.next().await.event["data"]["to"], "+442079460018");
     sender.stop().await;
@@ -126,7 +128,7 @@ async fn a_failure_event_has_the_reason_and_code_but_no_recipient() {
     let world = World::new().await;
     let config = config(&world, "");
     let listener = Listener::bound(&world, &exchange(&config), "sms.undelivered").await;
-    let sender = world.start_as(&config, "events").await;
+    let sender = world.start_with_roles(&config, "events").await;
     sent(&world, "one").await;
     let receipt = "with failed as (
             update entry set delivery = 'undelivered', delivery_at = now(), last_text = recipient || ' is unknown'
@@ -144,16 +146,16 @@ async fn a_failure_event_has_the_reason_and_code_but_no_recipient() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_outage_neither_loses_nor_reorders_events() {
     let world = World::new().await;
-    let proxy = Proxy::before_url(&world.broker.url).await;
-    let config = config(&world, "").broker_through(proxy.address);
+    let proxy = Proxy::for_url(&world.broker.url).await;
+    let config = config(&world, "").broker_via(proxy.address);
     let listener = Listener::bound(&world, &exchange(&config), "#").await;
-    let mut sender = world.start_as(&config, "events").await;
+    let mut sender = world.start_with_roles(&config, "events").await;
     sent(&world, "before").await;
     assert_eq!(listener.next().await.event["data"]["key"], "before");
     // A cut before the publisher confirm would repeat this event.
     wait_until_drained(&world).await;
 
-    proxy.flow(Flow::Refuse);
+    proxy.set_flow(Flow::Refuse);
     proxy.cut();
     for key in 0..20 {
         sent(&world, &format!("{key}")).await;
@@ -161,8 +163,8 @@ async fn a_broker_outage_neither_loses_nor_reorders_events() {
     let deliver =
         "update entry set delivery = 'delivered', delivery_at = now() where key <> 'before'";
     execute(&world, deliver.to_owned()).await;
-    sender.says("cannot send events").await;
-    proxy.flow(Flow::Pass);
+    sender.wait_for_log("cannot send events").await;
+    proxy.set_flow(Flow::Pass);
     let mut received = Vec::new();
     while received.len() < 40 {
         let event = listener.next().await;
@@ -185,7 +187,7 @@ async fn an_event_that_is_repeated_after_a_crash_keeps_its_id() {
     let config = config(&world, "");
     let listener = Listener::bound(&world, &exchange(&config), "#").await;
     // Enables event recording.
-    world.start_as(&config, "events").await.stop().await;
+    world.start_with_roles(&config, "events").await.stop().await;
     sent(&world, "one").await;
     let mut session = world.database.session().await;
     let lock = "begin; lock table event in share mode";
@@ -193,18 +195,18 @@ async fn an_event_that_is_repeated_after_a_crash_keeps_its_id() {
         .execute(&mut session)
         .await
         .expect("locked");
-    let mut killed = world.start_as(&config, "events").await;
+    let mut killed = world.start_with_roles(&config, "events").await;
     let first = listener.next().await;
-    world.database.waiters(1).await;
+    world.database.wait_for_blocked_sessions(1).await;
     killed.kill().await;
-    world.database.end_sessions_of_programs().await;
+    world.database.terminate_program_sessions().await;
     sqlx::raw_sql("rollback")
         .execute(&mut session)
         .await
         .expect("unlocked");
 
     execute(&world, "update event_sender set until = now()".into()).await;
-    let next = world.start_as(&config, "events").await;
+    let next = world.start_with_roles(&config, "events").await;
     let repeated = listener.next().await;
     assert_eq!(first.event["id"], repeated.event["id"]);
     wait_until_drained(&world).await;
@@ -216,8 +218,8 @@ async fn only_one_process_sends_events_and_another_takes_over() {
     let world = World::new().await;
     let config = config(&world, "");
     let listener = Listener::bound(&world, &exchange(&config), "#").await;
-    let first = world.start_as(&config, "events").await;
-    let second = world.start_as(&config, "events").await;
+    let first = world.start_with_roles(&config, "events").await;
+    let second = world.start_with_roles(&config, "events").await;
     for key in 0..50 {
         sent(&world, &format!("{key}")).await;
     }
@@ -242,7 +244,7 @@ async fn without_an_events_section_nothing_is_recorded_and_migrate_drops_trigger
         count
     };
     let roles = "worker,resolver,events";
-    world.start_as(&without, roles).await.stop().await;
+    world.start_with_roles(&without, roles).await.stop().await;
     assert_eq!(triggers().await, 0);
     let ended = world.spawn(&without, &["--role", "events"]).ended().await;
     insta::assert_snapshot!(last_line(&ended.stderr), @"nuncio: nothing to do: the roles `receipts`, `intake`, `outbox`, `events` and `console` each need a configuration section of the same name");

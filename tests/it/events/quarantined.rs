@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Listener, config, count, exchange, sent};
-use crate::harness::{Http, World, body, wait_until};
+use crate::harness::{HttpClient, World, body, wait_until};
 
 async fn wait_for_links(world: &World, expected: i64) {
     wait_until("the messages are linked to their keys", async || {
@@ -17,8 +17,10 @@ async fn a_quarantined_message_is_reported_once_and_never_masks_a_notification()
     let world = World::new().await;
     let config = config(&world, "[intake]\nlisten = \"127.0.0.1:0\"");
     let listener = Listener::bound(&world, &exchange(&config), "sms.*").await;
-    let mut worker = world.start_as(&config, "worker,intake,events").await;
-    let line = worker.says("listening for notifications").await;
+    let mut worker = world
+        .start_with_roles(&config, "worker,intake,events")
+        .await;
+    let line = worker.wait_for_log("listening for notifications").await;
     let address = line.split_once("address=").unwrap().1.trim();
     let url = format!("http://{address}/v1/notifications?channel=sms&key=one");
     let publisher = world.publisher(&config).await;
@@ -38,7 +40,7 @@ async fn a_quarantined_message_is_reported_once_and_never_masks_a_notification()
             "phase": "failed", "reason": "bad_recipient", "reason_text": null, "accepted_at": time, "settled_at": time,
         })
     );
-    let problem = Http::new().get(&url).await.json();
+    let problem = HttpClient::new().get(&url).await.json();
     let fields = ["status", "reason", "quarantine_reason", "quarantine_state"];
     assert_eq!(
         json!(fields.map(|field| &problem[field])),
@@ -53,10 +55,12 @@ async fn a_quarantined_message_is_reported_once_and_never_masks_a_notification()
     publisher.json("sms", &valid).await;
     publisher.json("sms", &json!({ "key": "a marker" })).await;
     assert_eq!(listener.next().await.key(), "a marker");
-    let with_plus = Http::new().get(&url.replace("=one", "=a+marker")).await;
+    let with_plus = HttpClient::new()
+        .get(&url.replace("=one", "=a+marker"))
+        .await;
     assert_eq!(with_plus.json()["quarantine_state"], "held");
     assert_eq!(world.quarantine().await.len(), 3);
-    assert_eq!(Http::new().get(&url).await.json()["phase"], "sent");
+    assert_eq!(HttpClient::new().get(&url).await.json()["phase"], "sent");
     worker.stop().await;
 
     wait_for_links(&world, 2).await;
@@ -76,8 +80,8 @@ async fn key_reuse_or_erasure_discards_a_pending_quarantine_event() {
     let world = World::new().await;
     let config = config(&world, "");
     let listener = Listener::bound(&world, &exchange(&config), "#").await;
-    world.start_as(&config, "events").await.stop().await;
-    let worker = world.start_as(&config, "worker").await;
+    world.start_with_roles(&config, "events").await.stop().await;
+    let worker = world.start_with_roles(&config, "worker").await;
     let publisher = world.publisher(&config).await;
     for (key, to) in [
         ("used", Value::Null),
@@ -103,7 +107,7 @@ async fn key_reuse_or_erasure_discards_a_pending_quarantine_event() {
     let forgotten = world.nuncio(&config, &forget).await;
     assert_eq!(forgotten.code, Some(0), "{forgotten:?}");
 
-    let sender = world.start_as(&config, "events").await;
+    let sender = world.start_with_roles(&config, "events").await;
     for expected in [("kept", "sms.quarantined"), ("used", "sms.sent")] {
         let received = listener.next().await;
         assert_eq!((&*received.key(), &*received.routing_key), expected);

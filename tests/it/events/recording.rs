@@ -15,7 +15,7 @@ async fn recorded_events(h: &Harness) -> Vec<(String, &'static str)> {
     let named = events.into_iter().map(|event| {
         let details = event.details.expect("the notification exists");
         assert_eq!(details.recipient, None);
-        (details.key, event.news.as_str())
+        (details.key, event.change.as_str())
     });
     named.collect()
 }

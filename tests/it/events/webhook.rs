@@ -103,7 +103,7 @@ async fn a_rejected_event_is_retried_before_its_notifications_next_event() {
     }
     let deliver = "update entry set delivery = 'delivered', delivery_at = now()";
     execute(&world, deliver.to_owned()).await;
-    let sender = world.start_as(&config, "events").await;
+    let sender = world.start_with_roles(&config, "events").await;
     wait_until_drained(&world).await;
     for key in ["slow", "quick"] {
         assert_eq!(application.accepted(key), ["sent", "delivered"], "{key}");
@@ -131,12 +131,12 @@ async fn an_unreachable_webhook_does_not_block_the_exchange_and_reports_its_back
         format!("[events.webhook]\nurl = \"http://{address}\"\nsecret = \"whsec_{SECRET}\"");
     let config = config(&world, &webhook);
     let listener = Listener::bound(&world, &exchange(&config), "#").await;
-    let mut sender = world.start_as(&config, "events").await;
+    let mut sender = world.start_with_roles(&config, "events").await;
     for key in ["a", "b", "c"] {
         sent(&world, key).await;
         assert_eq!(listener.next().await.key(), key);
     }
-    sender.says("the webhook did not respond").await;
+    sender.wait_for_log("the webhook did not respond").await;
     wait_until("the metrics show the backlog", async || {
         let metrics = sender.metrics().await;
         let gauge = |name: &str, destination: &str| {

@@ -18,7 +18,7 @@ use tokio::sync::Barrier;
 
 use super::webhook::SECRET;
 use super::{count, execute, sent, wait_until_drained};
-use crate::harness::{Channel, Config, Gives, World, wait_until};
+use crate::harness::{Channel, Config, Supports, World, wait_until};
 
 /// An application that responds according to the event's key.
 #[derive(Clone, Default)]
@@ -46,7 +46,7 @@ impl Receiver {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(axum::serve(listener, Router::new().route("/", post(receive))).into_future());
-        let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+        let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
         let mut config = world.config().channel(channel);
         config.end = format!(
             "[events]\nexchange = false\n[events.webhook]\nurl = \"http://{address}\"\n\
@@ -102,7 +102,7 @@ async fn an_event_behind_500_rejected_ones_is_posted() {
     sent_many(&world, "before", 500).await;
     sent(&world, "good").await;
     sent_many(&world, "after", 200).await;
-    let sender = world.start_as(&config, "events").await;
+    let sender = world.start_with_roles(&config, "events").await;
     receiver.receives("good").await;
     sender.stop().await;
     let exchange = "select count(*) from event_sender where destination = 'exchange'";
@@ -129,7 +129,7 @@ async fn a_hanging_request_delays_only_its_own_notification() {
     sent(&world, "slow").await;
     sent_many(&world, "other", 40).await;
     deliver_all(&world).await;
-    let sender = world.start_as(&config, "events").await;
+    let sender = world.start_with_roles(&config, "events").await;
     wait_until("the others are posted", async || {
         let by_key = receiver.by_key();
         let complete = by_key.values().filter(|kinds| kinds.len() >= 2).count();
@@ -160,7 +160,7 @@ async fn a_2xx_is_success_even_if_its_body_is_huge_or_never_ends() {
     for key in ["huge", "endless"] {
         sent(&world, key).await;
     }
-    let sender = world.start_as(&config, "events").await;
+    let sender = world.start_with_roles(&config, "events").await;
     wait_until_drained(&world).await;
     assert_eq!(receiver.requests.lock().unwrap().len(), 2);
     sender.stop().await;
@@ -175,7 +175,7 @@ async fn an_unavailable_webhook_is_only_probed_until_it_recovers() {
     let (receiver, config) = Receiver::start(&world, respond).await;
     sent_many(&world, "key", 300).await;
     sent(&world, "newest").await;
-    let sender = world.start_as(&config, "events").await;
+    let sender = world.start_with_roles(&config, "events").await;
     // Only a probe reaches the newest event before those in between.
     receiver.receives("newest").await;
     assert!(receiver.by_key().len() < 100);

@@ -17,22 +17,22 @@ use super::world::World;
 #[derive(Clone, Debug, Default)]
 pub struct Audit {
     /// Keys of at-most-once notifications that an operator resent.
-    pub sent_again_by_a_person: BTreeSet<String>,
+    pub resent_by_operator: BTreeSet<String>,
     /// Additional strings that must not appear in any log.
     pub secrets: Vec<String>,
     /// Actual sends counted by providers other than the world's sandbox, by send key.
     pub sent_elsewhere: BTreeMap<String, u64>,
     /// Late requests per notification, from a process that was suspended between its lease check and the first byte. No
     /// worker can prevent these.
-    pub landed_late: BTreeMap<Uuid, u64>,
+    pub late_requests: BTreeMap<Uuid, u64>,
     /// Descriptions of requests that had no committed claim, from a provider that checks the ledger on each request.
-    pub requests_without_a_claim: Vec<String>,
+    pub unclaimed_requests: Vec<String>,
 }
 
 impl Audit {
     /// The number of sends, excluding the unpreventable ones.
     pub fn preventable(&self, id: Uuid, sent: u64) -> u64 {
-        let late = self.landed_late.get(&id).copied().unwrap_or(0);
+        let late = self.late_requests.get(&id).copied().unwrap_or(0);
         sent.saturating_sub(late).max(sent.min(1))
     }
 }
@@ -48,9 +48,9 @@ impl World {
         self.assert_sends_follow_policy(config, audit).await;
         self.assert_nothing_lost().await;
         assert!(
-            audit.requests_without_a_claim.is_empty(),
+            audit.unclaimed_requests.is_empty(),
             "requests without a committed claim: {:#?}",
-            audit.requests_without_a_claim
+            audit.unclaimed_requests
         );
         self.assert_nothing_held().await;
         self.assert_logs_clean(&audit.secrets);
@@ -71,7 +71,7 @@ impl World {
                 sent += counts.remove(&key).unwrap_or(0);
             }
             let sent = audit.preventable(row.id, sent);
-            let forced = audit.sent_again_by_a_person.contains(&row.key);
+            let forced = audit.resent_by_operator.contains(&row.key);
             assert!(
                 policy == Policy::AtLeastOnce || sent <= 1 || forced,
                 "at-most-once, and sent {sent} times: {row:?}"

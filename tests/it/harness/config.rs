@@ -8,17 +8,17 @@ use url::Url;
 
 /// The capabilities of a channel's provider, which the sandbox implements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Gives {
+pub enum Supports {
     /// No dedupe, no lookup: the request carries no key.
     Nothing,
     /// Returns the first response again for a repeated key.
     Replay,
     /// A log that is searched by our reference.
-    LookUp,
+    Lookup,
     /// Both.
-    ReplayAndLookUp,
+    ReplayAndLookup,
     /// A log that is searched by recipient and time.
-    FuzzyLookUp,
+    FuzzyLookup,
     /// Reports a repeated key as a duplicate.
     Tombstone,
 }
@@ -32,7 +32,7 @@ pub struct Channel {
     pub kind: &'static str,
     /// What to do when doubt cannot be resolved.
     pub policy: Policy,
-    pub gives: Gives,
+    pub supports: Supports,
     /// Total time of one request.
     pub request_timeout: String,
     /// How long a claim lasts. More than 5 s longer than `request_timeout`.
@@ -50,7 +50,7 @@ pub struct Channel {
     /// The provider's address; the sandbox by default.
     pub provider: Option<SocketAddr>,
     /// Fallback providers of the same kind, in order, by name and address.
-    pub then: Vec<(String, SocketAddr)>,
+    pub fallbacks: Vec<(String, SocketAddr)>,
     /// `http`, or `https` where the provider's address speaks TLS.
     pub scheme: &'static str,
     /// `quorum` or `classic`.
@@ -58,17 +58,17 @@ pub struct Channel {
     /// Extra lines for `[channels.NAME]`.
     pub more: String,
     /// Extra lines for `[providers.NAME]`.
-    pub more_of_provider: String,
+    pub provider_extra: String,
     /// Extra lines for the first provider only.
-    pub more_of_first_provider: String,
+    pub first_provider_extra: String,
     /// Extra lines for `[providers.NAME.lookup]`.
-    pub more_of_lookup: String,
+    pub lookup_extra: String,
     /// Whether the provider has a `listing` and error codes, which earlier releases do not support.
-    pub is_listed: bool,
+    pub has_listing: bool,
     /// Records per page of the listing.
     pub page_size: u32,
     /// Extra lines for `[providers.NAME.listing]`.
-    pub more_of_listing: String,
+    pub listing_extra: String,
     /// The whole of `[providers.NAME]`, for a kind other than `http`. `{address}` is replaced by the provider's
     /// address.
     pub service: Option<String>,
@@ -80,13 +80,13 @@ pub struct Channel {
 
 impl Channel {
     /// An SMS channel with timeouts that suit tests. The lease is long, because a test can expire it with
-    /// [`super::World::let_pass`].
-    pub fn new(name: &str, policy: Policy, gives: Gives) -> Self {
+    /// [`super::World::advance_time`].
+    pub fn new(name: &str, policy: Policy, supports: Supports) -> Self {
         Self {
             name: name.to_owned(),
             kind: "sms",
             policy,
-            gives,
+            supports,
             request_timeout: "20s".into(),
             lease: "60s".into(),
             concurrency: 16,
@@ -95,16 +95,16 @@ impl Channel {
             settle: "1s".into(),
             retention: "1h".into(),
             provider: None,
-            then: Vec::new(),
+            fallbacks: Vec::new(),
             scheme: "http",
             queue_type: "quorum",
             more: String::new(),
-            more_of_provider: String::new(),
-            more_of_first_provider: String::new(),
-            more_of_lookup: String::new(),
-            is_listed: true,
+            provider_extra: String::new(),
+            first_provider_extra: String::new(),
+            lookup_extra: String::new(),
+            has_listing: true,
             page_size: 1000,
-            more_of_listing: String::new(),
+            listing_extra: String::new(),
             service: None,
             fields: String::new(),
             stream: None,
@@ -112,7 +112,7 @@ impl Channel {
     }
 
     /// Request timeout and lease.
-    pub fn times(mut self, request_timeout: &str, lease: &str) -> Self {
+    pub fn timeouts(mut self, request_timeout: &str, lease: &str) -> Self {
         self.request_timeout = request_timeout.into();
         self.lease = lease.into();
         self
@@ -131,19 +131,19 @@ impl Channel {
     }
 
     /// Sends to this address: a proxy, or a provider other than the sandbox.
-    pub fn through(mut self, address: SocketAddr) -> Self {
+    pub fn provider_at(mut self, address: SocketAddr) -> Self {
         self.provider = Some(address);
         self
     }
 
     /// Appends a fallback provider.
-    pub fn then(mut self, name: &str, address: SocketAddr) -> Self {
-        self.then.push((name.to_owned(), address));
+    pub fn fallback(mut self, name: &str, address: SocketAddr) -> Self {
+        self.fallbacks.push((name.to_owned(), address));
         self
     }
 
     /// Adds a line to `[channels.NAME]`.
-    pub fn line(mut self, line: &str) -> Self {
+    pub fn setting(mut self, line: &str) -> Self {
         self.more += line;
         self.more.push('\n');
         self
@@ -156,8 +156,8 @@ impl Channel {
     }
 
     /// Without a listing.
-    pub fn unlisted(mut self) -> Self {
-        self.is_listed = false;
+    pub fn without_listing(mut self) -> Self {
+        self.has_listing = false;
         self
     }
 
@@ -167,10 +167,10 @@ impl Channel {
         table.replacen('?', &format!("?{}", stream.unwrap_or_default()), 1)
     }
 
-    fn has_a_key(&self) -> bool {
+    fn has_key(&self) -> bool {
         matches!(
-            self.gives,
-            Gives::Replay | Gives::ReplayAndLookUp | Gives::Tombstone
+            self.supports,
+            Supports::Replay | Supports::ReplayAndLookup | Supports::Tombstone
         )
     }
 }
@@ -242,13 +242,13 @@ impl Config {
     }
 
     /// Connects to the database through a proxy.
-    pub fn database_through(mut self, proxy: SocketAddr) -> Self {
+    pub fn database_via(mut self, proxy: SocketAddr) -> Self {
         redirect(&mut self.database, proxy);
         self
     }
 
     /// Connects to the broker through a proxy.
-    pub fn broker_through(mut self, proxy: SocketAddr) -> Self {
+    pub fn broker_via(mut self, proxy: SocketAddr) -> Self {
         redirect(&mut self.broker, proxy);
         self
     }
@@ -295,7 +295,7 @@ impl Config {
             let own = channel.provider.unwrap_or(self.sandbox);
             write_provider(&mut toml, channel, &channel.name, own);
             self.write_reports(&mut toml, channel, &channel.name, own);
-            for (name, address) in &channel.then {
+            for (name, address) in &channel.fallbacks {
                 write_provider(&mut toml, channel, name, *address);
                 self.write_reports(&mut toml, channel, name, *address);
             }
@@ -308,7 +308,7 @@ impl Config {
 
     /// The listing and the receipts of a sandbox provider.
     fn write_reports(&self, toml: &mut String, channel: &Channel, name: &str, address: SocketAddr) {
-        if channel.service.is_some() || !(channel.is_listed || self.receipts) {
+        if channel.service.is_some() || !(channel.has_listing || self.receipts) {
             return;
         }
         let Channel {
@@ -319,17 +319,17 @@ impl Config {
             ..
         } = channel;
         let mut tables = STATUSES.to_owned();
-        if channel.is_listed {
+        if channel.has_listing {
             tables += &channel
                 .in_stream(LISTING)
                 .replace("ADDRESS", &format!("{scheme}://{address}"));
             tables += &format!(
                 "page_size = {page_size}\nsettle = \"{settle}\"\nretention = \"{retention}\"\n"
             );
-            if channel.gives != Gives::FuzzyLookUp {
+            if channel.supports != Supports::FuzzyLookup {
                 tables += "reference = \"$.reference\"\n";
             }
-            tables += &channel.more_of_listing;
+            tables += &channel.listing_extra;
         }
         if self.receipts {
             tables += &format!("{RECEIPTS}within = \"{settle}\"");
@@ -354,7 +354,7 @@ impl Config {
             resend
         };
         let mut providers = vec![name];
-        providers.extend(channel.then.iter().map(|(name, _)| name));
+        providers.extend(channel.fallbacks.iter().map(|(name, _)| name));
         write!(
             toml,
             "[channels.{name}]\nkind = \"{}\"\npolicy = \"{}\"\nproviders = {providers:?}\n\
@@ -380,10 +380,10 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
         writeln!(toml, "[{provider}]\n{service}").expect("writing to a String cannot fail");
         return;
     }
-    let dedupe = match channel.gives {
-        Gives::Replay | Gives::ReplayAndLookUp => "replay",
-        Gives::Tombstone => "tombstone",
-        Gives::Nothing | Gives::LookUp | Gives::FuzzyLookUp => "none",
+    let dedupe = match channel.supports {
+        Supports::Replay | Supports::ReplayAndLookup => "replay",
+        Supports::Tombstone => "tombstone",
+        Supports::Nothing | Supports::Lookup | Supports::FuzzyLookup => "none",
     };
     let dedupe = match dedupe {
         "none" => "dedupe = \"none\"".to_owned(),
@@ -392,24 +392,24 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
             channel.window
         ),
     };
-    let key = if channel.has_a_key() {
+    let key = if channel.has_key() {
         "headers = { \"Idempotency-Key\" = \"{{ send_key }}\" }"
     } else {
         ""
     };
     let (fields, own) = if name == channel.name {
-        (&*channel.fields, &*channel.more_of_first_provider)
+        (&*channel.fields, &*channel.first_provider_extra)
     } else {
         ("", "")
     };
     let stream = channel.stream.map(|name| format!(", stream = \"{name}\""));
     let fields = stream.unwrap_or_default() + fields;
-    let already = if channel.gives == Gives::Tombstone {
+    let already = if channel.supports == Supports::Tombstone {
         ALREADY
     } else {
         ""
     };
-    let error_code = if channel.is_listed {
+    let error_code = if channel.has_listing {
         "error_code = \"$.code\"\n"
     } else {
         ""
@@ -419,7 +419,7 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
         "[{provider}]\nkind = \"http\"\nrequest_timeout = \"{}\"\n{dedupe}\n{}\n{own}\n\
          [{provider}.send]\nmethod = \"POST\"\nurl = \"{}://{address}/send\"\n{key}\n{}{}",
         channel.request_timeout,
-        channel.more_of_provider,
+        channel.provider_extra,
         channel.scheme,
         SEND.replace(" }\n", &format!("{fields} }}\n")),
         (already.to_owned() + ANSWERS)
@@ -427,10 +427,10 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
             .replace("ERROR_CODE\n", error_code),
     )
     .expect("writing to a String cannot fail");
-    let look_up = match channel.gives {
-        Gives::LookUp | Gives::ReplayAndLookUp => BY_REFERENCE,
-        Gives::FuzzyLookUp => BY_RECIPIENT,
-        Gives::Nothing | Gives::Replay | Gives::Tombstone => return,
+    let look_up = match channel.supports {
+        Supports::Lookup | Supports::ReplayAndLookup => BY_REFERENCE,
+        Supports::FuzzyLookup => BY_RECIPIENT,
+        Supports::Nothing | Supports::Replay | Supports::Tombstone => return,
     };
     writeln!(
         toml,
@@ -441,7 +441,7 @@ fn write_provider(toml: &mut String, channel: &Channel, name: &str, address: Soc
             .replace("ADDRESS", &format!("{}://{address}", channel.scheme)),
         channel.settle,
         channel.retention,
-        channel.more_of_lookup
+        channel.lookup_extra
     )
     .expect("writing to a String cannot fail");
 }

@@ -7,12 +7,12 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection, PgPool};
 use tokio::sync::OnceCell;
 use url::Url;
 
-use super::wait::{PATIENCE, block_on_thread, wait_until};
+use super::wait::{WAIT_TIMEOUT, block_on_thread, wait_until};
 use super::{backup, environment, janitor};
 
 /// Enough concurrency for a channel whose claims a test blocks with a table lock. The poll for due rows blocks on the
 /// same lock while it holds up to 200 slots.
-pub const SLOTS_TO_SPARE: usize = 300;
+pub const AMPLE_CONCURRENCY: usize = 300;
 
 /// A database of its own, dropped at the end.
 pub struct Database {
@@ -39,7 +39,7 @@ impl Database {
         .expect("a database can be created");
         let pool = PgPoolOptions::new()
             .max_connections(6)
-            .acquire_timeout(PATIENCE)
+            .acquire_timeout(WAIT_TIMEOUT)
             .connect(url.as_str())
             .await
             .expect("the query succeeds");
@@ -60,7 +60,7 @@ impl Database {
     }
 
     /// Waits until a program's session is blocked on a row lock, and returns its pid.
-    pub async fn waiter(&self, what: &str) -> i32 {
+    pub async fn wait_for_blocked_session(&self, what: &str) -> i32 {
         wait_until(what, async || {
             sqlx::query_scalar(
                 "select pid from pg_stat_activity where datname = current_database()
@@ -74,7 +74,7 @@ impl Database {
     }
 
     /// Waits until this many of the programs' sessions are blocked on a lock.
-    pub async fn waiters(&self, sessions: i64) {
+    pub async fn wait_for_blocked_sessions(&self, sessions: i64) {
         wait_until(
             &format!("{sessions} sessions are blocked on a lock"),
             async || {
@@ -92,7 +92,7 @@ impl Database {
     }
 
     /// Blocks the outcome writes of all existing claims until the transaction ends.
-    pub async fn hold_outcomes(&self, session: &mut PgConnection) {
+    pub async fn block_outcome_writes(&self, session: &mut PgConnection) {
         let locks = "select from entry for update; select from claim_batch for update";
         let locked = sqlx::raw_sql(locks).execute(session).await;
         locked.expect("locked");
@@ -100,7 +100,7 @@ impl Database {
 
     /// Waits until at least this many claims of new notifications are blocked on a lock. The polls for due rows and
     /// expired leases block too, but are not counted.
-    pub async fn claims_wait(&self, claims: i64) {
+    pub async fn wait_for_blocked_claims(&self, claims: i64) {
         let what = format!("{claims} claims are blocked on a lock");
         wait_until(&what, async || {
             let waiting: i64 = sqlx::query_scalar(
@@ -117,7 +117,7 @@ impl Database {
     }
 
     /// Terminates the programs' sessions and waits until they are gone, so that uncommitted work cannot commit later.
-    pub async fn end_sessions_of_programs(&self) {
+    pub async fn terminate_program_sessions(&self) {
         wait_until("the programs' sessions end", async || {
             let left: i64 = sqlx::query_scalar(
                 "select count(pg_terminate_backend(pid)) from pg_stat_activity

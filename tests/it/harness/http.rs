@@ -3,16 +3,16 @@
 use reqwest::Method;
 use serde_json::Value;
 
-use super::wait::PATIENCE;
+use super::wait::WAIT_TIMEOUT;
 
 /// A fully read response.
 #[derive(Clone, Debug)]
-pub struct Answered {
+pub struct HttpResponse {
     pub status: u16,
     pub text: String,
 }
 
-impl Answered {
+impl HttpResponse {
     /// The body as JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.text)
@@ -22,33 +22,38 @@ impl Answered {
 
 /// A client for nuncio's listeners and the sandbox.
 #[derive(Clone, Debug)]
-pub struct Http(reqwest::Client);
+pub struct HttpClient(reqwest::Client);
 
-impl Http {
+impl HttpClient {
     /// Uses a timeout that only a failing test reaches.
     pub fn new() -> Self {
         // Fails harmlessly if the crypto provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = reqwest::Client::builder().timeout(2 * PATIENCE).build();
+        let client = reqwest::Client::builder().timeout(2 * WAIT_TIMEOUT).build();
         Self(client.expect("an HTTP client can be made"))
     }
 
     /// Sends a request; `None` if there was no response.
-    pub async fn try_ask(&self, method: Method, url: &str, body: String) -> Option<Answered> {
+    pub async fn try_request(
+        &self,
+        method: Method,
+        url: &str,
+        body: String,
+    ) -> Option<HttpResponse> {
         let asked = self.0.request(method, url).body(body).send().await.ok()?;
         let status = asked.status().as_u16();
         let text = asked.text().await.ok()?;
-        Some(Answered { status, text })
+        Some(HttpResponse { status, text })
     }
 
     /// Sends a request that must get a response.
-    pub async fn ask(&self, method: Method, url: &str, body: String) -> Answered {
-        self.try_ask(method, url, body)
+    pub async fn request(&self, method: Method, url: &str, body: String) -> HttpResponse {
+        self.try_request(method, url, body)
             .await
             .unwrap_or_else(|| panic!("no response from {url}"))
     }
 
-    pub async fn get(&self, url: &str) -> Answered {
-        self.ask(Method::GET, url, String::new()).await
+    pub async fn get(&self, url: &str) -> HttpResponse {
+        self.request(Method::GET, url, String::new()).await
     }
 }

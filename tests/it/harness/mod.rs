@@ -3,10 +3,10 @@
 //!
 //! ```ignore
 //! let world = World::new().await;
-//! let config = world.config().channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+//! let config = world.config().channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
 //! let worker = world.start(&config).await;            // `nuncio run`, ready
 //! world.publisher(&config).await.send("sms", "order-1").await;
-//! world.rest().await;                                 // nothing is queued or sending
+//! world.wait_until_terminal(1).await;                 // nothing is queued or sending
 //! worker.stop().await;
 //! world.audit(&config).await;                         // checks the invariants
 //! ```
@@ -48,15 +48,15 @@ pub use audit::Audit;
 pub use backup::Backup;
 pub use broker::{Broker, Depth};
 pub use cluster::Server;
-pub use config::{Channel, Config, Gives};
-pub use database::{Database, SLOTS_TO_SPARE};
-pub use http::{Answered, Http};
+pub use config::{Channel, Config, Supports};
+pub use database::{AMPLE_CONCURRENCY, Database};
+pub use http::{HttpClient, HttpResponse};
 pub use pgbouncer::PgBouncer;
-pub use process::{Ended, Scraped, Worker};
+pub use process::{Exit, ScrapedMetrics, Worker};
 pub use proxy::{Cut, Flow, Proxy};
 pub use publisher::{Publisher, body, recipient};
 pub use rows::{Line, Quarantined, Row};
-pub use sandbox::{Arrived, Sandbox};
+pub use sandbox::{Arrivals, Sandbox};
 pub use smtp::{RelayCounts, RelayLimits, SmtpRelay};
-pub use wait::{PATIENCE, Patience, wait_until};
+pub use wait::{Deadline, WAIT_TIMEOUT, wait_until};
 pub use world::World;

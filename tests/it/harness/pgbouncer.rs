@@ -84,7 +84,7 @@ impl PgBouncer {
 
     /// A configuration that connects through this PgBouncer, with `pgbouncer = true` if `declared`.
     pub fn before(&self, config: &Config, declared: bool) -> Config {
-        let mut config = config.clone().database_through(self.address);
+        let mut config = config.clone().database_via(self.address);
         if declared {
             let toml = config.toml();
             config.whole = Some(toml.replace("[database]", "[database]\npgbouncer = true"));

@@ -11,16 +11,16 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
 use super::group;
-use super::http::{Answered, Http};
+use super::http::{HttpClient, HttpResponse};
 use super::output::{self, Outputs};
-use super::wait::{PATIENCE, Patience, block_on_thread, wait_until};
+use super::wait::{Deadline, WAIT_TIMEOUT, block_on_thread, wait_until};
 
 /// The timeout for scraping a worker's metrics after a test failure.
 const FINAL_SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A program's exit code and output.
 #[derive(Clone, Debug)]
-pub struct Ended {
+pub struct Exit {
     /// Exit code; `None` when a signal ended it.
     pub code: Option<i32>,
     /// What it printed to stdout.
@@ -33,15 +33,15 @@ pub struct Ended {
 pub struct Worker {
     child: Child,
     log: PathBuf,
-    http: Http,
+    http: HttpClient,
     address: Option<SocketAddr>,
 }
 
 /// The parsed response of `/metrics`.
 #[derive(Clone, Debug)]
-pub struct Scraped(BTreeMap<String, f64>);
+pub struct ScrapedMetrics(BTreeMap<String, f64>);
 
-impl Scraped {
+impl ScrapedMetrics {
     /// The value of one metric with all its labels, if it is there.
     pub fn value(&self, line: &str) -> Option<f64> {
         self.0.get(line).copied()
@@ -131,7 +131,7 @@ impl Worker {
         Self {
             child,
             log,
-            http: Http::new(),
+            http: HttpClient::new(),
             address: None,
         }
     }
@@ -146,7 +146,7 @@ impl Worker {
     }
 
     /// Waits until its log has a line with this text.
-    pub async fn says(&mut self, text: &str) -> String {
+    pub async fn wait_for_log(&mut self, text: &str) -> String {
         wait_until(&format!("nuncio logs {text:?}"), async || {
             let log = self.log();
             let line = log.lines().find(|line| line.contains(text));
@@ -163,7 +163,7 @@ impl Worker {
         if let Some(known) = self.address {
             return known;
         }
-        let line = self.says("started address=").await;
+        let line = self.wait_for_log("started address=").await;
         let address = address_in(&line).unwrap_or_else(|| panic!("no address in {line:?}"));
         *self.address.insert(address)
     }
@@ -173,20 +173,23 @@ impl Worker {
         let url = format!("http://{}/readyz", self.address().await);
         wait_until("nuncio is ready", async || {
             self.assert_running();
-            let answer = self.http.try_ask(Method::GET, &url, String::new()).await;
+            let answer = self
+                .http
+                .try_request(Method::GET, &url, String::new())
+                .await;
             answer.filter(|answer| answer.status == 200).map(|_| ())
         })
         .await;
     }
 
     /// The current response of `/readyz`.
-    pub async fn readiness(&mut self) -> Answered {
+    pub async fn readiness(&mut self) -> HttpResponse {
         let address = self.address().await;
         self.http.get(&format!("http://{address}/readyz")).await
     }
 
     /// Scrapes `/metrics`.
-    pub async fn metrics(&mut self) -> Scraped {
+    pub async fn metrics(&mut self) -> ScrapedMetrics {
         let address = self.address().await;
         let text = self
             .http
@@ -197,7 +200,7 @@ impl Worker {
             let (name, value) = line.rsplit_once(' ')?;
             (!line.starts_with('#')).then_some((name.to_owned(), value.parse().ok()?))
         };
-        Scraped(text.lines().filter_map(sample).collect())
+        ScrapedMetrics(text.lines().filter_map(sample).collect())
     }
 
     /// The peak resident set size, in KiB.
@@ -217,11 +220,11 @@ impl Worker {
 
     /// Sends SIGTERM once the process has installed its handler. Does not wait for the exit.
     pub fn terminate(&self) {
-        self.terminate_by(Signal::TERM);
+        self.terminate_with(Signal::TERM);
     }
 
     /// Like [`Worker::terminate`], with another signal.
-    pub fn terminate_by(&self, signal: Signal) {
+    pub fn terminate_with(&self, signal: Signal) {
         poll_until("the process handles the signal", || self.handles(signal));
         self.signal(signal);
     }
@@ -233,13 +236,13 @@ impl Worker {
         };
         let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
         let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name));
-        let has_ended = field("State:").is_none_or(|state| state.trim_start().starts_with('Z'));
+        let try_wait = field("State:").is_none_or(|state| state.trim_start().starts_with('Z'));
         let caught = field("SigCgt:").and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-        has_ended || caught.is_some_and(|mask| mask >> (signal.as_raw() - 1) & 1 == 1)
+        try_wait || caught.is_some_and(|mask| mask >> (signal.as_raw() - 1) & 1 == 1)
     }
 
-    /// Suspends the process with SIGSTOP until [`Worker::go_on`], and waits until every thread has stopped.
-    pub fn stand_still(&self) {
+    /// Suspends the process with SIGSTOP until [`Worker::resume`], and waits until every thread has stopped.
+    pub fn suspend(&self) {
         self.signal(Signal::STOP);
         poll_until("the process is suspended", || self.is_suspended());
     }
@@ -257,12 +260,12 @@ impl Worker {
     }
 
     /// SIGCONT.
-    pub fn go_on(&self) {
+    pub fn resume(&self) {
         self.signal(Signal::CONT);
     }
 
     /// The exit, or `None` if the process is still running.
-    pub fn has_ended(&mut self) -> Option<Ended> {
+    pub fn try_wait(&mut self) -> Option<Exit> {
         let status = self
             .child
             .try_wait()
@@ -281,14 +284,14 @@ impl Worker {
     }
 
     /// Sends SIGTERM and waits for the exit.
-    pub async fn stop(mut self) -> Ended {
+    pub async fn stop(mut self) -> Exit {
         self.terminate();
         self.ended().await
     }
 
     /// Waits for the exit.
-    pub async fn ended(&mut self) -> Ended {
-        let status = tokio::time::timeout(PATIENCE, self.child.wait())
+    pub async fn ended(&mut self) -> Exit {
+        let status = tokio::time::timeout(WAIT_TIMEOUT, self.child.wait())
             .await
             .unwrap_or_else(|_| panic!("nuncio did not exit"));
         ended(
@@ -349,9 +352,12 @@ fn address_in(log: &str) -> Option<SocketAddr> {
 
 /// Polls for a brief kernel state change that has no notification.
 fn poll_until(what: &str, holds: impl Fn() -> bool) {
-    let mut patience = Patience::new();
+    let mut patience = Deadline::new();
     while !holds() {
-        assert!(!patience.is_over(), "{what}: timed out after {PATIENCE:?}");
+        assert!(
+            !patience.has_expired(),
+            "{what}: timed out after {WAIT_TIMEOUT:?}"
+        );
         std::thread::sleep(Duration::from_millis(1));
     }
 }
@@ -362,7 +368,7 @@ pub(super) async fn run(
     program: &str,
     arguments: &[&str],
     environment: &[(&str, String)],
-) -> Ended {
+) -> Exit {
     let path = match program {
         "nuncio" => env!("CARGO_BIN_EXE_nuncio"),
         "reconcile" => env!("CARGO_BIN_EXE_reconcile"),
@@ -380,15 +386,15 @@ pub(super) async fn run(
         .spawn()
         .expect("the program can be started")
         .wait_with_output();
-    let done = tokio::time::timeout(PATIENCE, running)
+    let done = tokio::time::timeout(WAIT_TIMEOUT, running)
         .await
         .unwrap_or_else(|_| panic!("{program} {arguments:?} did not exit"))
         .expect("a child can be waited for");
     ended(done.status, done.stdout, output::read(&log))
 }
 
-fn ended(status: ExitStatus, stdout: Vec<u8>, stderr: String) -> Ended {
-    Ended {
+fn ended(status: ExitStatus, stdout: Vec<u8>, stderr: String) -> Exit {
+    Exit {
         code: status.code(),
         stdout: String::from_utf8_lossy(&stdout).into_owned(),
         stderr,

@@ -23,7 +23,7 @@ pub enum Flow {
     /// Hold both directions until the flow changes or the connection is cut.
     Hold,
     /// Forward the client's bytes and hold the server's.
-    HoldAnswers,
+    HoldResponses,
     /// Delay both directions.
     Delay(Duration),
     /// Close new connections immediately; existing ones behave as with [`Flow::Pass`].
@@ -38,7 +38,7 @@ struct Controls {
     /// What to do with the first connection whose client sends this text.
     trap: Option<(Arc<[u8]>, TrapAction)>,
     /// Responses held by a trap that fired before this number are released.
-    let_go: u64,
+    release: u64,
     /// What to do with the response to the next statement that contains this text. `None` cuts the connection before
     /// the server receives the statement.
     statement: Option<(Option<TrapAction>, Arc<str>)>,
@@ -60,7 +60,7 @@ pub enum Cut {
 enum TrapAction {
     /// Drop it and close the connection.
     Cut,
-    /// Hold it until [`Proxy::let_go`].
+    /// Hold it until [`Proxy::release`].
     Hold,
 }
 
@@ -89,12 +89,12 @@ enum Direction {
 
 impl Proxy {
     /// In front of an address.
-    pub async fn before(server: SocketAddr) -> Self {
+    pub async fn for_address(server: SocketAddr) -> Self {
         Self::listen(server, false).await
     }
 
     /// Proxies the Postgres at `url` and parses its statements; see [`Proxy::cut_around`].
-    pub async fn before_postgres(url: &Url) -> Self {
+    pub async fn for_postgres(url: &Url) -> Self {
         let found = url.socket_addrs(|| Some(5432));
         Self::listen(found.expect("the host has an address")[0], true).await
     }
@@ -108,7 +108,7 @@ impl Proxy {
             flow: Flow::Pass,
             cuts: 0,
             trap: None,
-            let_go: 0,
+            release: 0,
             statement: None,
             postgres,
         });
@@ -126,18 +126,18 @@ impl Proxy {
     }
 
     /// In front of the server that a URL names.
-    pub async fn before_url(url: &Url) -> Self {
+    pub async fn for_url(url: &Url) -> Self {
         let ports = || match url.scheme() {
             "amqp" => Some(5672),
             "postgres" | "postgresql" => Some(5432),
             _ => None,
         };
         let found = url.socket_addrs(ports).expect("the host has an address");
-        Self::before(found[0]).await
+        Self::for_address(found[0]).await
     }
 
     /// Changes how traffic is forwarded.
-    pub fn flow(&self, flow: Flow) {
+    pub fn set_flow(&self, flow: Flow) {
         self.controls.send_modify(|controls| controls.flow = flow);
     }
 
@@ -147,24 +147,24 @@ impl Proxy {
     }
 
     /// Sets a trap: the first connection whose client sends `text` is closed when the server responds, and the response
-    /// is lost. See [`Proxy::has_caught`].
+    /// is lost. See [`Proxy::wait_for_trap`].
     pub fn cut_after(&self, text: &str) {
         self.trap(text, TrapAction::Cut);
     }
 
-    /// Sets a trap: the response to the first client that sends `text` is held until [`Proxy::let_go`]. Other
+    /// Sets a trap: the response to the first client that sends `text` is held until [`Proxy::release`]. Other
     /// connections are unaffected.
     pub fn hold_after(&self, text: &str) {
         self.trap(text, TrapAction::Hold);
     }
 
     /// Releases held responses.
-    pub fn let_go(&self) {
-        self.controls.send_modify(|controls| controls.let_go += 1);
+    pub fn release(&self) {
+        self.controls.send_modify(|controls| controls.release += 1);
     }
 
     /// Waits until a trap has caught a response, which means that the server has executed the request.
-    pub async fn has_caught(&self) {
+    pub async fn wait_for_trap(&self) {
         wait_until("the trap in the proxy catches a response", async || {
             (self.shared.caught.load(Ordering::Acquire) > 0).then_some(())
         })
@@ -182,7 +182,7 @@ impl Proxy {
             .send_modify(|controls| controls.statement = Some((then, text.into())));
     }
 
-    /// Sets a trap: the response to the next statement containing `text` is held until [`Proxy::let_go`].
+    /// Sets a trap: the response to the next statement containing `text` is held until [`Proxy::release`].
     pub fn hold_after_statement(&self, text: &str) {
         self.controls.send_modify(|controls| {
             controls.statement = Some((Some(TrapAction::Hold), text.into()))
@@ -190,7 +190,7 @@ impl Proxy {
     }
 
     /// How often a trap has caught something.
-    pub fn caught(&self) -> u64 {
+    pub fn traps_fired(&self) -> u64 {
         self.shared.caught.load(Ordering::Acquire)
     }
 
@@ -206,7 +206,7 @@ impl Proxy {
     }
 
     /// Bytes received from clients so far, including held bytes.
-    pub fn heard(&self) -> u64 {
+    pub fn bytes_received(&self) -> u64 {
         self.shared.from_clients.load(Ordering::Acquire)
     }
 }
@@ -307,7 +307,7 @@ impl Pump {
     /// Waits while bytes in this direction are held.
     async fn may_pass(&mut self) -> bool {
         let to_server = self.direction == Direction::ToServer;
-        let held = |flow| flow == Flow::Hold || (flow == Flow::HoldAnswers && !to_server);
+        let held = |flow| flow == Flow::Hold || (flow == Flow::HoldResponses && !to_server);
         let controls = self.watched.wait_for(|controls| !held(controls.flow)).await;
         let delay = match controls.map(|controls| controls.flow) {
             Ok(Flow::Delay(delay)) => delay,
@@ -323,12 +323,12 @@ impl Pump {
         let Some(then) = self.triggered.send_replace(None) else {
             return true;
         };
-        let before = self.watched.borrow().let_go;
+        let before = self.watched.borrow().release;
         self.shared.caught.fetch_add(1, Ordering::AcqRel);
         let mut watched = self.watched.clone();
         then == TrapAction::Hold
             && watched
-                .wait_for(|controls| controls.let_go > before)
+                .wait_for(|controls| controls.release > before)
                 .await
                 .is_ok()
     }

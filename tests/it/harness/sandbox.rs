@@ -11,13 +11,13 @@ use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use uuid::Uuid;
 
-use super::http::Http;
+use super::http::HttpClient;
 use super::process::Worker;
-use super::wait::PATIENCE;
+use super::wait::WAIT_TIMEOUT;
 
 /// What arrived for one reference.
 #[derive(Clone, Debug, Deserialize)]
-pub struct Arrived {
+pub struct Arrivals {
     /// Whether the awaited count was reached.
     pub reached: bool,
     /// Physical sends.
@@ -30,7 +30,7 @@ pub struct Arrived {
 pub struct Sandbox {
     /// Where it listens.
     pub address: SocketAddr,
-    http: Http,
+    http: HttpClient,
     _stop: DropGuard,
 }
 
@@ -45,7 +45,7 @@ impl Sandbox {
         tokio::spawn(serve(listener, settings, stop.clone()));
         Self {
             address,
-            http: Http::new(),
+            http: HttpClient::new(),
             _stop: stop.drop_guard(),
         }
     }
@@ -53,7 +53,10 @@ impl Sandbox {
     /// Replaces the fault plan and restarts its scripts.
     pub async fn plan(&self, plan: FaultPlan) {
         let plan = serde_json::to_string(&plan).expect("a plan has a JSON form");
-        let answer = self.http.ask(Method::PUT, &self.at("faults"), plan).await;
+        let answer = self
+            .http
+            .request(Method::PUT, &self.at("faults"), plan)
+            .await;
         assert_eq!(answer.status, 200, "{}", answer.text);
     }
 
@@ -71,22 +74,22 @@ impl Sandbox {
     }
 
     /// Waits until a message has actually been sent this many times.
-    pub async fn sent(&self, reference: Uuid, times: u64) -> Arrived {
+    pub async fn wait_for_sends(&self, reference: Uuid, times: u64) -> Arrivals {
         self.wait_for(reference, times, "&accepted=true").await
     }
 
     /// Waits until this many requests for a message have arrived.
-    pub async fn asked(&self, reference: Uuid, times: u64) -> Arrived {
+    pub async fn wait_for_requests(&self, reference: Uuid, times: u64) -> Arrivals {
         self.wait_for(reference, times, "").await
     }
 
     /// Waits until this many requests for a message have completed.
-    pub async fn answered(&self, reference: Uuid, times: u64) -> Arrived {
+    pub async fn wait_for_responses(&self, reference: Uuid, times: u64) -> Arrivals {
         self.wait_for(reference, times, "&answered=true").await
     }
 
-    async fn wait_for(&self, reference: Uuid, times: u64, what: &str) -> Arrived {
-        let limit = PATIENCE.as_secs();
+    async fn wait_for(&self, reference: Uuid, times: u64, what: &str) -> Arrivals {
+        let limit = WAIT_TIMEOUT.as_secs();
         let arrived = self
             .arrived(&format!(
                 "{reference}&wait_for={times}&timeout={limit}s{what}"
@@ -100,7 +103,7 @@ impl Sandbox {
     }
 
     /// What has arrived for a message until now.
-    pub async fn so_far(&self, reference: Uuid) -> Arrived {
+    pub async fn requests_for(&self, reference: Uuid) -> Arrivals {
         self.arrived(&reference.to_string()).await
     }
 
@@ -114,7 +117,7 @@ impl Sandbox {
         arrived.requests.iter().map(body).collect()
     }
 
-    async fn arrived(&self, query: &str) -> Arrived {
+    async fn arrived(&self, query: &str) -> Arrivals {
         let url = self.at(&format!("requests?reference={query}"));
         serde_json::from_value(self.http.get(&url).await.json()).expect("as documented")
     }
@@ -140,7 +143,7 @@ impl Sandbox {
 
     /// From now on, posts receipts to a process with the `receipts` role, as those of `provider`.
     pub async fn post_receipts_to(&self, worker: &mut Worker, provider: &str) {
-        let line = worker.says("listening for receipts address=").await;
+        let line = worker.wait_for_log("listening for receipts address=").await;
         let address = line
             .split("address=")
             .nth(1)
@@ -150,15 +153,18 @@ impl Sandbox {
             address.expect("an address")
         );
         let body = json!({"url": url}).to_string();
-        let response = self.http.ask(Method::PUT, &self.at("receipts"), body).await;
+        let response = self
+            .http
+            .request(Method::PUT, &self.at("receipts"), body)
+            .await;
         assert_eq!(response.status, 200, "{}", response.text);
     }
 
     /// Adds another application's messages to the log: the body of `POST /foreign`.
-    pub async fn foreign(&self, messages: Value) {
+    pub async fn add_foreign_records(&self, messages: Value) {
         let response = self
             .http
-            .ask(Method::POST, &self.at("foreign"), messages.to_string())
+            .request(Method::POST, &self.at("foreign"), messages.to_string())
             .await;
         assert_eq!(response.status, 200, "{}", response.text);
     }
@@ -166,7 +172,7 @@ impl Sandbox {
     /// Releases all hanging requests.
     pub async fn release(&self) {
         self.http
-            .ask(Method::POST, &self.at("release"), String::new())
+            .request(Method::POST, &self.at("release"), String::new())
             .await;
     }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 /// The timeout for a condition. It is far longer than anything takes on a busy machine, so only a failing test reaches
 /// it.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -12,22 +12,22 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// waiting for.
 const MAX_POLL_TIME: Duration = Duration::from_secs(5);
 
-/// What is left of [`PATIENCE`].
-pub struct Patience {
+/// What is left of [`WAIT_TIMEOUT`].
+pub struct Deadline {
     left: Duration,
     looked: Instant,
 }
 
-impl Patience {
+impl Deadline {
     pub fn new() -> Self {
         Self {
-            left: PATIENCE,
+            left: WAIT_TIMEOUT,
             looked: Instant::now(),
         }
     }
 
     /// Deducts the time since the last call, and returns whether the timeout has expired.
-    pub fn is_over(&mut self) -> bool {
+    pub fn has_expired(&mut self) -> bool {
         self.spend(self.looked.elapsed());
         self.looked = Instant::now();
         self.left.is_zero()
@@ -40,15 +40,15 @@ impl Patience {
 
 /// Polls until `poll` returns a value. `what` describes the condition in the timeout message.
 pub async fn wait_until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
-    let mut patience = Patience::new();
+    let mut patience = Deadline::new();
     loop {
         if let Some(found) = poll().await {
             return found;
         }
         assert!(
-            !patience.is_over(),
+            !patience.has_expired(),
             "timed out after {} s waiting until: {what}",
-            PATIENCE.as_secs()
+            WAIT_TIMEOUT.as_secs()
         );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -71,11 +71,11 @@ pub(super) fn block_on_thread<T: Send + 'static, E>(
 
 #[test]
 fn a_suspended_machine_does_not_use_up_the_timeout() {
-    let mut patience = Patience::new();
-    patience.spend(10 * PATIENCE);
-    assert!(!patience.is_over());
-    for _ in 0..PATIENCE.as_secs() {
+    let mut patience = Deadline::new();
+    patience.spend(10 * WAIT_TIMEOUT);
+    assert!(!patience.has_expired());
+    for _ in 0..WAIT_TIMEOUT.as_secs() {
         patience.spend(Duration::from_secs(1));
     }
-    assert!(patience.is_over());
+    assert!(patience.has_expired());
 }

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 use serde_json::Value;
 
-use super::Ended;
+use super::Exit;
 
 /// What differs between runs, and its replacement. Applied in this order.
 const FILTERS: [(&str, &str); 11] = [
@@ -28,7 +28,7 @@ const FILTERS: [(&str, &str); 11] = [
 ];
 
 /// Replaces times, ids, paths and addresses by placeholders.
-pub fn stable(text: &str) -> String {
+pub fn normalize(text: &str) -> String {
     static COMPILED: LazyLock<[(Regex, &str); 11]> =
         LazyLock::new(|| FILTERS.map(|(from, to)| (Regex::new(from).expect("a pattern"), to)));
     let text = COMPILED.iter().fold(text.to_owned(), |text, (from, to)| {
@@ -44,12 +44,12 @@ pub fn lines_with(text: &str, subject: &str) -> String {
     let lines = text.lines().filter(|line| line.contains(subject));
     let lines: Vec<&str> = lines.map(str::trim_start).collect();
     assert!(!lines.is_empty(), "no line mentions {subject:?}:\n{text}");
-    stable(&lines.join("\n"))
+    normalize(&lines.join("\n"))
 }
 
 /// The [`stable`] last line.
 pub fn last_line(text: &str) -> String {
-    stable(text.lines().last().unwrap_or_default())
+    normalize(text.lines().last().unwrap_or_default())
 }
 
 /// The [`stable`] section "Status" of `nuncio explain`.
@@ -61,20 +61,20 @@ pub fn status_section(text: &str) -> String {
         .map(str::trim_start)
         .collect();
     assert!(!lines.is_empty(), "no status:\n{text}");
-    stable(&lines.join("\n"))
+    normalize(&lines.join("\n"))
 }
 
 /// The exit code and the [`stable`] output of a command.
-pub fn transcript(ended: &Ended) -> String {
+pub fn transcript(ended: &Exit) -> String {
     let code = ended
         .code
         .map_or("by signal".to_owned(), |code| code.to_string());
-    stable(&format!("exit {code}\n{}{}", ended.stdout, ended.stderr))
+    normalize(&format!("exit {code}\n{}{}", ended.stdout, ended.stderr))
 }
 
 /// What a command with `--json` printed.
 #[track_caller]
-pub fn stdout_json(ended: &Ended) -> Value {
+pub fn stdout_json(ended: &Exit) -> Value {
     match serde_json::from_str(&ended.stdout) {
         Ok(json) => json,
         Err(error) => panic!("{error}: {ended:?}"),

@@ -15,7 +15,7 @@ use super::config::Config;
 use super::database::Database;
 use super::environment;
 use super::output::Outputs;
-use super::process::{self, Ended, Worker};
+use super::process::{self, Exit, Worker};
 use super::publisher::{Published, Publisher};
 use super::rows::{self, Line, Quarantined, Row};
 use super::sandbox::Sandbox;
@@ -77,11 +77,11 @@ impl World {
 
     /// Starts `nuncio run`, and waits until it is ready.
     pub async fn start(&self, config: &Config) -> Worker {
-        self.start_as(config, "worker,resolver").await
+        self.start_with_roles(config, "worker,resolver").await
     }
 
     /// Starts `nuncio run --role ROLES`, and waits until it is ready.
-    pub async fn start_as(&self, config: &Config, roles: &str) -> Worker {
+    pub async fn start_with_roles(&self, config: &Config, roles: &str) -> Worker {
         let mut worker = self.spawn(config, &["--role", roles]);
         worker.ready().await;
         worker
@@ -103,7 +103,7 @@ impl World {
     }
 
     /// Starts `nuncio run` through a launcher that execs it, and waits until it is ready.
-    pub async fn start_by(&self, launcher: &[&str], config: &Config) -> Worker {
+    pub async fn start_via(&self, launcher: &[&str], config: &Config) -> Worker {
         let mut worker = Worker::spawn_by(launcher, &self.outputs, &self.file(config));
         worker.ready().await;
         worker
@@ -118,29 +118,29 @@ impl World {
     }
 
     /// How many lines of all logs have this text.
-    pub fn said(&self, text: &str) -> u64 {
+    pub fn count_log_lines(&self, text: &str) -> u64 {
         let all = self.outputs.all();
         let lines = all.iter().flat_map(|(_, log)| log.lines());
         lines.filter(|line| line.contains(text)).count() as u64
     }
 
     /// Bytes that programs have logged so far.
-    pub fn logged(&self) -> u64 {
+    pub fn log_bytes(&self) -> u64 {
         let all = self.outputs.all();
         all.iter().map(|(_, log)| log.len() as u64).sum()
     }
 
     /// Runs `reconcile` to completion.
-    pub async fn reconcile(&self, config: &Config, arguments: &[&str]) -> Ended {
+    pub async fn reconcile(&self, config: &Config, arguments: &[&str]) -> Exit {
         self.job("reconcile", config, arguments).await
     }
 
     /// Runs `prune` to completion.
-    pub async fn prune(&self, config: &Config, arguments: &[&str]) -> Ended {
+    pub async fn prune(&self, config: &Config, arguments: &[&str]) -> Exit {
         self.job("prune", config, arguments).await
     }
 
-    async fn job(&self, program: &str, config: &Config, arguments: &[&str]) -> Ended {
+    async fn job(&self, program: &str, config: &Config, arguments: &[&str]) -> Exit {
         let file = self.file(config);
         let file = file.to_str().expect("the path is UTF-8");
         process::run(
@@ -153,7 +153,7 @@ impl World {
     }
 
     /// Runs a `nuncio` command to completion.
-    pub async fn nuncio(&self, config: &Config, arguments: &[&str]) -> Ended {
+    pub async fn nuncio(&self, config: &Config, arguments: &[&str]) -> Exit {
         self.nuncio_with(config, arguments, &[]).await
     }
 
@@ -163,7 +163,7 @@ impl World {
         config: &Config,
         arguments: &[&str],
         environment: &[(&str, String)],
-    ) -> Ended {
+    ) -> Exit {
         let file = self.file(config);
         let file = file.to_str().expect("the path is UTF-8");
         process::run(
@@ -176,7 +176,7 @@ impl World {
     }
 
     /// Spawns a `nuncio` command, which a test can kill midway.
-    pub fn begin(&self, config: &Config, arguments: &[&str]) -> Worker {
+    pub fn spawn_command(&self, config: &Config, arguments: &[&str]) -> Worker {
         Worker::spawn_command(&self.outputs, &self.file(config), arguments, &[])
     }
 
@@ -199,7 +199,7 @@ impl World {
     }
 
     /// Registers a message that a test published directly, so that the audit checks it.
-    pub fn was_published(&self, channel: &str, body: &[u8]) {
+    pub fn record_published(&self, channel: &str, body: &[u8]) {
         let message = super::publisher::Message {
             channel: channel.to_owned(),
             body: body.to_vec(),
@@ -232,7 +232,7 @@ impl World {
     }
 
     /// Waits until a row satisfies `condition`.
-    pub async fn row_when(
+    pub async fn wait_for_row(
         &self,
         what: &str,
         channel: &str,
@@ -261,7 +261,7 @@ impl World {
     }
 
     /// Waits until this many rows exist and none is queued or sending.
-    pub async fn rest(&self, rows: usize) -> Vec<Row> {
+    pub async fn wait_until_terminal(&self, rows: usize) -> Vec<Row> {
         use nuncio::domain::phase::Phase;
         wait_until(&format!("{rows} rows are final or parked"), async || {
             let found = self.rows().await;
@@ -273,7 +273,7 @@ impl World {
 
     /// Simulates elapsed time by moving the timestamps of every `sending` row into the past. Use it only while no live
     /// worker holds a claim, because a worker's own clock cannot be moved.
-    pub async fn let_pass(&self, time: Duration) {
+    pub async fn advance_time(&self, time: Duration) {
         sqlx::query(
             "update entry e set
                 accepted_at = e.accepted_at - $1, due_at = e.due_at - $1,

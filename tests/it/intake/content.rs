@@ -5,7 +5,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
-use crate::harness::{Channel, Gives, Worker, World, body, wait_until};
+use crate::harness::{Channel, Supports, Worker, World, body, wait_until};
 
 /// A channel's segment counter, once it has reached `min`. It is incremented just after the commit.
 async fn segments(worker: &mut Worker, channel: &str, min: f64) -> f64 {
@@ -21,15 +21,15 @@ async fn segments(worker: &mut Worker, channel: &str, min: f64) -> f64 {
 async fn segments_are_counted_once_whatever_proves_the_send() {
     let world = World::new().await;
     let cases = [
-        ("retry", Gives::Nothing, Fault::Refuse503),
-        ("replay", Gives::Replay, Fault::CutAfterAccept),
-        ("tombstone", Gives::Tombstone, Fault::CutAfterAccept),
-        ("lookup", Gives::LookUp, Fault::CutAfterAccept),
+        ("retry", Supports::Nothing, Fault::Refuse503),
+        ("replay", Supports::Replay, Fault::CutAfterAccept),
+        ("tombstone", Supports::Tombstone, Fault::CutAfterAccept),
+        ("lookup", Supports::Lookup, Fault::CutAfterAccept),
     ];
     let config = cases
         .iter()
-        .fold(world.config(), |config, (name, gives, _)| {
-            config.channel(Channel::new(name, AtMostOnce, *gives))
+        .fold(world.config(), |config, (name, supports, _)| {
+            config.channel(Channel::new(name, AtMostOnce, *supports))
         });
     let faults = cases.map(|(name, _, fault)| (World::reference(name, "k"), vec![fault]));
     world.sandbox.script(faults).await;
@@ -40,7 +40,7 @@ async fn segments_are_counted_once_whatever_proves_the_send() {
         message["text"] = json!("x".repeat(200));
         publisher.json(name, &message).await;
     }
-    world.rest(cases.len()).await;
+    world.wait_until_terminal(cases.len()).await;
     for (name, ..) in cases {
         assert_eq!(segments(&mut worker, name, 2.0).await, 2.0, "{name}");
     }
@@ -50,7 +50,8 @@ async fn segments_are_counted_once_whatever_proves_the_send() {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_spellings_of_a_number_are_one_row_and_one_send() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line("default_region = \"GB\"");
+    let channel =
+        Channel::new("sms", AtMostOnce, Supports::Nothing).setting("default_region = \"GB\"");
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let spellings = ["+44 20 7946 0018", "0044 (0)20 7946 0018", " 020 7946 0018"];
@@ -60,7 +61,7 @@ async fn three_spellings_of_a_number_are_one_row_and_one_send() {
         publisher.json("sms", &message).await;
     }
     let mut worker = world.start(&config).await;
-    let row = &world.rest(1).await[0];
+    let row = &world.wait_until_terminal(1).await[0];
     assert_eq!((row.phase, &*row.recipient), (Phase::Sent, "+442079460018"));
     wait_until("the other two are duplicates", async || {
         let metrics = worker.metrics().await;
@@ -68,7 +69,7 @@ async fn three_spellings_of_a_number_are_one_row_and_one_send() {
     })
     .await;
     worker.stop().await;
-    assert_eq!(world.sandbox.so_far(row.id).await.accepted, 1);
+    assert_eq!(world.sandbox.requests_for(row.id).await.accepted, 1);
     assert!(world.quarantine().await.is_empty());
     world.audit(&config).await;
 }
@@ -78,7 +79,7 @@ async fn a_text_over_max_segments_is_quarantined_intact_and_counted_when_sent() 
     let world = World::new().await;
     let limited = |max: u32| {
         let line = format!("max_segments = {max}");
-        let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line(&line);
+        let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).setting(&line);
         world.config().channel(channel)
     };
     let config = limited(2);
@@ -94,7 +95,7 @@ async fn a_text_over_max_segments_is_quarantined_intact_and_counted_when_sent() 
         publisher.json("sms", &message).await;
     }
     let mut worker = world.start(&config).await;
-    world.rest(2).await;
+    world.wait_until_terminal(2).await;
     let quarantined = wait_until("the long text is quarantined", async || {
         world.quarantine().await.pop()
     })
@@ -111,7 +112,7 @@ async fn a_text_over_max_segments_is_quarantined_intact_and_counted_when_sent() 
     let line = ["quarantine", "release", "--all", "--yes", "--by", "anna"];
     let done = world.nuncio(&config, &line).await;
     assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
-    let rows = world.rest(3).await;
+    let rows = world.wait_until_terminal(3).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     assert_eq!(segments(&mut worker, "sms", 3.0).await, 3.0);
     worker.stop().await;
@@ -122,9 +123,9 @@ async fn a_text_over_max_segments_is_quarantined_intact_and_counted_when_sent() 
 async fn domains_become_punycode_and_non_ascii_local_parts_require_smtputf8() {
     let world = World::new().await;
     let channel = |provider_settings: &str| {
-        let mut channel = Channel::new("mail", AtMostOnce, Gives::Nothing);
+        let mut channel = Channel::new("mail", AtMostOnce, Supports::Nothing);
         channel.kind = "email";
-        channel.more_of_provider = provider_settings.to_owned();
+        channel.provider_extra = provider_settings.to_owned();
         world.config().channel(channel)
     };
     let config = channel("");
@@ -137,7 +138,7 @@ async fn domains_become_punycode_and_non_ascii_local_parts_require_smtputf8() {
         publisher.json("mail", &message).await;
     }
     let worker = world.start(&config).await;
-    let row = &world.rest(1).await[0];
+    let row = &world.wait_until_terminal(1).await[0];
     assert_eq!(row.recipient, "info@xn--bcher-kva.example");
     let quarantined = wait_until("the non-ASCII local part is quarantined", async || {
         world.quarantine().await.pop()
@@ -150,7 +151,7 @@ async fn domains_become_punycode_and_non_ascii_local_parts_require_smtputf8() {
     let worker = world.start(&config).await;
     let line = ["quarantine", "release", "--all", "--yes", "--by", "anna"];
     assert_eq!(world.nuncio(&config, &line).await.code, Some(0));
-    let rows = world.rest(2).await;
+    let rows = world.wait_until_terminal(2).await;
     let local = rows.iter().find(|row| row.key == "local");
     assert_eq!(
         local.map(|row| &*row.recipient),

@@ -11,23 +11,23 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
-use crate::harness::wording::{last_line, stable, stdout_json, transcript};
-use crate::harness::{Channel, Config, Ended, Gives, Proxy, World, body, wait_until};
+use crate::harness::wording::{last_line, normalize, stdout_json, transcript};
+use crate::harness::{Channel, Config, Exit, Proxy, Supports, World, body, wait_until};
 use crate::intake::queue::unreadable;
 use crate::ops::audit::audit_entries;
 
 fn sms(world: &World) -> Config {
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     world.config().channel(channel)
 }
 
-async fn redrive(world: &World, config: &Config, more: &[&str]) -> Ended {
+async fn redrive(world: &World, config: &Config, more: &[&str]) -> Exit {
     let line = [&["redrive", "--channel", "sms"], more].concat();
     world.nuncio(config, &line).await
 }
 
 /// The counts of a redrive with `--json`.
-fn counts(ended: &Ended) -> Value {
+fn counts(ended: &Exit) -> Value {
     let report = stdout_json(ended);
     json!({ "there": report["there"], "moved": report["moved"], "others": report["others"] })
 }
@@ -123,7 +123,7 @@ async fn a_redriven_message_keeps_its_properties_and_gains_no_death_headers() {
     )
     .await
     .expect("published");
-    world.was_published("sms", &bytes);
+    world.record_published("sms", &bytes);
     for _ in 0..3 {
         dead_letter(&world, &config, 1).await;
         let done = redrive(&world, &config, &["--json"]).await;
@@ -155,7 +155,7 @@ async fn a_redriven_message_keeps_its_properties_and_gains_no_death_headers() {
         .await;
     }
     let worker = world.start(&config).await;
-    assert_eq!(world.rest(1).await[0].phase, Phase::Sent);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Phase::Sent);
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -165,12 +165,12 @@ async fn a_redrive_killed_before_its_ack_leaves_two_copies_and_one_is_sent() {
     let world = World::new().await;
     let config = sms(&world);
     dead(&world, &config, &["order-1", "order-2"]).await;
-    let proxy = Proxy::before_url(&world.broker.url).await;
-    let proxied = config.clone().broker_through(proxy.address);
+    let proxy = Proxy::for_url(&world.broker.url).await;
+    let proxied = config.clone().broker_via(proxy.address);
     // The proxy holds the confirm: the queue has the copy, but the dead letter is not acked yet.
     proxy.hold_after("content of order-1");
-    let mut killed = world.begin(&proxied, &["redrive", "--channel", "sms"]);
-    proxy.has_caught().await;
+    let mut killed = world.spawn_command(&proxied, &["redrive", "--channel", "sms"]);
+    proxy.wait_for_trap().await;
     wait_until("the queue has it", async || {
         (depths(&world, &config).await.0 >= 1).then_some(())
     })
@@ -184,7 +184,7 @@ async fn a_redrive_killed_before_its_ack_leaves_two_copies_and_one_is_sent() {
     assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
     assert_eq!(depths(&world, &config).await.1, 0);
     let mut worker = world.start(&config).await;
-    let rows = world.rest(2).await;
+    let rows = world.wait_until_terminal(2).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     wait_until("the extra copy is dropped as a duplicate", async || {
         let metrics = worker.metrics().await;
@@ -204,11 +204,11 @@ async fn an_interrupted_redrive_loses_nothing_and_a_rerun_moves_the_rest() {
     let keys: Vec<String> = (0..20).map(|n| format!("order-{n:02}")).collect();
     let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
     dead(&world, &config, &keys).await;
-    let proxy = Proxy::before_url(&world.broker.url).await;
-    let proxied = config.clone().broker_through(proxy.address);
+    let proxy = Proxy::for_url(&world.broker.url).await;
+    let proxied = config.clone().broker_via(proxy.address);
     proxy.cut_after("content of order-07");
     let cut = redrive(&world, &proxied, &["--json"]).await;
-    proxy.has_caught().await;
+    proxy.wait_for_trap().await;
     assert_eq!(cut.code, Some(2), "{} {}", cut.stdout, cut.stderr);
     let cut = stdout_json(&cut);
     assert!(cut["failed"].is_string(), "{cut}");
@@ -225,7 +225,7 @@ async fn an_interrupted_redrive_loses_nothing_and_a_rerun_moves_the_rest() {
     let report: Value = serde_json::from_str(&done.stdout).expect("JSON");
     assert_eq!(report["there"], report["moved"], "{report}");
     let worker = world.start(&config).await;
-    let rows = world.rest(20).await;
+    let rows = world.wait_until_terminal(20).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     wait_until("the queue is empty", async || {
         (depths(&world, &config).await == (0, 0)).then_some(())
@@ -251,7 +251,7 @@ async fn an_unroutable_or_refused_message_stays_a_dead_letter() {
     world.broker.delete_queue(&queue).await;
     let done = redrive(&world, &config, &[]).await;
     assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
-    insta::assert_snapshot!(stable(&done.stdout), @r#"
+    insta::assert_snapshot!(normalize(&done.stdout), @r#"
     Moved 0 of 3 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
     The rest is still in WORLD.nuncio.sms.dead: there is no queue for channel "sms": start a worker with this channel first
     "#);
@@ -280,7 +280,7 @@ async fn an_unroutable_or_refused_message_stays_a_dead_letter() {
     .expect("bound");
     let done = redrive(&world, &config, &[]).await;
     assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
-    insta::assert_snapshot!(stable(&done.stdout), @r#"
+    insta::assert_snapshot!(normalize(&done.stdout), @r#"
     Moved 0 of 3 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
     The rest is still in WORLD.nuncio.sms.dead: the queue of channel "sms" refused the message; it may be full
     "#);
@@ -290,7 +290,7 @@ async fn an_unroutable_or_refused_message_stays_a_dead_letter() {
     let worker = world.start(&config).await; // declares the right one
     let done = redrive(&world, &config, &[]).await;
     assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
-    world.rest(3).await;
+    world.wait_until_terminal(3).await;
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -350,7 +350,7 @@ async fn a_redrive_stops_at_the_initial_depth_even_if_messages_return() {
         .nuncio(&config, &["redrive", "--channel", "mail"])
         .await;
     assert_eq!(unknown_channel.code, Some(64), "{}", unknown_channel.stderr);
-    insta::assert_snapshot!(stable(&unknown_channel.stderr), @r#"nuncio: there is no channel "mail". There is only sms"#);
+    insta::assert_snapshot!(normalize(&unknown_channel.stderr), @r#"nuncio: there is no channel "mail". There is only sms"#);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -362,7 +362,7 @@ async fn a_filtered_redrive_keeps_the_order_of_the_remaining_messages() {
     dead(&world, &config, &keys).await;
     let line = ["--key-prefix", "1/"];
     let dry = redrive(&world, &config, &[&line[..], &["--dry-run"]].concat()).await;
-    insta::assert_snapshot!(stable(&dry.stdout), @"120 in WORLD.nuncio.sms.dead; would move 40 to WORLD.nuncio.sms.");
+    insta::assert_snapshot!(normalize(&dry.stdout), @"120 in WORLD.nuncio.sms.dead; would move 40 to WORLD.nuncio.sms.");
     wait_for_dead_letters(&world, &config, 120).await;
     let limited = redrive(
         &world,
@@ -382,7 +382,7 @@ async fn a_filtered_redrive_keeps_the_order_of_the_remaining_messages() {
     wait_for_dead_letters(&world, &config, 117).await;
     let done = redrive(&world, &config, &line).await;
     assert_eq!(done.code, Some(0), "{done:?}");
-    insta::assert_snapshot!(stable(&done.stdout), @r"
+    insta::assert_snapshot!(normalize(&done.stdout), @r"
     Moved 37 of 117 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
     80 do not match the filters and stay in WORLD.nuncio.sms.dead.
     ");
@@ -473,7 +473,7 @@ async fn dead_letters_are_in_the_stuck_list_and_the_metrics() {
     })
     .await;
     redrive(&world, &config, &[]).await;
-    world.rest(2).await;
+    world.wait_until_terminal(2).await;
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -489,7 +489,7 @@ async fn dry_and_refused_runs_do_not_count_towards_the_delivery_limit() {
     for _ in 0..22 {
         let dry = redrive(&world, &config, &["--key-prefix", "a/", "--dry-run"]).await;
         insta::allow_duplicates! {
-        insta::assert_snapshot!(stable(dry.stdout.split_once("; ").expect("a plan").1), @"would move 2 to WORLD.nuncio.sms.");
+        insta::assert_snapshot!(normalize(dry.stdout.split_once("; ").expect("a plan").1), @"would move 2 to WORLD.nuncio.sms.");
         }
     }
     assert_eq!(

@@ -7,7 +7,7 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
-use crate::harness::{Channel, Config, Gives, Publisher, World, body, wait_until};
+use crate::harness::{Channel, Config, Publisher, Supports, World, body, wait_until};
 
 const CHANNELS: [&str; 4] = ["sms-once", "sms-key", "sms-log", "sms-bare"];
 
@@ -27,7 +27,9 @@ async fn republishing_every_message_changes_only_two_counters() {
     inject_faults(&world).await;
     let publisher = world.publisher(&config).await;
     publish_everything(&publisher).await;
-    let rows = world.rest(CHANNELS.len() * PER_CHANNEL).await;
+    let rows = world
+        .wait_until_terminal(CHANNELS.len() * PER_CHANNEL)
+        .await;
     publish_invalid(&publisher).await;
     let expected_phases = [Phase::Sent, Phase::Parked, Phase::Failed, Phase::Expired];
     for phase in expected_phases {
@@ -78,14 +80,14 @@ async fn republishing_every_message_changes_only_two_counters() {
 
 fn config(world: &World) -> Config {
     let settings = [
-        (AtMostOnce, Gives::Nothing),
-        (AtMostOnce, Gives::ReplayAndLookUp),
-        (AtLeastOnce, Gives::LookUp),
-        (AtLeastOnce, Gives::Nothing),
+        (AtMostOnce, Supports::Nothing),
+        (AtMostOnce, Supports::ReplayAndLookup),
+        (AtLeastOnce, Supports::Lookup),
+        (AtLeastOnce, Supports::Nothing),
     ];
     let channels = CHANNELS.iter().zip(settings);
-    channels.fold(world.config(), |config, (name, (policy, gives))| {
-        config.channel(Channel::new(name, policy, gives))
+    channels.fold(world.config(), |config, (name, (policy, supports))| {
+        config.channel(Channel::new(name, policy, supports))
     })
 }
 

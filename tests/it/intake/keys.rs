@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use crate::harness::{Channel, Gives, World, body, wait_until};
+use crate::harness::{Channel, Supports, World, body, wait_until};
 
 #[tokio::test]
 async fn hostile_keys_are_distinct_notifications_and_never_reach_the_wire() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Replay));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Replay));
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
     let long = "x".repeat(255);
@@ -32,11 +32,14 @@ async fn hostile_keys_are_distinct_notifications_and_never_reach_the_wire() {
     for key in ["", &"0123456789abcdef".repeat(250)] {
         publisher.send("sms", key).await;
     }
-    let rows = world.rest(keys.len()).await;
+    let rows = world.wait_until_terminal(keys.len()).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent));
     let mut wire = BTreeSet::new();
     for key in &keys {
-        let arrived = world.sandbox.so_far(World::reference("sms", key)).await;
+        let arrived = world
+            .sandbox
+            .requests_for(World::reference("sms", key))
+            .await;
         assert_eq!(
             (arrived.accepted, arrived.requests.len()),
             (1, 1),
@@ -65,7 +68,7 @@ async fn only_messages_with_the_same_key_are_deduplicated() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let one = world.publisher(&config).await;
     let other = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
@@ -83,7 +86,7 @@ async fn only_messages_with_the_same_key_are_deduplicated() {
         (dropped == 1.0).then_some(())
     })
     .await;
-    world.rest(3).await;
+    world.wait_until_terminal(3).await;
     assert_eq!(world.sandbox.summary().await["sent"], 3);
     worker.stop().await;
     world.audit(&config).await;
@@ -94,11 +97,11 @@ async fn an_old_key_is_still_deduplicated_by_one_unpartitioned_table() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
     publisher.send("sms", "order-1").await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     // The table is not partitioned, and its primary key is the id alone.
     let (kind, key): (String, String) = sqlx::query_as(
         "select c.relkind::text, pg_get_constraintdef(k.oid)

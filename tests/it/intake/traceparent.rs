@@ -9,7 +9,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::simulation::sandbox::Fault;
 use serde_json::Value;
 
-use crate::harness::{Channel, Gives, Row, World, body};
+use crate::harness::{Channel, Row, Supports, World, body};
 
 /// The trace of the nth message.
 fn trace(n: u32) -> String {
@@ -25,7 +25,7 @@ async fn log_lines_carry_the_traceparent_from_every_intake() {
     world.sandbox.script(script).await;
     let mut config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     config.end = "[intake]\nlisten = \"127.0.0.1:0\"\n".into();
     let debug = [("RUST_LOG", "nuncio=debug".to_owned())];
     let mut worker = world.spawn_with(&config, &["--role", "worker,intake"], &debug);
@@ -51,9 +51,9 @@ async fn log_lines_carry_the_traceparent_from_every_intake() {
         BasicProperties::default().with_headers(headers),
     );
     published.await.expect("published");
-    world.was_published("sms", &bytes);
+    world.record_published("sms", &bytes);
 
-    let line = worker.says("listening for notifications").await;
+    let line = worker.wait_for_log("listening for notifications").await;
     let (_, address) = line
         .split_once("address=")
         .expect("the log has the address");
@@ -64,7 +64,7 @@ async fn log_lines_carry_the_traceparent_from_every_intake() {
         .body(body("sms", "by-http").to_string());
     assert_eq!(posted.send().await.expect("a response").status(), 202);
 
-    world.rest(keys.len()).await;
+    world.wait_until_terminal(keys.len()).await;
     // One more message ends up in doubt.
     let lost = World::reference("sms", "lost");
     world.sandbox.script([(lost, vec![Fault::Drop])]).await;
@@ -72,7 +72,9 @@ async fn log_lines_carry_the_traceparent_from_every_intake() {
     message["traceparent"] = trace(4).into();
     publisher.json("sms", &message).await;
     let in_doubt = |row: &Row| row.doubt_since.is_some();
-    world.row_when("is in doubt", "sms", "lost", in_doubt).await;
+    world
+        .wait_for_row("is in doubt", "sms", "lost", in_doubt)
+        .await;
     let log = worker.stop().await.stderr;
     for (n, key) in [(1, "by-field"), (2, "by-amqp"), (3, "by-http")] {
         let id = World::reference("sms", key).to_string();
@@ -93,7 +95,7 @@ async fn log_lines_carry_the_traceparent_from_every_intake() {
     assert!(!log.contains("QXZW"), "a producer's text is in the log");
 
     // The resolver logs its outcome, here in JSON format.
-    world.let_pass(Duration::from_secs(3600)).await;
+    world.advance_time(Duration::from_secs(3600)).await;
     config.end = "[log]\nformat = \"json\"\n".into();
     let reconciled = world.nuncio_with(&config, &["reconcile"], &debug).await;
     let lines = reconciled.stderr.lines().map(serde_json::from_str::<Value>);

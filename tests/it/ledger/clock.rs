@@ -6,7 +6,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::json;
 
 use super::execute;
-use crate::harness::{Channel, Gives, World, body};
+use crate::harness::{Channel, Supports, World, body};
 
 /// Moves `now()` in this database two hours ahead of the system clock.
 const AHEAD: &str = "
@@ -20,7 +20,7 @@ const AHEAD: &str = "
 async fn the_database_clock_decides_when_rows_are_due_and_expire() {
     let world = World::new().await;
     execute(&world, AHEAD).await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let times = [
@@ -37,17 +37,24 @@ async fn the_database_clock_decides_when_rows_are_due_and_expire() {
     let worker = world.start(&config).await;
     for (key, _, _, phase) in times {
         world
-            .row_when(&format!("is {phase}"), "sms", key, |row| row.phase == phase)
+            .wait_for_row(&format!("is {phase}"), "sms", key, |row| row.phase == phase)
             .await;
     }
     let not_due = World::reference("sms", "not due");
-    assert!(world.sandbox.so_far(not_due).await.requests.is_empty());
+    assert!(
+        world
+            .sandbox
+            .requests_for(not_due)
+            .await
+            .requests
+            .is_empty()
+    );
     execute(
         &world,
         "update entry set due_at = public.now() where phase = 'queued'",
     )
     .await;
-    world.rest(4).await;
+    world.wait_until_terminal(4).await;
     worker.stop().await;
     world.audit(&config).await;
 }

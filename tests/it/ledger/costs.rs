@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::plans::wait_for_sessions;
 use super::{claim, execute, open, terms};
-use crate::harness::{Channel, Gives, World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
 use crate::ops::harness::due;
 
 async fn query_count(world: &World, query: &'static str) -> i64 {
@@ -85,13 +85,13 @@ async fn polls_and_single_receipts_reuse_their_plans() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_worker_deletes_a_finished_batch_without_waiting_for_more() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     // A resolver would delete it when its lease expires.
-    let worker = world.start_as(&config, "worker").await;
+    let worker = world.start_with_roles(&config, "worker").await;
     publisher.send("sms", "a").await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     wait_until("the batch is deleted", async || {
         (query_count(&world, "select count(*) from claim_batch").await == 0).then_some(())
     })
@@ -105,7 +105,7 @@ async fn workers_that_read_ahead_in_one_backlog_send_each_row_once() {
     const ROWS: u32 = 3000;
     let world = World::new().await;
     queue(&world, terms(), 0..ROWS).await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).concurrency(64);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).concurrency(64);
     let config = world.config().channel(channel);
     let workers = tokio::join!(world.start(&config), world.start(&config));
     wait_until("all are sent", async || {
@@ -140,9 +140,9 @@ async fn rows_claimed_together_switch_provider_in_one_commit() {
             when (old.provider <> new.provider) execute function record_move()",
     )
     .await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).concurrency(64);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).concurrency(64);
     let worker = world.start(&world.config().channel(channel)).await;
-    let rows = world.rest(50).await;
+    let rows = world.wait_until_terminal(50).await;
     worker.stop().await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent));
     let new_keys = "select count(*) from entry where generation = 2 and provider = 'sms'";
@@ -165,9 +165,9 @@ async fn claims_do_not_rescan_a_backlog_during_a_long_transaction() {
     let mut backup = world.database.session().await;
     let snapshot = sqlx::raw_sql("begin isolation level repeatable read; select 1");
     snapshot.execute(&mut backup).await.expect("begun");
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).concurrency(20);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).concurrency(20);
     let config = world.config().channel(channel);
-    let worker = world.start_as(&config, "worker").await;
+    let worker = world.start_with_roles(&config, "worker").await;
     wait_until("all have expired", async || {
         let left = query_count(
             &world,

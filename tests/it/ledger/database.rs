@@ -6,12 +6,12 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::Value;
 
 use super::execute;
-use crate::harness::{Channel, Config, Gives, World, recipient, wait_until};
+use crate::harness::{Channel, Config, Supports, World, recipient, wait_until};
 
 fn sms(world: &World) -> Config {
     world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing))
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing))
 }
 
 async fn count(world: &World, query: &'static str) -> i64 {
@@ -95,7 +95,7 @@ async fn concurrent_processes_migrate_once_even_if_one_is_killed() {
     let mut killed = world.spawn(&config, &[]);
     world
         .database
-        .waiter("the first process is migrating")
+        .wait_for_blocked_session("the first process is migrating")
         .await;
     let mut workers = [0; 3].map(|_| world.spawn(&config, &[]));
     wait_until("the others wait for it", async || {
@@ -114,7 +114,7 @@ async fn concurrent_processes_migrate_once_even_if_one_is_killed() {
     .await;
     assert_eq!(again, tables);
     world.publisher(&config).await.send("sms", "order-1").await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     for worker in workers {
         assert_eq!(worker.stop().await.code, Some(0));
     }
@@ -145,7 +145,7 @@ async fn a_schema_newer_than_the_program_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_connection_suffices_and_is_not_held_during_a_request() {
     let world = World::new().await;
-    let mut channel = Channel::new("sms", AtLeastOnce, Gives::ReplayAndLookUp);
+    let mut channel = Channel::new("sms", AtLeastOnce, Supports::ReplayAndLookup);
     channel.settle = "1s".into();
     let config = world.config().channel(channel).pool(1);
     let publisher = world.publisher(&config).await;
@@ -161,7 +161,7 @@ async fn one_connection_suffices_and_is_not_held_during_a_request() {
     let worker = world.start(&config).await;
     publisher.send("sms", "held").await;
     let held = World::reference("sms", "held");
-    world.sandbox.asked(held, 1).await;
+    world.sandbox.wait_for_requests(held, 1).await;
     publisher
         .send_all((0..100).map(|i| ("sms".into(), format!("order-{i}"))))
         .await;
@@ -190,7 +190,7 @@ async fn one_connection_suffices_and_is_not_held_during_a_request() {
         where application_name = 'nuncio' and datname = current_database()";
     assert_eq!(count(&world, sessions).await, 1);
     world.sandbox.release().await;
-    world.rest(101).await;
+    world.wait_until_terminal(101).await;
     worker.stop().await;
     let counts = world.sandbox.counts().await;
     assert!(
@@ -203,7 +203,7 @@ async fn one_connection_suffices_and_is_not_held_during_a_request() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_only_database_causes_no_acks_and_no_loss() {
     let world = World::new().await;
-    let mut channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let mut channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     channel.queue_type = "classic";
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
@@ -231,7 +231,7 @@ async fn a_read_only_database_causes_no_acks_and_no_loss() {
     for i in 0..10 {
         publisher.send("sms", &format!("order-{i}")).await;
     }
-    worker.says("read-only transaction").await;
+    worker.wait_for_log("read-only transaction").await;
     let readiness = wait_until("it is not ready", async || {
         let response = worker.readiness().await;
         (response.status == 503).then_some(response)
@@ -256,7 +256,7 @@ async fn a_read_only_database_causes_no_acks_and_no_loss() {
         "the probe reused its read-only session"
     );
     worker.ready().await;
-    world.rest(10).await;
+    world.wait_until_terminal(10).await;
     worker.ready().await;
     worker.stop().await;
     world.audit(&config).await;

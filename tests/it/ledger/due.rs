@@ -9,10 +9,10 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::execute;
-use crate::harness::{Channel, Config, Gives, Row, World, body, recipient};
+use crate::harness::{Channel, Config, Row, Supports, World, body, recipient};
 
 fn sms(world: &World) -> Config {
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     world.config().channel(channel.max_sends(3))
 }
 
@@ -36,9 +36,12 @@ async fn a_scheduled_message_is_stored_and_sent_once_when_due() {
         publisher.json("sms", &message).await;
     }
     let is_sent = |row: &Row| row.phase == Phase::Sent;
-    world.row_when("is sent", "sms", "past", is_sent).await;
-    world.row_when("is sent", "sms", "soon", is_sent).await;
-    let arrived = world.sandbox.so_far(World::reference("sms", "soon")).await;
+    world.wait_for_row("is sent", "sms", "past", is_sent).await;
+    world.wait_for_row("is sent", "sms", "soon", is_sent).await;
+    let arrived = world
+        .sandbox
+        .requests_for(World::reference("sms", "soon"))
+        .await;
     let at: DateTime<Utc> =
         serde_json::from_value(arrived.requests[0]["at"].clone()).expect("a time");
     assert!(at >= soon, "sent {at}, asked for {soon}");
@@ -51,7 +54,7 @@ async fn a_scheduled_message_is_stored_and_sent_once_when_due() {
         "update entry set due_at = now() where phase = 'queued'",
     )
     .await;
-    world.rest(4).await;
+    world.wait_until_terminal(4).await;
     for worker in workers {
         worker.stop().await;
     }
@@ -62,8 +65,8 @@ async fn a_scheduled_message_is_stored_and_sent_once_when_due() {
 async fn retries_stop_at_max_sends_or_on_expiry() {
     let world = World::new().await;
     // Its retries wait until the test makes them due.
-    let slow = Channel::new("slow", AtMostOnce, Gives::Nothing);
-    let config = sms(&world).channel(slow.line(r#"retry = { first = "1h", longest = "1h" }"#));
+    let slow = Channel::new("slow", AtMostOnce, Supports::Nothing);
+    let config = sms(&world).channel(slow.setting(r#"retry = { first = "1h", longest = "1h" }"#));
     let publisher = world.publisher(&config).await;
     let refusals = || vec![Fault::Refuse503; 9];
     world
@@ -75,7 +78,7 @@ async fn retries_stop_at_max_sends_or_on_expiry() {
         ])
         .await;
     // Without a resolver, rows stay in doubt until the test reconciles.
-    let mut worker = world.start_as(&config, "worker").await;
+    let mut worker = world.start_with_roles(&config, "worker").await;
     publisher.send("sms", "capped").await;
     publisher.send("sms", "in doubt").await;
     for (key, send_at) in [("too old", 0), ("never begun", 3600)] {
@@ -85,24 +88,24 @@ async fn retries_stop_at_max_sends_or_on_expiry() {
         publisher.json("slow", &message).await;
     }
     let failed = world
-        .row_when("failed", "sms", "capped", |r| r.phase == Phase::Failed)
+        .wait_for_row("failed", "sms", "capped", |r| r.phase == Phase::Failed)
         .await;
     assert_eq!(failed.sends, 3);
     assert!(failed.last_text.expect("an error text").contains("503"));
     let arrived = world
         .sandbox
-        .so_far(World::reference("sms", "capped"))
+        .requests_for(World::reference("sms", "capped"))
         .await;
     assert_eq!(arrived.requests.len(), 3);
     world
-        .row_when("in doubt", "sms", "in doubt", |r| r.doubt_cause.is_some())
+        .wait_for_row("in doubt", "sms", "in doubt", |r| r.doubt_cause.is_some())
         .await;
 
     // Both have expired when they are next due. One of them has been refused once.
     let waiting = [("too old", 1), ("never begun", 0)];
     for (key, sends) in waiting {
         let is_queued = |row: &Row| (row.phase, row.sends) == (Phase::Queued, sends);
-        world.row_when("queued", "slow", key, is_queued).await;
+        world.wait_for_row("queued", "slow", key, is_queued).await;
     }
     execute(
         &world,
@@ -111,7 +114,7 @@ async fn retries_stop_at_max_sends_or_on_expiry() {
     .await;
     for (key, sends) in waiting {
         let is_expired = |row: &Row| row.phase == Phase::Expired;
-        let row = world.row_when("expired", "slow", key, is_expired).await;
+        let row = world.wait_for_row("expired", "slow", key, is_expired).await;
         assert_eq!(row.sends, sends);
     }
     worker.kill().await;
@@ -120,7 +123,7 @@ async fn retries_stop_at_max_sends_or_on_expiry() {
         "update entry set expires_at = now() - interval '1 s'",
     )
     .await;
-    world.let_pass(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_secs(60)).await;
     let ended = world.reconcile(&config, &[]).await;
     assert_eq!(ended.code, Some(0), "{}", ended.stdout);
     let row = world.row("sms", "in doubt").await;

@@ -4,8 +4,8 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use sqlx::PgConnection;
 
 use super::{execute, open};
-use crate::harness::wording::{last_line, stable};
-use crate::harness::{Channel, Config, Gives, World, wait_until};
+use crate::harness::wording::{last_line, normalize};
+use crate::harness::{Channel, Config, Supports, World, wait_until};
 
 /// Too large for startup to build an index. No tuple is long enough to be compressed.
 const LARGE: &str = "
@@ -16,7 +16,7 @@ const LARGE: &str = "
     from generate_series(1, 20000) n";
 
 fn sms(world: &World) -> Config {
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     world.config().channel(channel)
 }
 
@@ -82,8 +82,8 @@ async fn migrate_indexes_a_large_ledger_while_a_worker_sends() {
     let config = sms(&world);
     execute(&world, LARGE).await;
     let mut worker = world.start(&config).await;
-    let warned = worker.says("entry_tried").await;
-    insta::assert_snapshot!(stable(&warned), @r#"WARN nuncio::ledger::schema::indexes: the ledger lacks an index, which slows lists, gauges and resolvers when many notifications are scheduled: run `nuncio migrate` to build it without stopping workers missing="entry_tried""#);
+    let warned = worker.wait_for_log("entry_tried").await;
+    insta::assert_snapshot!(normalize(&warned), @r#"WARN nuncio::ledger::schema::indexes: the ledger lacks an index, which slows lists, gauges and resolvers when many notifications are scheduled: run `nuncio migrate` to build it without stopping workers missing="entry_tried""#);
     let check_reports_it = async || {
         let check = world.nuncio(&config, &["check"]).await;
         assert_eq!(check.code, Some(0), "{check:?}");
@@ -93,12 +93,12 @@ async fn migrate_indexes_a_large_ledger_while_a_worker_sends() {
 
     let mut writer = world.database.session().await;
     begin_write(&mut writer).await;
-    let mut migrate = world.begin(&config, &["migrate"]);
+    let mut migrate = world.spawn_command(&config, &["migrate"]);
     wait_for_build(&world).await;
     world.publisher(&config).await.send("sms", "order-1").await;
     world
         .sandbox
-        .sent(World::reference("sms", "order-1"), 1)
+        .wait_for_sends(World::reference("sms", "order-1"), 1)
         .await;
     sqlx::raw_sql("commit")
         .execute(&mut writer)
@@ -108,7 +108,7 @@ async fn migrate_indexes_a_large_ledger_while_a_worker_sends() {
     assert_eq!(is_valid(&world).await, Some(true));
     assert!(!check_reports_it().await);
     let again = world.nuncio(&config, &["migrate"]).await;
-    insta::assert_snapshot!(stable(&again.stdout), @"The schema is up to date, and no index is missing.");
+    insta::assert_snapshot!(normalize(&again.stdout), @"The schema is up to date, and no index is missing.");
     worker.stop().await;
 }
 
@@ -119,7 +119,7 @@ async fn an_interrupted_index_build_is_restarted() {
     execute(&world, LARGE).await;
     let mut writer = world.database.session().await;
     begin_write(&mut writer).await;
-    let mut migrate = world.begin(&config, &["migrate"]);
+    let mut migrate = world.spawn_command(&config, &["migrate"]);
     wait_for_build(&world).await;
     execute(
         &world,
@@ -148,9 +148,9 @@ async fn concurrent_index_builds_are_serialized_and_both_succeed() {
     execute(&world, LARGE).await;
     let mut writer = world.database.session().await;
     begin_write(&mut writer).await;
-    let mut first = world.begin(&config, &["migrate"]);
+    let mut first = world.spawn_command(&config, &["migrate"]);
     wait_for_build(&world).await;
-    let mut second = world.begin(&config, &["migrate"]);
+    let mut second = world.spawn_command(&config, &["migrate"]);
     wait_until(
         "the second process has tried the advisory lock",
         async || {

@@ -3,7 +3,7 @@
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use crate::harness::{Channel, Gives, World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
 
 #[tokio::test]
 async fn serialization_failures_are_retried_and_nothing_is_sent_twice() {
@@ -18,7 +18,7 @@ async fn serialization_failures_are_retried_and_nothing_is_sent_twice() {
     .unwrap();
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
     // Publish each key four times before the workers start, so that they race.
     let keys = |_| (0..60).map(|n| ("sms".to_owned(), format!("order-{n}")));
@@ -29,7 +29,7 @@ async fn serialization_failures_are_retried_and_nothing_is_sent_twice() {
         world.start(&config),
         world.start(&config)
     );
-    let rows = world.rest(60).await;
+    let rows = world.wait_until_terminal(60).await;
     assert!(
         rows.iter()
             .all(|row| row.phase == Phase::Sent && row.sends == 1)

@@ -6,11 +6,11 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::simulation::sandbox::Settings;
 use serde_json::{Value, json};
 
-use crate::harness::{Channel, Config, Gives, World, body, wait_until};
+use crate::harness::{Channel, Config, Supports, World, body, wait_until};
 
 fn config(world: &World, keep: &str) -> Config {
-    let channel = |name| Channel::new(name, AtMostOnce, Gives::Replay);
-    let login = channel("login").line(&format!("keep_content = \"{keep}\""));
+    let channel = |name| Channel::new(name, AtMostOnce, Supports::Replay);
+    let login = channel("login").setting(&format!("keep_content = \"{keep}\""));
     world.config().channel(login).channel(channel("other"))
 }
 
@@ -67,11 +67,11 @@ async fn erased_content_still_supports_deduplication_conflicts_and_metadata_sear
     publisher.json("login", &code("login", "sent")).await;
     publisher.json("other", &code("other", "kept")).await;
     world
-        .row_when("queued", "login", "later", |row| row.phase == Queued)
+        .wait_for_row("queued", "login", "later", |row| row.phase == Queued)
         .await;
     for (channel, key) in [("login", "sent"), ("other", "kept")] {
         world
-            .row_when("sent", channel, key, |row| row.phase == Sent)
+            .wait_for_row("sent", channel, key, |row| row.phase == Sent)
             .await;
     }
     wait_for_readable(&world, &["kept", "later"]).await;
@@ -124,7 +124,7 @@ async fn keep_content_counts_from_settlement_and_applies_to_existing_rows() {
         expired["expires_at"] = json!(Utc::now() - TimeDelta::hours(1));
         publisher.json("login", &expired).await;
     }
-    world.rest(2).await;
+    world.wait_until_terminal(2).await;
     execute(
         &world,
         "update entry set accepted_at = now() - interval '30 days',
@@ -145,7 +145,7 @@ async fn neither_an_operator_nor_an_older_version_can_resend_erased_content() {
     let mut refused = code("login", "refused");
     refused["to"] = json!("+15550000001");
     world.publisher(&config).await.json("login", &refused).await;
-    assert_eq!(world.rest(1).await[0].phase, Failed);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Failed);
     wait_for_readable(&world, &[]).await;
     worker.stop().await;
 

@@ -4,10 +4,10 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
 use super::execute;
-use crate::harness::{Channel, Config, Gives, PgBouncer, World};
+use crate::harness::{Channel, Config, PgBouncer, Supports, World};
 
 fn sms(world: &World) -> Config {
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     world.config().channel(channel)
 }
 
@@ -21,7 +21,7 @@ async fn workers_migrate_and_send_each_message_once_behind_pgbouncer() {
     let workers = [world.start(&config).await, world.start(&config).await];
     let messages = (0..300).map(|i| ("sms".into(), format!("order-{i}")));
     world.publisher(&direct).await.send_all(messages).await;
-    let rows = world.rest(300).await;
+    let rows = world.wait_until_terminal(300).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     for command in [&["check"][..], &["list"], &["prune"], &["migrate"]] {
         let ended = world.nuncio(&config, command).await;
@@ -30,7 +30,7 @@ async fn workers_migrate_and_send_each_message_once_behind_pgbouncer() {
     for worker in workers {
         assert_eq!(worker.stop().await.code, Some(0));
     }
-    assert_eq!(world.said("PgBouncer mixes up"), 0);
+    assert_eq!(world.count_log_lines("PgBouncer mixes up"), 0);
     world.audit(&direct).await;
 }
 

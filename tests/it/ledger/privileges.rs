@@ -7,12 +7,12 @@ use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::execute;
 use crate::harness::wording::{last_line, lines_with};
-use crate::harness::{Channel, Config, Gives, World, wait_until};
+use crate::harness::{Channel, Config, Supports, World, wait_until};
 
 const MANUAL: &str = include_str!("../../../docs/reference/configuration.md");
 
 fn sms(world: &World) -> Config {
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     world.config().channel(channel)
 }
 
@@ -73,7 +73,7 @@ async fn a_user_without_ddl_privileges_can_do_everything_but_migrate() {
 
     let running = world.start(&worker).await;
     publisher.send("sms", "order-1").await;
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!(rows[0].phase, Phase::Sent);
     for command in [
         &["check"][..],
@@ -96,7 +96,7 @@ async fn a_user_without_ddl_privileges_can_do_everything_but_migrate() {
     }
     assert_eq!(running.stop().await.code, Some(0));
     assert_eq!(
-        world.said("permission denied"),
+        world.count_log_lines("permission denied"),
         1,
         "only before the ledger was set up"
     );
@@ -146,7 +146,7 @@ async fn startup_on_a_read_only_server_continues_once_it_is_writable() {
     )
     .await;
     let mut worker = world.spawn(&config, &[]);
-    worker.says("read-only transaction").await;
+    worker.wait_for_log("read-only transaction").await;
     execute_in(
         &mut session,
         &format!("alter database {name} reset default_transaction_read_only"),
@@ -175,7 +175,7 @@ async fn pruning_works_when_all_tables_are_published_for_replication() {
     .await;
     let worker = world.start(&config).await;
     world.publisher(&config).await.send("sms", "order-1").await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     worker.stop().await;
     execute(
         &world,
@@ -210,9 +210,9 @@ async fn a_worker_is_not_ready_while_the_disk_is_full() {
     })
     .await;
     assert_eq!(readiness.json()["ledger"], Value::Bool(false));
-    worker.says("the database's disk is full").await;
+    worker.wait_for_log("the database's disk is full").await;
     execute(&world, "drop function full_disk() cascade").await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     worker.ready().await;
     worker.stop().await;
 }

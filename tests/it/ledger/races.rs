@@ -46,7 +46,7 @@ async fn apply_concurrently(
     let (first, second) = ([first], [second]);
     let race = async { tokio::join!(one.apply(&first), two.apply(&second)) };
     let release = async {
-        world.database.waiters(2).await;
+        world.database.wait_for_blocked_sessions(2).await;
         barrier.commit().await.expect("unlocked");
     };
     let ((first, second), ()) = tokio::join!(race, release);
@@ -83,7 +83,7 @@ async fn a_contested_key_has_one_winner_and_blocks_no_other_key() {
         )
     };
     let release = async {
-        world.database.waiters(2).await;
+        world.database.wait_for_blocked_sessions(2).await;
         barrier.commit().await.expect("unlocked");
     };
     let ((first, second), ()) = tokio::join!(race, release);
@@ -157,7 +157,7 @@ async fn a_stale_attempt_or_another_phase_changes_nothing() {
         .claim(&terms(), &[new], Uuid::new_v4())
         .await
         .expect("claimed");
-    world.let_pass(Duration::from_secs(61)).await;
+    world.advance_time(Duration::from_secs(61)).await;
     let taken = take_over(&ledger, "sms", 10, Uuid::new_v4()).await;
     assert_eq!(taken[0].attempt, 2);
 
@@ -271,7 +271,7 @@ async fn a_retried_claim_succeeds_only_with_its_token_and_first_attempt() {
         .apply(&[sent(id, 1)])
         .await
         .expect("the query succeeds");
-    world.let_pass(Duration::from_secs(61)).await;
+    world.advance_time(Duration::from_secs(61)).await;
     assert_eq!(take_over(&ledger, "sms", 10, ours).await.len(), 1);
     let results = ledger
         .claim(&terms(), &batch, ours)
@@ -426,7 +426,7 @@ async fn a_stored_unclassified_response_is_the_doubt_cause_after_a_crash() {
         .store_unclassified(&[unclassified])
         .await
         .expect("kept");
-    world.let_pass(Duration::from_secs(61)).await;
+    world.advance_time(Duration::from_secs(61)).await;
     let taken = take_over(&ledger, "sms", 10, Uuid::new_v4()).await;
     assert_eq!(taken[0].cause, Doubt::Unclassified);
 }

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{claim, execute, open, terms};
 use crate::harness::World;
-use crate::harness::wording::stable;
+use crate::harness::wording::normalize;
 
 /// A fixed future time plus `hours`.
 fn at(hours: i64) -> DateTime<Utc> {
@@ -255,7 +255,7 @@ async fn a_concurrently_claimed_row_is_not_moved() {
     let request = [reschedule_to(id, at(2), None)];
     let reschedule = ledger.reschedule(&request);
     let commit = async {
-        world.database.waiters(1).await;
+        world.database.wait_for_blocked_sessions(1).await;
         execute_in(&mut barrier, "commit").await;
     };
     let (result, ()) = tokio::join!(reschedule, commit);
@@ -263,7 +263,7 @@ async fn a_concurrently_claimed_row_is_not_moved() {
     let [send_at, ..] = times(&world, id).await;
     assert_eq!(send_at, Some(at(1)));
     let history = world.history("sms", "order-1").await;
-    insta::assert_snapshot!(stable(&history[0].detail), @"received again with send_at TIME: not moved, because it was no longer waiting to be sent");
+    insta::assert_snapshot!(normalize(&history[0].detail), @"received again with send_at TIME: not moved, because it was no longer waiting to be sent");
 }
 
 #[tokio::test]
@@ -288,11 +288,11 @@ async fn of_two_concurrent_reschedules_the_later_message_wins() {
             request.reverse();
         }
         let second = async {
-            world.database.waiters(1).await;
+            world.database.wait_for_blocked_sessions(1).await;
             ledger.reschedule(&request[1]).await
         };
         let commit = async {
-            world.database.waiters(2).await;
+            world.database.wait_for_blocked_sessions(2).await;
             execute_in(&mut barrier, "commit").await;
         };
         let (one, two, ()) = tokio::join!(ledger.reschedule(&request[0]), second, commit);

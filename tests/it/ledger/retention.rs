@@ -5,8 +5,8 @@ use nuncio::domain::phase::Phase::{Expired, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
-use crate::harness::wording::stable;
-use crate::harness::{Audit, Channel, Config, Gives, World, body, wait_until};
+use crate::harness::wording::normalize;
+use crate::harness::{Audit, Channel, Config, Supports, World, body, wait_until};
 
 /// Moves the database's clock `days` ahead, for new sessions only.
 async fn advance_clock(world: &World, days: u32) {
@@ -33,21 +33,21 @@ fn message_on_day(key: &str, day: i64) -> Value {
 
 async fn requests(world: &World, key: &str) -> usize {
     let reference = World::reference("sms", key);
-    world.sandbox.so_far(reference).await.requests.len()
+    world.sandbox.requests_for(reference).await.requests.len()
 }
 
 /// Starts a worker, publishes the message, and waits until `rows` rows are final.
 async fn send_and_settle(world: &World, config: &Config, message: &Value, rows: usize) {
     let worker = world.start(config).await;
     world.publisher(config).await.json("sms", message).await;
-    world.rest(rows).await;
+    world.wait_until_terminal(rows).await;
     worker.stop().await;
 }
 
 #[tokio::test]
 async fn a_replay_is_quarantined_after_retention_and_deduplicated_within_it() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let (old, young) = (message_on_day("old", 0), message_on_day("young", 50));
     send_and_settle(&world, &config, &old, 1).await;
@@ -84,7 +84,7 @@ async fn a_replay_is_quarantined_after_retention_and_deduplicated_within_it() {
             (dropped == seen as f64 && held.iter().any(|held| held.seen == seen)).then_some(())
         })
         .await;
-        world.rest(2).await;
+        world.wait_until_terminal(2).await;
         worker.stop().await;
     }
     let held = world.quarantine().await;
@@ -98,7 +98,8 @@ async fn a_replay_is_quarantined_after_retention_and_deduplicated_within_it() {
 #[tokio::test]
 async fn a_message_too_old_to_know_is_released_only_with_as_new() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line("expires_after = \"1h\"");
+    let channel =
+        Channel::new("sms", AtMostOnce, Supports::Nothing).setting("expires_after = \"1h\"");
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
@@ -121,13 +122,13 @@ async fn a_message_too_old_to_know_is_released_only_with_as_new() {
     .await;
     let refused = release(&["1"]).await;
     assert_eq!(refused.code, Some(3), "{}", refused.stderr);
-    insta::assert_snapshot!(stable(&refused.stdout), @r"
+    insta::assert_snapshot!(normalize(&refused.stdout), @r"
     1 was not released: it is so old that nuncio cannot know whether it was already sent. If you know that it was not, use --as-new.
     Released 0 messages.
     ");
     let none = release(&["--all", "--yes"]).await;
     assert_eq!(none.code, Some(0), "{}", none.stderr);
-    insta::assert_snapshot!(stable(&none.stdout), @r"
+    insta::assert_snapshot!(normalize(&none.stdout), @r"
     Released 0 messages.
     3 messages not released: too old to know whether already sent. See --as-new.
     ");
@@ -137,7 +138,7 @@ async fn a_message_too_old_to_know_is_released_only_with_as_new() {
     assert_eq!(one.stdout, "Released 1 message.\n");
     let rest = release(&["--all", "--yes", "--as-new"]).await;
     assert_eq!(rest.stdout, "Released 2 messages.\n");
-    let rows = world.rest(3).await;
+    let rows = world.wait_until_terminal(3).await;
     let phases: Vec<_> = rows.iter().map(|row| (&*row.key, row.phase)).collect();
     assert_eq!(phases, [("a", Sent), ("b", Sent), ("with an end", Expired)]);
     worker.stop().await;

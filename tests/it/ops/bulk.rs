@@ -115,7 +115,7 @@ fn a_bulk_resend_skips_rows_that_changed_after_the_preview() {
         );
         assert_eq!(phases[7], Phase::Unconfirmed);
         assert_eq!(h.row(other).await.phase, Phase::Parked);
-        let (by, _, detail) = h.last_line(ids[0]).await;
+        let (by, _, detail) = h.last_history_entry(ids[0]).await;
         assert_eq!(by, "anna");
         // Earlier releases match on the end of this line.
         insta::assert_snapshot!(detail, @"sent again while in doubt: a possible duplicate. Reason: ticket 7 (decision 1)");

@@ -186,7 +186,7 @@ fn content_is_shown_only_on_request_and_the_access_is_recorded() {
 
         let (_, text) = h.explain(&["k", "--content", "--by", "anna"]).await;
         assert!(text.contains(SECRET) && text.contains(TO), "{text}");
-        let line = h.last_line(id).await;
+        let line = h.last_history_entry(id).await;
         assert_eq!(
             line,
             (

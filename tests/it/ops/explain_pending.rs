@@ -3,12 +3,12 @@
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::Value;
 
-use crate::harness::{Channel, Gives, World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
 
 #[tokio::test]
 async fn explain_points_to_the_queue_and_the_quarantine_for_unknown_keys() {
     let world = World::new().await;
-    let channel = |name| Channel::new(name, AtMostOnce, Gives::Nothing);
+    let channel = |name| Channel::new(name, AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel("sms"));
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;

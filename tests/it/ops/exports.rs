@@ -8,8 +8,8 @@ use serde_json::Value;
 use sqlx::PgPool;
 
 use super::harness::{Harness, non_interactive, on_a_fresh_ledger};
-use crate::harness::wording::stable;
-use crate::harness::{Channel, Gives, World};
+use crate::harness::wording::normalize;
+use crate::harness::{Channel, Supports, World};
 
 /// Order N is requested N seconds after this.
 const START: &str = "2026-12-25T01:57:41Z";
@@ -246,7 +246,7 @@ fn a_line_with_a_masked_recipient_blocks_resending() {
         stage(&h.pool, EMAIL, "parked", [200]).await;
         stage(&h.pool, EMAIL, "sent", [0, 800]).await;
         let file = export([0, 200, 800].into_iter(), 0).replace("+44", "p***@x");
-        insta::assert_snapshot!(stable(&resolve(&h, &file, RESEND).await.unwrap_err()), @"nothing was changed, because the file is not sufficient evidence for the rest: line 3 could be about any notification, for lack of a known id or a readable recipient. Use --region or --proof-column to=COLUMN, or --rest leave. Do not delete lines: their messages would be sent again");
+        insta::assert_snapshot!(normalize(&resolve(&h, &file, RESEND).await.unwrap_err()), @"nothing was changed, because the file is not sufficient evidence for the rest: line 3 could be about any notification, for lack of a known id or a readable recipient. Use --region or --proof-column to=COLUMN, or --rest leave. Do not delete lines: their messages would be sent again");
     });
 }
 
@@ -271,7 +271,8 @@ fn an_export_of_several_pages_is_checked_against_every_control() {
 #[tokio::test]
 async fn suppress_uses_the_default_region_and_skips_opt_ins_and_decorated_addresses() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line("default_region = \"GB\"");
+    let channel =
+        Channel::new("sms", AtMostOnce, Supports::Nothing).setting("default_region = \"GB\"");
     let config = world.config().channel(channel);
     let file = concat!(
         env!("CARGO_MANIFEST_DIR"),

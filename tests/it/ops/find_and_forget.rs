@@ -18,7 +18,7 @@ use super::harness::{
     Harness, SECRET, TO, args, non_interactive, notification, on_a_fresh_ledger, terms,
 };
 use crate::harness::wait_until;
-use crate::harness::wording::{lines_with, stable};
+use crate::harness::wording::{lines_with, normalize};
 
 async fn find(h: &Harness, line: &[&str]) -> (u8, String) {
     let mut out = Vec::new();
@@ -184,7 +184,7 @@ fn forget_leaves_only_hashes_that_recognize_a_duplicate() {
             .await
             .unwrap();
         assert_eq!(code, 0, "{text}");
-        insta::assert_snapshot!(stable(&text[text.rfind("Cancelled").expect("the result")..]), @r"
+        insta::assert_snapshot!(normalize(&text[text.rfind("Cancelled").expect("the result")..]), @r"
         Cancelled 2 open notifications.
         Erased 3 notifications by anna, and dropped 1 from quarantine.
         ");

@@ -2,7 +2,7 @@
 
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use crate::harness::{Channel, Flow, Gives, Proxy, World, wait_until};
+use crate::harness::{Channel, Flow, Proxy, Supports, World, wait_until};
 
 /// Gauges that are computed from the ledger.
 const LEDGER_GAUGES: [&str; 6] = [
@@ -17,11 +17,11 @@ const LEDGER_GAUGES: [&str; 6] = [
 #[tokio::test(flavor = "multi_thread")]
 async fn ledger_gauges_disappear_during_an_outage_and_return_after_it() {
     let world = World::new().await;
-    let proxy = Proxy::before_postgres(&world.database.url).await;
+    let proxy = Proxy::for_postgres(&world.database.url).await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing))
-        .database_through(proxy.address);
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing))
+        .database_via(proxy.address);
     let mut worker = world.start(&config).await;
     let mut wait_for_gauges = async |ready: f64, has_gauges: bool| {
         wait_until("the gauges follow the ledger", async || {
@@ -33,13 +33,13 @@ async fn ledger_gauges_disappear_during_an_outage_and_return_after_it() {
         .await
     };
     wait_for_gauges(1.0, true).await;
-    proxy.flow(Flow::Refuse);
+    proxy.set_flow(Flow::Refuse);
     proxy.cut();
     let during_outage = wait_for_gauges(0.0, false).await;
     for name in LEDGER_GAUGES {
         assert!(!during_outage.has(name), "{name} has a stale value");
     }
-    proxy.flow(Flow::Pass);
+    proxy.set_flow(Flow::Pass);
     wait_for_gauges(1.0, true).await;
     worker.stop().await;
 }

@@ -241,7 +241,7 @@ impl Harness {
     }
 
     /// The newest entry of a row's history, as actor, event and detail.
-    pub async fn last_line(&self, id: Uuid) -> (String, String, String) {
+    pub async fn last_history_entry(&self, id: Uuid) -> (String, String, String) {
         let line = self
             .ledger
             .history(id)

@@ -5,7 +5,7 @@ use nuncio::domain::policy::Policy::AtLeastOnce;
 use nuncio::ledger::control::pauses::PauseTarget;
 use serde_json::{Value, json};
 
-use crate::harness::{Channel, Config, Gives, World, wait_until};
+use crate::harness::{Channel, Config, Supports, World, wait_until};
 use crate::ledger;
 use crate::ops::harness::{Harness, on_a_fresh_ledger};
 
@@ -124,7 +124,8 @@ fn harness(world: &World) -> Harness {
 }
 
 fn expiring_channel(world: &World) -> Config {
-    let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing).line("expires_after = \"20m\"");
+    let channel =
+        Channel::new("sms", AtLeastOnce, Supports::Nothing).setting("expires_after = \"20m\"");
     world.config().channel(channel)
 }
 
@@ -245,7 +246,7 @@ async fn a_paused_backlog_that_will_expire_is_reported_until_it_is_sent() {
     world
         .nuncio(&config, &["resume", "--channel", "sms", "--by", "ann"])
         .await;
-    world.rest(50).await;
+    world.wait_until_terminal(50).await;
     assert_eq!(stuck().await, [""; 0]);
     worker.stop().await;
 }

@@ -7,7 +7,7 @@ use nuncio::ledger::transition::Move;
 use uuid::Uuid;
 
 use super::harness::{Harness, notification, on_a_fresh_ledger};
-use crate::harness::wording::stable;
+use crate::harness::wording::normalize;
 use crate::ledger::first;
 
 const PROOF: [&str; 3] = ["--sent", "--proof", "seen in the log"];
@@ -31,7 +31,7 @@ fn a_decision_on_a_resolver_row_is_fenced_by_its_send_count() {
                 .resolve(&[&[key, "--sends", "1"], decision].concat())
                 .await;
             assert_eq!((code, h.row(id).await.phase), (0, phase), "{text}");
-            assert_eq!(h.last_line(id).await.0, "anna");
+            assert_eq!(h.last_history_entry(id).await.0, "anna");
         }
     });
 }
@@ -73,7 +73,7 @@ fn no_decision_applies_while_a_request_is_in_flight() {
                 .await;
             assert_eq!(code, 3);
             insta::allow_duplicates! {
-            insta::assert_snapshot!(stable(&text), @"k on sms: Nothing was changed. A request may be in flight, and may settle it. If not, you can decide in SPAN.");
+            insta::assert_snapshot!(normalize(&text), @"k on sms: Nothing was changed. A request may be in flight, and may settle it. If not, you can decide in SPAN.");
             }
         }
         // Nor if the request started after the row was read.
@@ -96,7 +96,7 @@ fn a_decision_with_a_stale_send_count_changes_nothing() {
         h.set(id, "sends = 2").await;
         let (code, text) = h.resolve(&["k", "--sends", "1", "--close"]).await;
         assert_eq!(code, 3);
-        insta::assert_snapshot!(stable(&text), @"k on sms: Nothing was changed. It has changed in the meantime: it is now sending, with attempt 1 and sends 2. See `nuncio explain`.");
+        insta::assert_snapshot!(normalize(&text), @"k on sms: Nothing was changed. It has changed in the meantime: it is now sending, with attempt 1 and sends 2. See `nuncio explain`.");
         assert!(
             h.ledger
                 .take_over_for_operator(&[(id, 1)])
@@ -142,7 +142,7 @@ fn a_closed_row_accepts_later_proof() {
             let (code, text) = h.resolve(&["k", "--attempt", "1", decision]).await;
             assert_eq!(code, 3);
             insta::allow_duplicates! {
-            insta::assert_snapshot!(stable(&text), @"k on sms: Nothing was changed. It is closed as unconfirmed. To send it after all, publish it under a new key. If you have proof that it was sent, use --sent.");
+            insta::assert_snapshot!(normalize(&text), @"k on sms: Nothing was changed. It is closed as unconfirmed. To send it after all, publish it under a new key. If you have proof that it was sent, use --sent.");
             }
         }
         let (code, _) = h

@@ -7,7 +7,7 @@ use nuncio::domain::phase::Phase;
 use serde_json::Value;
 
 use super::harness::{Harness, notification, on_a_fresh_ledger};
-use crate::harness::wording::{lines_with, stable};
+use crate::harness::wording::{lines_with, normalize};
 
 /// Creates one notification in each open state, on a channel that is not configured.
 async fn create_orphans(h: &Harness) {
@@ -71,7 +71,7 @@ fn orphaned_rows_can_be_closed_or_cancelled_but_not_resent() {
         let old = async |line: &[&str]| h.resolve_on("old", line).await;
         let (code, text) = old(&["parked", "--yes", "--resend"]).await;
         assert_eq!(code, 3);
-        insta::assert_snapshot!(stable(&text), @"parked on old: Nothing was changed. Channel old is not configured here, so it cannot be sent again. Use a configuration that has this channel. To close it, use --close. If you have proof that it was sent, use --sent.");
+        insta::assert_snapshot!(normalize(&text), @"parked on old: Nothing was changed. Channel old is not configured here, so it cannot be sent again. Use a configuration that has this channel. To close it, use --close. If you have proof that it was sent, use --sent.");
         let (_, explanation) = h.explain(&["parked"]).await;
         insta::assert_snapshot!(lines_with(&explanation, "Channel old"), @"Channel old is not configured here. Unless another process serves it, this notification is neither sent nor settled.");
         assert!(!explanation.contains("--resend"), "{explanation}");

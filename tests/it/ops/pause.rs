@@ -7,12 +7,12 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::{Fault, Settings};
 use serde_json::{Value, json};
 
-use crate::harness::wording::{lines_with, stable};
+use crate::harness::wording::{lines_with, normalize};
 use crate::harness::{
-    Audit, Channel, Config, Ended, Gives, Row, Sandbox, Worker, World, body, wait_until,
+    Audit, Channel, Config, Exit, Row, Sandbox, Supports, Worker, World, body, wait_until,
 };
 
-async fn pause(world: &World, config: &Config, more: &[&str]) -> Ended {
+async fn pause(world: &World, config: &Config, more: &[&str]) -> Exit {
     let line = ["pause", "--reason", "wrong texts", "--by", "ann", "--yes"];
     let result = world.nuncio(config, &[&line[..], more].concat()).await;
     assert_eq!(result.code, Some(0), "{result:?}");
@@ -41,7 +41,7 @@ async fn wait_for_pause(worker: &mut Worker, gauge: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_worker_sends_on_a_paused_channel_until_it_is_resumed() {
     let world = World::new().await;
-    let channel = |name| Channel::new(name, AtMostOnce, Gives::Nothing).concurrency(4);
+    let channel = |name| Channel::new(name, AtMostOnce, Supports::Nothing).concurrency(4);
     let config = world
         .config()
         .channel(channel("sms"))
@@ -56,8 +56,10 @@ async fn no_worker_sends_on_a_paused_channel_until_it_is_resumed() {
     later["send_at"] = "9999-12-31T23:59:59Z".into();
     publisher.json("sms", &later).await;
     let is_queued = |row: &Row| row.phase == Queued;
-    world.row_when("is queued", "sms", "later", is_queued).await;
-    world.sandbox.sent(in_flight, 1).await;
+    world
+        .wait_for_row("is queued", "sms", "later", is_queued)
+        .await;
+    world.sandbox.wait_for_sends(in_flight, 1).await;
 
     let output = pause(&world, &config, &["--channel", "sms", "--for", "2h"]).await;
     insta::assert_snapshot!(lines_with(&output.stdout, "sms: "), @"sms: nothing waiting in the ledger.");
@@ -86,10 +88,12 @@ async fn no_worker_sends_on_a_paused_channel_until_it_is_resumed() {
     // The request in flight completes, and the other channel keeps sending.
     world.sandbox.release().await;
     let is_sent = |row: &Row| row.phase == Sent;
-    world.row_when("is sent", "sms", "under way", is_sent).await;
+    world
+        .wait_for_row("is sent", "sms", "under way", is_sent)
+        .await;
     for key in 0..20 {
         let key = key.to_string();
-        world.row_when("is sent", "otp", &key, is_sent).await;
+        world.wait_for_row("is sent", "otp", &key, is_sent).await;
     }
     assert_eq!(world.sandbox.summary().await["sent"], 21);
     assert_eq!(world.row("sms", "later").await.attempt, 0);
@@ -111,7 +115,7 @@ async fn no_worker_sends_on_a_paused_channel_until_it_is_resumed() {
     }
 
     resume(&world, &config, &[]).await;
-    world.rest(42).await;
+    world.wait_until_terminal(42).await;
     assert_eq!(world.sandbox.summary().await["sent"], 42);
     for worker in workers {
         worker.stop().await;
@@ -123,19 +127,20 @@ async fn no_worker_sends_on_a_paused_channel_until_it_is_resumed() {
 async fn a_paused_provider_fails_over_until_it_is_resumed() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).then("spare", spare.address);
+    let channel =
+        Channel::new("sms", AtMostOnce, Supports::Nothing).fallback("spare", spare.address);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
     let output = pause(&world, &config, &["--provider", "sms"]).await;
-    insta::assert_snapshot!(stable(&output.stdout), @r"
+    insta::assert_snapshot!(normalize(&output.stdout), @r"
     Provider sms will receive no requests until it is resumed. No channel stops: none depends on it alone.
     Paused by ann. Workers stop within 2 seconds and complete requests in flight.
     To resume: nuncio resume --provider sms
     ");
     wait_for_pause(&mut worker, "nuncio_provider_paused_by_hand").await;
     publisher.send("sms", "a").await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     assert_eq!(world.row("sms", "a").await.provider, "spare");
     resume(&world, &config, &["--provider", "sms"]).await;
     wait_until("the worker sees the resume", async || {
@@ -145,7 +150,7 @@ async fn a_paused_provider_fails_over_until_it_is_resumed() {
     })
     .await;
     publisher.send("sms", "b").await;
-    world.rest(2).await;
+    world.wait_until_terminal(2).await;
     assert_eq!(world.row("sms", "b").await.provider, "sms");
     worker.stop().await;
     let audit = Audit {
@@ -158,40 +163,48 @@ async fn a_paused_provider_fails_over_until_it_is_resumed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_in_doubt_on_a_paused_channel_are_looked_up_but_not_replayed() {
     let world = World::new().await;
-    let channel = |name, gives| Channel::new(name, AtLeastOnce, gives).times("5s", "60s");
+    let channel = |name, supports| Channel::new(name, AtLeastOnce, supports).timeouts("5s", "60s");
     let config = world
         .config()
-        .channel(channel("repeats", Gives::Replay))
-        .channel(channel("looks", Gives::LookUp));
+        .channel(channel("repeats", Supports::Replay))
+        .channel(channel("looks", Supports::Lookup));
     let publisher = world.publisher(&config).await;
-    let mut worker = world.start_as(&config, "worker").await;
+    let mut worker = world.start_with_roles(&config, "worker").await;
     let names = ["repeats", "looks"];
     let references = names.map(|name| World::reference(name, "a"));
     let hang = references.map(|reference| (reference, vec![Fault::Hang]));
     world.sandbox.script(hang).await;
     for (name, reference) in names.into_iter().zip(references) {
         publisher.send(name, "a").await;
-        world.sandbox.sent(reference, 1).await;
+        world.sandbox.wait_for_sends(reference, 1).await;
     }
     worker.kill().await;
     for name in names {
         pause(&world, &config, &["--channel", name]).await;
     }
-    world.let_pass(Duration::from_secs(120)).await;
+    world.advance_time(Duration::from_secs(120)).await;
     let result = world.reconcile(&config, &[]).await;
     assert_eq!(result.code, Some(0), "{result:?}");
     let looked_up = world.row("looks", "a").await;
     assert_eq!(looked_up.phase, Sent, "the log has it");
     let held = world.row("repeats", "a").await;
     assert_eq!((held.phase, held.sends), (Sending, 1));
-    assert_eq!(world.sandbox.so_far(references[0]).await.requests.len(), 1);
+    assert_eq!(
+        world
+            .sandbox
+            .requests_for(references[0])
+            .await
+            .requests
+            .len(),
+        1
+    );
     resume(&world, &config, &["--channel", "repeats"]).await;
-    world.let_pass(Duration::from_secs(120)).await;
+    world.advance_time(Duration::from_secs(120)).await;
     world.reconcile(&config, &[]).await;
     assert_eq!(world.row("repeats", "a").await.phase, Sent);
     // If the kill came before an ack, a worker has to drop the copy in the queue.
     resume(&world, &config, &["--channel", "looks"]).await;
-    let worker = world.start_as(&config, "worker").await;
+    let worker = world.start_with_roles(&config, "worker").await;
     world.audit(&config).await;
     worker.stop().await;
 }
@@ -201,7 +214,7 @@ async fn a_pause_warns_of_expiring_messages_and_rejects_invalid_arguments() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
     for (key, expires) in [("soon", "1 hour"), ("late", "3 hours")] {
@@ -209,7 +222,7 @@ async fn a_pause_warns_of_expiring_messages_and_rejects_invalid_arguments() {
         message["send_at"] = "9999-12-30T23:59:59Z".into();
         publisher.json("sms", &message).await;
         let is_queued = |row: &Row| row.phase == Queued;
-        world.row_when("is queued", "sms", key, is_queued).await;
+        world.wait_for_row("is queued", "sms", key, is_queued).await;
         sqlx::query(
             "update entry set due_at = now(), expires_at = now() + $2::interval where key = $1",
         )
@@ -240,7 +253,7 @@ async fn a_pause_warns_of_expiring_messages_and_rejects_invalid_arguments() {
         let result = run(line).await;
         assert_eq!(result.code, Some(code), "{result:?}");
         // Without clap's usage and hint, which follow a blank line.
-        errors.extend(result.stderr.split("\n\n").next().map(stable));
+        errors.extend(result.stderr.split("\n\n").next().map(normalize));
     }
     insta::assert_snapshot!(errors.join("\n"), @r#"
     nuncio: there is no channel "smss": did you mean sms? There is only sms

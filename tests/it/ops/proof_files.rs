@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::audit::audit_entries;
 use super::harness::{notification, terms};
 use crate::harness::wording::lines_with;
-use crate::harness::{Channel, Config, Ended, Gives, Row, World, wait_until};
+use crate::harness::{Channel, Config, Exit, Row, Supports, World, wait_until};
 
 /// Notifications that are in doubt because of the outage.
 const IN_DOUBT: usize = 799;
@@ -81,7 +81,7 @@ impl Outage {
         .unwrap();
         let config = world
             .config()
-            .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+            .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
         Self {
             world,
             config,
@@ -111,7 +111,7 @@ impl Outage {
         path
     }
 
-    async fn resolve(&self, file: &Path, more: &[&str]) -> Ended {
+    async fn resolve(&self, file: &Path, more: &[&str]) -> Exit {
         let line = [&self.line(file)[..], more].concat();
         self.world.nuncio(&self.config, &line).await
     }
@@ -152,7 +152,7 @@ impl Outage {
 
 /// The lines of a command's output that mention `subject`, if it exited with `code`.
 #[track_caller]
-fn output_on(ended: &Ended, code: i32, subject: &str) -> String {
+fn output_on(ended: &Exit, code: i32, subject: &str) -> String {
     assert_eq!(ended.code, Some(code), "{ended:?}");
     lines_with(&format!("{}{}", ended.stdout, ended.stderr), subject)
 }
@@ -235,9 +235,13 @@ async fn a_killed_bulk_decision_resumes_without_repeating_changes() {
         .await
         .unwrap();
     let line = [&outage.line(&file)[..], &["--yes", "--expect", "799"]].concat();
-    let mut process = outage.world.begin(&outage.config, &line);
-    process.says("nuncio decisions --continue 1").await;
-    outage.world.database.waiter("update entry").await;
+    let mut process = outage.world.spawn_command(&outage.config, &line);
+    process.wait_for_log("nuncio decisions --continue 1").await;
+    outage
+        .world
+        .database
+        .wait_for_blocked_session("update entry")
+        .await;
     process.kill().await;
     // The killed process's statement is still running, and commits without its progress being recorded.
     sqlx::query("commit").execute(&mut session).await.unwrap();

@@ -5,14 +5,14 @@ use nuncio::simulation::sandbox::{Fault, FaultPlan};
 use serde_json::Value;
 
 use crate::harness::wording::last_line;
-use crate::harness::{Channel, Gives, World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn providers_try_probes_at_once_and_reports_the_result() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
     let unauthorized = FaultPlan {
         rates: [(Fault::Unauthorized, 1.0)].into(),
@@ -53,7 +53,7 @@ async fn providers_try_probes_at_once_and_reports_the_result() {
     world.sandbox.plan(FaultPlan::default()).await;
     let recovered = run(&["providers", "try", "sms"]).await;
     assert_eq!(recovered.code, Some(0), "{recovered:?}");
-    world.rest(10).await;
+    world.wait_until_terminal(10).await;
     assert_eq!(run(&["providers", "try", "smss"]).await.code, Some(64));
     assert_eq!(run(&["providers", "--json"]).await.code, Some(0));
     worker.stop().await;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::harness::{
     Harness, due, non_interactive, notification, on_a_fresh_ledger, terms, try_args,
 };
-use crate::harness::wording::{lines_with, stable};
+use crate::harness::wording::{lines_with, normalize};
 
 #[test]
 fn sent_needs_proof_and_keeps_it_in_the_history() {
@@ -44,7 +44,7 @@ fn sent_needs_proof_and_keeps_it_in_the_history() {
         );
         let detail = "marked as sent. Proof: log entry\u{FFFD} 9. Reason: ticket 7";
         assert_eq!(
-            h.last_line(id).await,
+            h.last_history_entry(id).await,
             ("anna".into(), "person".into(), detail.into())
         );
     });
@@ -63,7 +63,7 @@ fn a_resend_is_due_now_and_stays_in_doubt() {
         assert_eq!((row.cause(), row.generation), (Some(Doubt::Timeout), 1));
         let detail = "sent again while in doubt: a possible duplicate. Reason: ticket 7";
         assert_eq!(
-            h.last_line(id).await,
+            h.last_history_entry(id).await,
             ("anna".into(), "person".into(), detail.into())
         );
         assert!(claim_due(&h).await);
@@ -94,7 +94,7 @@ fn a_closed_row_is_final_and_stays_in_doubt() {
         );
         let detail = "closed while in doubt, will not be sent again. Reason: ticket 7";
         assert_eq!(
-            h.last_line(id).await,
+            h.last_history_entry(id).await,
             ("anna".into(), "person".into(), detail.into())
         );
     });
@@ -129,9 +129,9 @@ fn a_decision_on_a_stale_attempt_changes_nothing() {
 
         let (code, text) = h.resolve(&["k", "--attempt", "1", "--close"]).await;
         assert_eq!(code, 3);
-        insta::assert_snapshot!(stable(&text), @"k on sms: Nothing was changed. It has changed in the meantime: it is now parked, with attempt 2 and sends 2. See `nuncio explain`.");
+        insta::assert_snapshot!(normalize(&text), @"k on sms: Nothing was changed. It has changed in the meantime: it is now parked, with attempt 2 and sends 2. See `nuncio explain`.");
         assert_eq!(h.row(id).await.phase, Phase::Parked);
-        assert_eq!(h.last_line(id).await.0, "resolver");
+        assert_eq!(h.last_history_entry(id).await.0, "resolver");
     });
 }
 
@@ -163,7 +163,7 @@ fn an_expired_row_is_not_resent() {
         h.set(id, "expires_at = now() - interval '1 s'").await;
         let (code, text) = h.resolve(&["k", "--attempt", "1", "--resend"]).await;
         assert_eq!(code, 3);
-        insta::assert_snapshot!(stable(&text), @"k on sms: Nothing was changed. It expired at TIME, SPAN ago, so it cannot be sent again. To close it, use --close. If you have proof that it was sent, use --sent.");
+        insta::assert_snapshot!(normalize(&text), @"k on sms: Nothing was changed. It expired at TIME, SPAN ago, so it cannot be sent again. To close it, use --close. If you have proof that it was sent, use --sent.");
         let (_, explanation) = h.explain(&["k"]).await;
         insta::assert_snapshot!(lines_with(&explanation, "expired"), @"It expired at TIME, SPAN ago, so it cannot be sent again.");
         assert!(!explanation.contains("--resend"), "{explanation}");
@@ -208,7 +208,7 @@ fn rows_that_need_no_decision_are_not_resent() {
             assert_eq!(code, 3, "{key}");
             output += &text;
         }
-        insta::assert_snapshot!(stable(&output), @r"
+        insta::assert_snapshot!(normalize(&output), @r"
         sending on sms: Nothing was changed. A worker is sending it right now. `nuncio explain` will show the result.
         stale on sms: Nothing was changed. The resolver is still working on it. It can be sent again once it is parked. To close it, use --close. If you have proof that it was sent, use --sent.
         sent on sms: Nothing was changed. It is already sent.

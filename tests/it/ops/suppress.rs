@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::audit::audit_entries;
 use super::harness::{Harness, TO, args, due, non_interactive, on_a_fresh_ledger, terms};
-use crate::harness::wording::{last_line, lines_with, stable};
+use crate::harness::wording::{last_line, lines_with, normalize};
 
 const AUDIT_ARGS: [&str; 4] = ["--by", "anna", "--reason", "ticket 7"];
 
@@ -205,7 +205,7 @@ fn show_prints_current_and_past_entries_but_never_the_address() {
 
         let (code, text) = run(&h, &["show", "+49 171 234567"], b"").await;
         assert_eq!(code, 0);
-        insta::assert_snapshot!(stable(&text), @r"
+        insta::assert_snapshot!(normalize(&text), @r"
         +4917*****67 is on the suppression list for sms.
           since TIME, SPAN ago: reported a message as spam, according to gateway: a receipt.
           from TIME, SPAN ago: reported a message as spam, according to gateway: a receipt.
@@ -224,7 +224,7 @@ fn a_resend_to_a_suppressed_recipient_is_not_sent_and_stays_in_doubt() {
         run(&h, &[&["add", TO], &AUDIT_ARGS[..]].concat(), b"").await;
         let (code, text) = h.resolve(&["k", "--attempt", "1", "--resend"]).await;
         assert_eq!(code, 0);
-        insta::assert_snapshot!(stable(&text), @"k on sms: changed from parked to queued by anna. The next free worker will send it. The recipient is on the suppression list (see `nuncio suppress show`), so nothing is sent to them unless the channel has `ignores_suppression`.");
+        insta::assert_snapshot!(normalize(&text), @"k on sms: changed from parked to queued by anna. The next free worker will send it. The recipient is on the suppression list (see `nuncio suppress show`), so nothing is sent to them unless the channel has `ignores_suppression`.");
 
         let terms = terms("sms".into());
         let page = h.ledger.claim_due(&due(&terms)).await.unwrap();

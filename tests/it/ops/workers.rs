@@ -7,12 +7,12 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::Value;
 
 use crate::harness::wording::lines_with;
-use crate::harness::{Channel, Gives, World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crash_looping_worker_is_reported_with_its_lost_claims() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Replay);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Replay);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let first = World::reference("sms", "a");
@@ -20,8 +20,8 @@ async fn a_crash_looping_worker_is_reported_with_its_lost_claims() {
     publisher.send("sms", "a").await;
     let mut pids = Vec::new();
     for _ in 0..3 {
-        let mut worker = world.start_as(&config, "worker").await;
-        world.sandbox.sent(first, 1).await;
+        let mut worker = world.start_with_roles(&config, "worker").await;
+        world.sandbox.wait_for_sends(first, 1).await;
         pids.push(worker.id());
         worker.kill().await;
     }
@@ -30,7 +30,7 @@ async fn a_crash_looping_worker_is_reported_with_its_lost_claims() {
         .execute(&world.database.pool)
         .await
         .expect("the update succeeds");
-    world.let_pass(Duration::from_secs(61)).await;
+    world.advance_time(Duration::from_secs(61)).await;
     let mut worker = world.start(&config).await;
     let report = wait_until("its claim is counted as lost", async || {
         let listed = world.nuncio(&config, &["workers", "--json"]).await;

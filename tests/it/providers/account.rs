@@ -22,7 +22,7 @@ use ring::hmac;
 use serde_json::Value;
 use url::Url;
 
-use super::fake::{Book, Fake, Fault, Reply, Seen};
+use super::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 
 /// The public base URL for receipts.
 const RECEIPTS_URL: &str = "https://hooks.example.com";
@@ -37,7 +37,7 @@ pub struct Account {
 impl Account {
     /// Starts a fake service with this handler, and configures an account for it.
     pub async fn open(
-        handler: impl Fn(&mut Book, &Seen) -> Reply + Send + Sync + 'static,
+        handler: impl Fn(&mut ServiceState, &FakeRequest) -> Reply + Send + Sync + 'static,
         settings: &str,
     ) -> Self {
         Self::new(&Fake::serve(handler).await, settings)
@@ -155,7 +155,7 @@ impl Account {
 
     /// Sends the message. The service accepts it, but the response is lost.
     pub async fn send_with_lost_response(&self) {
-        self.fake.next(Fault::LoseAnswer);
+        self.fake.inject(Fault::LoseResponse);
         let outcome = self.send().await;
         assert!(matches!(outcome, Outcome::Unknown { .. }), "{outcome:?}");
     }
@@ -164,16 +164,16 @@ impl Account {
     pub async fn assert_found_after_log_lag(&self, id: &str) {
         assert_eq!(self.look_up().await, LookupResult::Absent);
         self.send_with_lost_response().await;
-        self.fake.book().log_lags = 1;
+        self.fake.state().log_lag = 1;
         assert_eq!(self.look_up().await, LookupResult::Absent);
-        self.fake.book().log_lags = 0;
+        self.fake.state().log_lag = 0;
         assert_eq!(self.look_up().await, found(&[id]));
     }
 
     /// Sends once per fault, and checks each outcome's metric label.
     pub async fn assert_outcomes<'f>(&self, table: impl IntoIterator<Item = (Fault, &'f str)>) {
         for (fault, expected) in table {
-            self.fake.next(fault);
+            self.fake.inject(fault);
             let outcome = self.send().await;
             assert_eq!(label(&outcome), expected, "{outcome:?}");
         }
@@ -182,7 +182,7 @@ impl Account {
     /// Checks that each fault fails the lookup, rather than reporting the message as absent.
     pub async fn assert_lookups_fail(&self, faults: impl IntoIterator<Item = Fault>) {
         for fault in faults {
-            self.fake.next(fault);
+            self.fake.inject(fault);
             self.assert_lookup_fails().await;
         }
     }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::account::{Account, accepted};
-use super::fake::{Book, Fake, Fault, Reply, Seen};
+use super::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 
 const SETTINGS: &str = r#"
 kind = "aws-sms"
@@ -11,25 +11,25 @@ region = "eu-west-1"
 credentials = "role"
 "#;
 
-/// Issues credentials from every source, and accepts messages signed with the latest. Reuses `log_lags` as the count of
+/// Issues credentials from every source, and accepts messages signed with the latest. Reuses `log_lag` as the count of
 /// issued credentials.
-fn amazon(book: &mut Book, seen: &Seen) -> Reply {
-    let issue = |book: &mut Book| {
-        book.log_lags += 1;
+fn amazon(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    let issue = |state: &mut ServiceState| {
+        state.log_lag += 1;
         json!({
-            "AccessKeyId": format!("key-{}", book.log_lags), "SecretAccessKey": "hush", "Token": "session",
+            "AccessKeyId": format!("key-{}", state.log_lag), "SecretAccessKey": "hush", "Token": "session",
             "Expiration": "2099-01-01T00:00:00Z"
         })
     };
     let role = "/latest/meta-data/iam/security-credentials/";
-    match (&*seen.method, &*seen.path) {
-        ("POST", "/") if seen.header("x-amz-target").is_empty() => {
-            let form = seen.form();
+    match (&*request.method, &*request.path) {
+        ("POST", "/") if request.header("x-amz-target").is_empty() => {
+            let form = request.form();
             let has = |name: &str, value: &str| form.contains(&(name.to_owned(), value.to_owned()));
             assert!(has("Action", "AssumeRoleWithWebIdentity"), "{form:?}");
             assert!(has("RoleArn", "arn:aws:iam::1:role/texts"), "{form:?}");
             assert!(has("WebIdentityToken", "proof"), "{form:?}");
-            let credentials = issue(book);
+            let credentials = issue(state);
             let id = credentials["AccessKeyId"].as_str().expect("a string");
             Reply::text(
                 200,
@@ -42,27 +42,27 @@ fn amazon(book: &mut Book, seen: &Seen) -> Reply {
             )
         }
         ("GET", "/v1/credentials") => {
-            assert_eq!(seen.header("authorization"), "proof");
-            Reply::json(200, issue(book))
+            assert_eq!(request.header("authorization"), "proof");
+            Reply::json(200, issue(state))
         }
         ("PUT", "/latest/api/token") => {
-            assert_eq!(seen.header("x-aws-ec2-metadata-token-ttl-seconds"), "60");
+            assert_eq!(request.header("x-aws-ec2-metadata-token-ttl-seconds"), "60");
             Reply::text(200, "machine-key")
         }
         ("GET", path) if path.starts_with(role) => {
-            assert_eq!(seen.header("x-aws-ec2-metadata-token"), "machine-key");
+            assert_eq!(request.header("x-aws-ec2-metadata-token"), "machine-key");
             match path == role {
                 true => Reply::text(200, "texts\n"),
                 false => {
                     assert_eq!(path, format!("{role}texts"));
-                    Reply::json(200, issue(book))
+                    Reply::json(200, issue(state))
                 }
             }
         }
         _ => {
-            assert_eq!(seen.header("x-amz-security-token"), "session");
-            let signed = seen.header("authorization");
-            let newest = format!("Credential=key-{}/", book.log_lags);
+            assert_eq!(request.header("x-amz-security-token"), "session");
+            let signed = request.header("authorization");
+            let newest = format!("Credential=key-{}/", state.log_lag);
             assert!(signed.contains(&newest), "{signed}");
             Reply::json(200, json!({ "MessageId": newest }))
         }
@@ -114,7 +114,7 @@ async fn role_credentials_are_cached_and_renewed_when_aws_reports_expiry() {
         }
         let expired = json!({ "__type": "ExpiredTokenException", "Message": "words" });
         let expired = || Fault::Refuse(Reply::json(400, expired.clone()));
-        fake.next(expired());
+        fake.inject(expired());
         assert_eq!(
             account.send().await,
             accepted("Credential=key-2/"),

@@ -4,7 +4,7 @@ use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
 use serde_json::json;
 
 use super::account::{Account, accepted, json_fault};
-use super::fake::{Book, Fault, Reply, Seen};
+use super::fake::{FakeRequest, Fault, Reply, ServiceState};
 use super::sns::{event, sns};
 
 pub const SETTINGS: &str = r#"
@@ -17,11 +17,11 @@ validity = "10m"
 receipts = { topic = "arn:aws:sns:eu-west-1:1:texts" }
 "#;
 
-fn aws(book: &mut Book, seen: &Seen) -> Reply {
-    if seen.method == "GET" {
-        return sns(book, seen);
+fn aws(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    if request.method == "GET" {
+        return sns(state, request);
     }
-    let signature = seen.header("authorization");
+    let signature = request.header("authorization");
     let signed_headers = "SignedHeaders=content-type;host;x-amz-date;x-amz-target, ";
     if !signature.starts_with("AWS4-HMAC-SHA256 Credential=key_id/")
         || !signature.contains("/eu-west-1/sms-voice/aws4_request, ")
@@ -29,13 +29,13 @@ fn aws(book: &mut Book, seen: &Seen) -> Reply {
     {
         return Reply::json(400, json!({ "__type": "InvalidSignatureException" }));
     }
-    assert_eq!(seen.header("content-type"), "application/x-amz-json-1.0");
-    match seen.header("x-amz-target") {
+    assert_eq!(request.header("content-type"), "application/x-amz-json-1.0");
+    match request.header("x-amz-target") {
         "PinpointSMSVoiceV2.SendTextMessage" => {
-            let text = seen.json();
+            let text = request.json();
             let value = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
             let reference = value(&text["Context"]["ref"]);
-            let id = book.take(&reference, &value(&text["DestinationPhoneNumber"]), text);
+            let id = state.accept(&reference, &value(&text["DestinationPhoneNumber"]), text);
             Reply::json(200, json!({ "MessageId": id }))
         }
         "PinpointSMSVoiceV2.DescribeAccountAttributes" => {
@@ -57,7 +57,7 @@ async fn aws_accepts_an_sms_with_our_reference_in_its_context() {
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted("id-1"));
     assert_eq!(
-        account.fake.book().taken[0].request,
+        account.fake.state().accepted[0].request,
         json!({
             "DestinationPhoneNumber": "+442079460018", "OriginationIdentity": "+442079460000",
             "MessageBody": "Your code is 1234", "ConfigurationSetName": "nuncio", "TimeToLive": 600,
@@ -102,7 +102,7 @@ async fn aws_errors_are_classified_as_message_account_or_transient() {
         (Fault::LoseRequest, "connection_lost"),
     ];
     account.assert_outcomes(table).await;
-    assert!(account.fake.book().taken.is_empty());
+    assert!(account.fake.state().accepted.is_empty());
     // The channel's sender would be refused for every message.
     let channel = "from = \"SHOP\"";
     let mut account = Account::with_channel(&account.fake, "sms", channel, SETTINGS);
@@ -130,9 +130,9 @@ async fn aws_errors_are_classified_as_message_account_or_transient() {
 async fn temporary_credentials_include_their_session_token() {
     let settings = format!("session_token = \"env:SESSION_TOKEN\"{SETTINGS}");
     let account = Account::open(
-        |_, seen| {
-            let token = seen.header("x-amz-security-token");
-            let signature = seen.header("authorization");
+        |_, request| {
+            let token = request.header("x-amz-security-token");
+            let signature = request.header("authorization");
             assert!(signature.contains("x-amz-security-token"), "{signature}");
             Reply::json(200, json!({ "MessageId": token }))
         },

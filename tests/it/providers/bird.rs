@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::account::{
     Account, accepted, found, json_fault, seconds, statuses_of, webhook_signature,
 };
-use super::fake::{Book, Fault, Reply, Seen};
+use super::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "bird"
@@ -19,14 +19,14 @@ category = "authentication"
 receipts = { secret = "whsec_c2VjcmV0" }
 "#;
 
-fn bird(book: &mut Book, seen: &Seen) -> Reply {
-    if seen.header("authorization") != "Bearer bk_eu1_key" {
+fn bird(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    if request.header("authorization") != "Bearer bk_eu1_key" {
         return error_reply(401, "E02001");
     }
-    match (&*seen.method, &*seen.path) {
+    match (&*request.method, &*request.path) {
         ("POST", "/v1/sms/messages") => {
-            let (key, text) = (seen.header("idempotency-key"), seen.json());
-            let earlier = book.taken.iter().find(|taken| taken.reference == key);
+            let (key, text) = (request.header("idempotency-key"), request.json());
+            let earlier = state.accepted.iter().find(|taken| taken.reference == key);
             match earlier {
                 Some(taken) if taken.request == text => {
                     let first = Reply::json(202, json!({ "id": taken.id, "status": "accepted" }));
@@ -34,22 +34,26 @@ fn bird(book: &mut Book, seen: &Seen) -> Reply {
                 }
                 Some(_) => error_reply(409, "E01005"),
                 None => {
-                    let id = book.take(key, text["to"].as_str().expect("a string"), text.clone());
+                    let id =
+                        state.accept(key, text["to"].as_str().expect("a string"), text.clone());
                     Reply::json(202, json!({ "id": id, "status": "accepted" }))
                 }
             }
         }
         ("GET", "/v1/sms/messages") => {
             // One message per page.
-            let after: usize = seen.asked("starting_after").parse().unwrap_or_default();
-            let tag = seen.asked("tag");
-            let ours = |taken: &&super::fake::Taken| {
+            let after: usize = request
+                .query_param("starting_after")
+                .parse()
+                .unwrap_or_default();
+            let tag = request.query_param("tag");
+            let ours = |taken: &&super::fake::AcceptedMessage| {
                 let value = taken.request["tags"][0]["value"]
                     .as_str()
                     .unwrap_or_default();
                 format!("ref:{value}") == tag
             };
-            let mut ours = book.log().iter().filter(ours).skip(after);
+            let mut ours = state.log().iter().filter(ours).skip(after);
             let page: Vec<_> = ours
                 .by_ref()
                 .take(1)
@@ -100,7 +104,7 @@ async fn bird_replays_the_first_response_for_the_same_key() {
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted("id-1"));
     assert_eq!(
-        account.fake.book().taken[0].request,
+        account.fake.state().accepted[0].request,
         json!({
             "to": "+442079460018", "from": "+442079460000", "text": "Your code is 1234",
             "category": "authentication", "tags": [{ "name": "ref", "value": account.reference() }],
@@ -114,7 +118,7 @@ async fn bird_replays_the_first_response_for_the_same_key() {
     assert_eq!(account.send().await, again);
     account.notification().content.text = Some("Another text".into());
     assert_eq!(label(&account.send().await), "key_mismatch");
-    assert_eq!(account.fake.book().taken.len(), 1);
+    assert_eq!(account.fake.state().accepted.len(), 1);
 }
 
 #[tokio::test]
@@ -137,7 +141,7 @@ async fn bird_errors_are_classified_as_message_account_key_or_transient() {
         (Fault::LoseRequest, "connection_lost"),
     ];
     account.assert_outcomes(table).await;
-    assert!(account.fake.book().taken.is_empty());
+    assert!(account.fake.state().accepted.is_empty());
 }
 
 #[tokio::test]
@@ -145,8 +149,8 @@ async fn bird_lookup_searches_every_page_by_tag() {
     let account = Account::open(bird, SETTINGS).await;
     account.assert_found_after_log_lag("id-1").await;
     // After 3 hours the key expires, and the same request sends another message.
-    let text = account.fake.book().taken[0].request.clone();
-    account.fake.book().take("", "+442079460018", text);
+    let text = account.fake.state().accepted[0].request.clone();
+    account.fake.state().accept("", "+442079460018", text);
     assert_eq!(account.look_up().await, found(&["id-1", "id-2"]));
 
     let other = json!({ "id": "id-9", "metadata": { "order": "7" } });
@@ -155,7 +159,7 @@ async fn bird_lookup_searches_every_page_by_tag() {
         error(429, "E04001"),
         json_fault(200, json!({})),
         json_fault(200, json!({ "data": [other], "next_cursor": null })),
-        Fault::LoseAnswer,
+        Fault::LoseResponse,
     ];
     account.assert_lookups_fail(faults).await;
 }

@@ -7,7 +7,7 @@ use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, statuses_of};
-use super::fake::{Book, Fault, Reply, Seen};
+use super::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "brevo"
@@ -18,26 +18,26 @@ receipts = { user = "hook", password = "env:HOOK_PASSWORD" }
 /// "hook:hook_password"
 const BASIC_AUTH: (&str, &str) = ("authorization", "Basic aG9vazpob29rX3Bhc3N3b3Jk");
 
-fn brevo(book: &mut Book, seen: &Seen) -> Reply {
-    if seen.header("api-key") != "api_key" {
+fn brevo(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    if request.header("api-key") != "api_key" {
         return Reply::json(
             401,
             json!({ "code": "unauthorized", "message": "Key not found" }),
         );
     }
-    match (&*seen.method, &*seen.path) {
+    match (&*request.method, &*request.path) {
         ("POST", "/v3/smtp/email") => {
-            let mail = seen.json();
+            let mail = request.json();
             let keys = ["idempotencyKey", "Idempotency-Key"];
             let key = keys.iter().find_map(|name| mail["headers"][name].as_str());
             let key = key.expect("a key").to_owned();
-            if book.taken.iter().any(|taken| taken.reference == key) {
+            if state.accepted.iter().any(|taken| taken.reference == key) {
                 return Reply::json(
                     400,
                     json!({ "code": "duplicate_parameter", "message": "key" }),
                 );
             }
-            let id = book.take(
+            let id = state.accept(
                 &key,
                 mail["to"][0]["email"].as_str().expect("one element"),
                 mail.clone(),
@@ -45,8 +45,8 @@ fn brevo(book: &mut Book, seen: &Seen) -> Reply {
             Reply::json(201, json!({ "messageId": id }))
         }
         ("GET", "/v3/smtp/statistics/events") => {
-            let tag = seen.asked("tags");
-            let events: Vec<_> = book
+            let tag = request.query_param("tags");
+            let events: Vec<_> = state
                 .log()
                 .iter()
                 .filter(|taken| taken.reference == tag)
@@ -79,10 +79,10 @@ async fn brevo_rejects_a_used_key_and_its_log_finds_the_email() {
     account.send_with_lost_response().await;
     // A refused request may also have used the key.
     assert_eq!(label(&account.send().await), "replayed_failure");
-    assert_eq!(account.fake.book().taken.len(), 1);
+    assert_eq!(account.fake.state().accepted.len(), 1);
     assert_eq!(account.look_up().await, found(&["id-1"]));
     assert_eq!(
-        account.fake.book().taken[0].request,
+        account.fake.state().accepted[0].request,
         json!({
             "sender": { "email": "billing@example.com", "name": "Billing" },
             "to": [{ "email": "ann@example.org" }],
@@ -102,9 +102,9 @@ async fn brevo_deduplication_requires_a_configured_header_name() {
         let configured = Account::new(&account.fake, &settings);
         let dedupe = configured.provider().adapter.capability().dedupe;
         assert!(matches!(dedupe, Dedupe::Tombstone { .. }), "{dedupe:?}");
-        account.fake.book().taken.clear();
+        account.fake.state().accepted.clear();
         configured.send().await;
-        let mail = account.fake.book().taken[0].request.clone();
+        let mail = account.fake.state().accepted[0].request.clone();
         let headers = json!({ name: configured.reference(), "Auto-Submitted": "auto-generated" });
         assert_eq!(mail["headers"], headers);
     }

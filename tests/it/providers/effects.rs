@@ -9,11 +9,11 @@ use super::account::json_fault;
 use super::fake::Fake;
 use super::infobip::infobip;
 use super::smtp::Relay;
-use crate::harness::{Channel, Config, Gives, Row, World, wait_until};
+use crate::harness::{Channel, Config, Row, Supports, World, wait_until};
 
 /// A configuration with the channel `c` and its provider `c`.
 pub(super) fn config(world: &World, kind: &'static str, policy: Policy, service: String) -> Config {
-    let mut channel = Channel::new("c", policy, Gives::Nothing);
+    let mut channel = Channel::new("c", policy, Supports::Nothing);
     channel.kind = kind;
     channel.more = match kind {
         "sms" => "from = \"+442079460000\"\n",
@@ -60,7 +60,7 @@ async fn an_smtp_refusal_suppresses_only_a_mailbox_that_does_not_exist() {
         let mut email = message(&key, to);
         email["from"] = json!(from);
         publisher.json("c", &email).await;
-        let row = world.row_when("is final", "c", &key, |row| row.phase.is_final());
+        let row = world.wait_for_row("is final", "c", &key, |row| row.phase.is_final());
         assert_eq!(row.await.phase, expected, "{index}: {to}");
     }
     let arguments = ["suppress", "show", "unknown@example.org", "--json"];
@@ -87,7 +87,7 @@ async fn an_smtp_refusal_of_the_channels_sender_suppresses_nobody() {
         let mut email = message(key, to);
         email["from"] = json!("shop@example.com");
         publisher.json("c", &email).await;
-        let row = world.row_when("is final", "c", key, |row| row.phase.is_final());
+        let row = world.wait_for_row("is final", "c", key, |row| row.phase.is_final());
         row.await.phase
     };
     let refused = message("refused", "ann@example.org");
@@ -115,8 +115,8 @@ async fn an_infobip_rejection_marks_undelivered_but_never_proves_a_send() {
         fake.url
     );
     let config = config(&world, "sms", Policy::AtMostOnce, service);
-    let mut worker = world.start_as(&config, "worker,receipts").await;
-    let line = worker.says("listening for receipts address=").await;
+    let mut worker = world.start_with_roles(&config, "worker,receipts").await;
+    let line = worker.wait_for_log("listening for receipts address=").await;
     let address = line
         .split("address=")
         .nth(1)
@@ -124,7 +124,7 @@ async fn an_infobip_rejection_marks_undelivered_but_never_proves_a_send() {
     let url = format!("http://{}/receipts/c", address.unwrap());
     let publisher = world.publisher(&config).await;
     let status = json!({ "groupId": 5, "id": 6, "name": "REJECTED_NETWORK" });
-    fake.next(json_fault(
+    fake.inject(json_fault(
         200,
         json!({ "messages": [{ "status": status }] }),
     ));
@@ -134,7 +134,7 @@ async fn an_infobip_rejection_marks_undelivered_but_never_proves_a_send() {
     ] {
         publisher.json("c", &message(key, "+442079460018")).await;
         world
-            .row_when("is final", "c", key, |row: &Row| row.phase == phase)
+            .wait_for_row("is final", "c", key, |row: &Row| row.phase == phase)
             .await;
         let id = nuncio::domain::identity::send_key("c", key, 1);
         let report = json!({ "results": [{ "messageId": id, "status": status }] });

@@ -44,7 +44,7 @@ async fn a_refusal_has_the_vendors_code_or_else_its_http_status() {
     ];
     for (settings, status, body, expected) in table {
         let account = Account::open(|_, _| Reply::text(500, ""), settings).await;
-        account.fake.next(json_fault(status, body));
+        account.fake.inject(json_fault(status, body));
         let outcome = account.send().await;
         let Outcome::Refused { error_code, .. } = &outcome else {
             panic!("{expected}: {outcome:?}");

@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use url::Url;
 
 /// A request that the fake received.
-pub struct Seen {
+pub struct FakeRequest {
     pub method: String,
     /// Without the query.
     pub path: String,
@@ -27,7 +27,7 @@ pub struct Seen {
     pub body: Bytes,
 }
 
-impl Seen {
+impl FakeRequest {
     /// A header's value, or an empty string.
     pub fn header(&self, name: &str) -> &str {
         let value = self.headers.get(name);
@@ -35,7 +35,7 @@ impl Seen {
     }
 
     /// The first value of a query parameter, or an empty string.
-    pub fn asked(&self, name: &str) -> &str {
+    pub fn query_param(&self, name: &str) -> &str {
         let pair = self.query.iter().find(|(key, _)| key == name);
         pair.map_or("", |(_, value)| value)
     }
@@ -81,7 +81,7 @@ impl Reply {
 
 /// A message that the service accepted and will deliver.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Taken {
+pub struct AcceptedMessage {
     /// The service's id for it.
     pub id: String,
     /// Our reference, where the request carried one.
@@ -93,22 +93,22 @@ pub struct Taken {
 
 /// The service's state.
 #[derive(Default)]
-pub struct Book {
+pub struct ServiceState {
     /// Accepted messages, one entry per delivery.
-    pub taken: Vec<Taken>,
+    pub accepted: Vec<AcceptedMessage>,
     /// How many of the latest messages are not in the log yet.
-    pub log_lags: usize,
+    pub log_lag: usize,
     /// Keys of requests that were rejected as busy.
     pub busy: HashSet<String>,
     /// Faults for the next requests, in order.
     faults: VecDeque<Fault>,
 }
 
-impl Book {
+impl ServiceState {
     /// Accepts a message and returns its id.
-    pub fn take(&mut self, reference: &str, to: &str, request: Value) -> String {
-        let id = format!("id-{}", self.taken.len() + 1);
-        self.taken.push(Taken {
+    pub fn accept(&mut self, reference: &str, to: &str, request: Value) -> String {
+        let id = format!("id-{}", self.accepted.len() + 1);
+        self.accepted.push(AcceptedMessage {
             id: id.clone(),
             reference: reference.to_owned(),
             to: to.to_owned(),
@@ -118,8 +118,8 @@ impl Book {
     }
 
     /// The messages that are visible in the log.
-    pub fn log(&self) -> &[Taken] {
-        &self.taken[..self.taken.len().saturating_sub(self.log_lags)]
+    pub fn log(&self) -> &[AcceptedMessage] {
+        &self.accepted[..self.accepted.len().saturating_sub(self.log_lag)]
     }
 }
 
@@ -128,39 +128,39 @@ pub enum Fault {
     /// The connection closes without the request being processed.
     LoseRequest,
     /// The request is processed, and the connection closes before the response.
-    LoseAnswer,
+    LoseResponse,
     /// The request is processed, but an intermediary returns this response.
-    AnswerInstead(Reply),
+    ReplaceResponse(Reply),
     /// The request is not processed, and gets this response.
     Refuse(Reply),
 }
 
 /// Implements one vendor's API.
-type Handler = dyn Fn(&mut Book, &Seen) -> Reply + Send + Sync;
+type Handler = dyn Fn(&mut ServiceState, &FakeRequest) -> Reply + Send + Sync;
 
 /// A fake service on its own port.
 #[derive(Clone)]
 pub struct Fake {
     /// Replaces the vendor's base URL.
     pub url: Url,
-    book: Arc<Mutex<Book>>,
+    state: Arc<Mutex<ServiceState>>,
 }
 
 impl Fake {
     /// Starts the server, which stops with the test's runtime.
     pub async fn serve(
-        handler: impl Fn(&mut Book, &Seen) -> Reply + Send + Sync + 'static,
+        handler: impl Fn(&mut ServiceState, &FakeRequest) -> Reply + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
         let listener = listener.expect("there is a free port");
         let address = listener.local_addr().expect("it has an address");
-        let book = Arc::<Mutex<Book>>::default();
-        let (handler, books): (Arc<Handler>, _) = (Arc::new(handler), book.clone());
+        let state = Arc::<Mutex<ServiceState>>::default();
+        let (handler, shared): (Arc<Handler>, _) = (Arc::new(handler), state.clone());
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (handler, book) = (handler.clone(), books.clone());
+                let (handler, state) = (handler.clone(), shared.clone());
                 let service =
-                    service_fn(move |request| respond(request, handler.clone(), book.clone()));
+                    service_fn(move |request| respond(request, handler.clone(), state.clone()));
                 // Errors come from injected faults that close the connection.
                 let connection =
                     http1::Builder::new().serve_connection(TokioIo::new(stream), service);
@@ -169,30 +169,30 @@ impl Fake {
         });
         Self {
             url: format!("http://{address}").parse().expect("a URL"),
-            book,
+            state,
         }
     }
 
     /// Queues a fault for the next request.
-    pub fn next(&self, fault: Fault) {
-        self.book().faults.push_back(fault);
+    pub fn inject(&self, fault: Fault) {
+        self.state().faults.push_back(fault);
     }
 
     /// Locks the service's state.
-    pub fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().expect("no handler panicked")
+    pub fn state(&self) -> MutexGuard<'_, ServiceState> {
+        self.state.lock().expect("no handler panicked")
     }
 }
 
 async fn respond(
     request: hyper::Request<Incoming>,
     handler: Arc<Handler>,
-    book: Arc<Mutex<Book>>,
+    state: Arc<Mutex<ServiceState>>,
 ) -> io::Result<hyper::Response<Full<Bytes>>> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
     let query = head.uri.query().unwrap_or_default();
-    let seen = Seen {
+    let seen = FakeRequest {
         method: head.method.to_string(),
         path: head.uri.path().to_owned(),
         query: url::form_urlencoded::parse(query.as_bytes())
@@ -201,17 +201,17 @@ async fn respond(
         headers: head.headers,
         body,
     };
-    let mut book = book.lock().expect("no handler panicked");
-    let reply = match book.faults.pop_front() {
-        None => handler(&mut book, &seen),
+    let mut state = state.lock().expect("no handler panicked");
+    let reply = match state.faults.pop_front() {
+        None => handler(&mut state, &seen),
         Some(Fault::Refuse(reply)) => reply,
         Some(Fault::LoseRequest) => return Err(io::Error::other("the request is lost")),
-        Some(Fault::LoseAnswer) => {
-            handler(&mut book, &seen);
+        Some(Fault::LoseResponse) => {
+            handler(&mut state, &seen);
             return Err(io::Error::other("the response is lost"));
         }
-        Some(Fault::AnswerInstead(reply)) => {
-            handler(&mut book, &seen);
+        Some(Fault::ReplaceResponse(reply)) => {
+            handler(&mut state, &seen);
             reply
         }
     };

@@ -6,7 +6,7 @@ use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, json_fault, statuses_of};
-use super::fake::{Book, Fault, Reply, Seen};
+use super::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "infobip"
@@ -23,7 +23,7 @@ fn status(group: u32, id: u32) -> Value {
     json!({ "groupId": group, "groupName": "GROUP", "id": id, "name": "NAME", "description": "words" })
 }
 
-pub fn infobip(book: &mut Book, seen: &Seen) -> Reply {
+pub fn infobip(state: &mut ServiceState, seen: &FakeRequest) -> Reply {
     if seen.header("authorization") != "App api_key" {
         return Reply::json(
             401,
@@ -36,10 +36,10 @@ pub fn infobip(book: &mut Book, seen: &Seen) -> Reply {
             let text = |value: &Value| value.as_str().expect("a string").to_owned();
             let destination = &request["messages"][0]["destinations"][0];
             let (id, to) = (text(&destination["messageId"]), text(&destination["to"]));
-            let status = match book.taken.iter().any(|taken| taken.reference == id) {
+            let status = match state.accepted.iter().any(|taken| taken.reference == id) {
                 true => status(5, 23),
                 false => {
-                    book.take(&id, &to, request.clone());
+                    state.accept(&id, &to, request.clone());
                     status(1, 26)
                 }
             };
@@ -49,8 +49,10 @@ pub fn infobip(book: &mut Book, seen: &Seen) -> Reply {
             )
         }
         ("GET", "/sms/3/logs") => {
-            let ours = |taken: &&super::fake::Taken| taken.reference == seen.asked("messageId");
-            let results: Vec<_> = book
+            let ours = |taken: &&super::fake::AcceptedMessage| {
+                taken.reference == seen.query_param("messageId")
+            };
+            let results: Vec<_> = state
                 .log()
                 .iter()
                 .filter(ours)
@@ -76,7 +78,7 @@ async fn infobip_accepts_an_sms_under_our_message_id() {
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted(&account.reference()));
     assert_eq!(
-        account.fake.book().taken[0].request,
+        account.fake.state().accepted[0].request,
         json!({ "messages": [{
             "sender": "442079460000",
             "destinations": [{ "to": "442079460018", "messageId": account.reference() }],
@@ -113,7 +115,7 @@ async fn infobip_refuses_inside_a_200() {
         (Fault::LoseRequest, "connection_lost"),
     ];
     account.assert_outcomes(table).await;
-    assert!(account.fake.book().taken.is_empty());
+    assert!(account.fake.state().accepted.is_empty());
 }
 
 #[tokio::test]
@@ -123,14 +125,14 @@ async fn infobip_rejects_a_used_id_and_its_log_finds_the_original() {
         .assert_found_after_log_lag(&account.reference())
         .await;
     assert_eq!(label(&account.send().await), "replayed_failure");
-    assert_eq!(account.fake.book().taken.len(), 1);
+    assert_eq!(account.fake.state().accepted.len(), 1);
 
     // The id may have been used up by a request that was refused.
     let logged =
         |id: &str, group| json!({ "results": [{ "messageId": id, "status": status(group, 12) }] });
     account
         .fake
-        .next(json_fault(200, logged(&account.reference(), 5)));
+        .inject(json_fault(200, logged(&account.reference(), 5)));
     assert_eq!(account.look_up().await, LookupResult::Absent);
 
     let faults = [
@@ -138,7 +140,7 @@ async fn infobip_rejects_a_used_id_and_its_log_finds_the_original() {
         json_fault(429, json!({})),
         json_fault(200, json!({})),
         json_fault(200, logged("another", 3)),
-        Fault::LoseAnswer,
+        Fault::LoseResponse,
     ];
     account.assert_lookups_fail(faults).await;
 }

@@ -9,7 +9,7 @@ use ring::hmac;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, seconds, statuses_of};
-use super::fake::{Book, Fault, Reply, Seen, Taken};
+use super::fake::{AcceptedMessage, FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "mailgun"
@@ -23,18 +23,18 @@ receipts = { secret = "env:SIGNING_KEY" }
 const SENDING: &str = "Basic YXBpOnNlbmRpbmdfa2V5";
 const READING: &str = "Basic YXBpOnJlYWRpbmdfa2V5";
 
-fn mailgun(book: &mut Book, seen: &Seen) -> Reply {
-    let expected = if seen.method == "POST" {
+fn mailgun(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    let expected = if request.method == "POST" {
         SENDING
     } else {
         READING
     };
-    if seen.header("authorization") != expected {
+    if request.header("authorization") != expected {
         return Reply::text(401, "Forbidden");
     }
-    match (&*seen.method, &*seen.path) {
+    match (&*request.method, &*request.path) {
         ("POST", "/v3/mg.example.com/messages") => {
-            let form = seen.form();
+            let form = request.form();
             let field = |name: &str| {
                 form.iter()
                     .find(|(n, _)| n == name)
@@ -43,7 +43,7 @@ fn mailgun(book: &mut Book, seen: &Seen) -> Reply {
             if field("to").is_empty() {
                 return Reply::json(400, json!({ "message": "to parameter is missing" }));
             }
-            let id = book.take(field("v:ref"), field("to"), json!(form));
+            let id = state.accept(field("v:ref"), field("to"), json!(form));
             Reply::json(
                 200,
                 json!({ "id": format!("<{id}>"), "message": "Queued. Thank you." }),
@@ -52,41 +52,41 @@ fn mailgun(book: &mut Book, seen: &Seen) -> Reply {
         // Two events a page, then an empty one.
         ("GET", "/v3/mg.example.com/events") => {
             assert_eq!(
-                seen.asked("limit"),
+                request.query_param("limit"),
                 "25",
                 "a larger page could exceed the response limit"
             );
-            page(book, seen, 0)
+            page(state, request, 0)
         }
         ("GET", path) => match path.strip_prefix("/v3/mg.example.com/events/") {
-            Some(page_number) => page(book, seen, page_number.parse().expect("a number")),
+            Some(page_number) => page(state, request, page_number.parse().expect("a number")),
             None => Reply::text(404, ""),
         },
         _ => Reply::text(404, ""),
     }
 }
 
-fn page(book: &Book, seen: &Seen, number: usize) -> Reply {
-    let item = |taken: &Taken| {
+fn page(state: &ServiceState, request: &FakeRequest, number: usize) -> Reply {
+    let item = |taken: &AcceptedMessage| {
         json!({
             "event": "accepted", "timestamp": 1_766_000_000.25, "recipient": taken.to,
             "message": { "headers": { "message-id": taken.id } },
             "user-variables": { "ref": taken.reference }
         })
     };
-    let items: Vec<Value> = book
+    let items: Vec<Value> = state
         .log()
         .iter()
-        .filter(|taken| taken.to == seen.asked("recipient"))
+        .filter(|taken| taken.to == request.query_param("recipient"))
         .skip(2 * number)
         .take(2)
         .map(item)
         .collect();
     let next = format!(
         "http://{}/v3/mg.example.com/events/{}?recipient={}",
-        seen.header("host"),
+        request.header("host"),
         number + 1,
-        seen.asked("recipient")
+        request.query_param("recipient")
     );
     Reply::json(200, json!({ "items": items, "paging": { "next": next } }))
 }
@@ -103,15 +103,15 @@ async fn mailgun_gets_a_form_and_its_log_is_read_to_the_last_page() {
     for other in ["a", "b", "c"] {
         account
             .fake
-            .book()
-            .take(other, "ann@example.org", Value::Null);
+            .state()
+            .accept(other, "ann@example.org", Value::Null);
     }
     assert_eq!(account.look_up().await, LookupResult::Absent);
     account.send_with_lost_response().await;
     assert_eq!(account.look_up().await, found(&["id-4"]));
     assert_eq!(account.send().await, accepted("id-5"));
     assert_eq!(
-        account.fake.book().taken[3].request,
+        account.fake.state().accepted[3].request,
         json!([
             ["from", "Billing <billing@example.com>"],
             ["to", "ann@example.org"],
@@ -130,10 +130,10 @@ async fn mailgun_lookup_tries_the_original_and_lowercase_address() {
     account.notification().to = "Ann@example.org".into();
     let reference = account.reference();
     for to in ["Ann@example.org", "ann@example.org"] {
-        account.fake.book().taken.clear();
+        account.fake.state().accepted.clear();
         assert_eq!(account.look_up().await, LookupResult::Absent);
-        account.fake.book().take("other", to, Value::Null);
-        account.fake.book().take(&reference, to, Value::Null);
+        account.fake.state().accept("other", to, Value::Null);
+        account.fake.state().accept(&reference, to, Value::Null);
         assert_eq!(account.look_up().await, found(&["id-2"]), "{to}");
     }
 }
@@ -150,7 +150,7 @@ async fn an_unattributed_mailgun_event_fails_the_lookup() {
         let next = account.fake.url.join("/v3/mg.example.com/events/9");
         let paging = json!({ "next": next.expect("a URL").as_str() });
         let page = json!({ "items": [event], "paging": paging });
-        account.fake.next(json_fault(200, page));
+        account.fake.inject(json_fault(200, page));
         account.look_up().await
     };
     let now = seconds(SystemTime::now());
@@ -188,7 +188,7 @@ async fn mailgun_errors_are_classified_and_failed_lookups_prove_nothing() {
         (error(429, "try again after 5 seconds"), "throttled"),
         // Emails have been sent despite this response.
         (
-            Fault::AnswerInstead(Reply::text(502, "<html>")),
+            Fault::ReplaceResponse(Reply::text(502, "<html>")),
             "server_error",
         ),
         (error(200, "Queued"), "unintelligible"),

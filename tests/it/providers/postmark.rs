@@ -5,7 +5,7 @@ use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, statuses_of};
-use super::fake::{Book, Fault, Reply, Seen, Taken};
+use super::fake::{AcceptedMessage, FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "postmark"
@@ -17,18 +17,18 @@ receipts = { user = "hook", password = "env:HOOK_PASSWORD" }
 const BASIC_AUTH: (&str, &str) = ("authorization", "Basic aG9vazpob29rX3Bhc3N3b3Jk");
 
 /// The fake Postmark API.
-pub fn postmark(book: &mut Book, seen: &Seen) -> Reply {
-    if seen.header("x-postmark-server-token") != "server_token" {
+pub fn postmark(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    if request.header("x-postmark-server-token") != "server_token" {
         return Reply::json(
             401,
             json!({ "ErrorCode": 10, "Message": "Bad or missing token" }),
         );
     }
-    match (&*seen.method, &*seen.path) {
+    match (&*request.method, &*request.path) {
         ("POST", "/email") => {
-            let mail = seen.json();
+            let mail = request.json();
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-            let id = book.take(
+            let id = state.accept(
                 &text(&mail["Metadata"]["ref"]),
                 &text(&mail["To"]),
                 mail.clone(),
@@ -42,15 +42,15 @@ pub fn postmark(book: &mut Book, seen: &Seen) -> Reply {
             )
         }
         ("GET", "/messages/outbound") => {
-            let reference = seen.asked("metadata_ref");
-            let of_stream = |taken: &&Taken| {
+            let reference = request.query_param("metadata_ref");
+            let of_stream = |taken: &&AcceptedMessage| {
                 let stream = taken.request["MessageStream"]
                     .as_str()
                     .unwrap_or("outbound");
-                stream == seen.asked("messagestream")
-                    || seen.asked("messagestream").is_empty() && stream == "outbound"
+                stream == request.query_param("messagestream")
+                    || request.query_param("messagestream").is_empty() && stream == "outbound"
             };
-            let log = book.log().iter().filter(of_stream);
+            let log = state.log().iter().filter(of_stream);
             let ours = log.filter(|taken| taken.reference == reference);
             let messages: Vec<_> = ours
                 .map(|taken| json!({ "MessageID": taken.id, "Status": "Sent", "Metadata": { "ref": reference } }))
@@ -75,7 +75,7 @@ async fn postmark_accepts_an_email_with_our_reference_in_its_metadata() {
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted("id-1"));
     assert_eq!(
-        account.fake.book().taken[0].request,
+        account.fake.state().accepted[0].request,
         json!({
             "From": "Billing <billing@example.com>", "To": "ann@example.org",
             "Subject": "Your invoice", "TextBody": "It is in your account.",
@@ -113,7 +113,7 @@ async fn postmark_errors_are_classified_as_message_account_or_transient() {
         (Fault::LoseRequest, "connection_lost"),
     ];
     account.assert_outcomes(table).await;
-    assert!(account.fake.book().taken.is_empty());
+    assert!(account.fake.state().accepted.is_empty());
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::account::json_fault;
 use super::effects::{config, message};
-use super::fake::{Book, Fake, Fault, Reply, Seen};
+use super::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 use crate::harness::{Config, World};
 
 /// Returns the exit code and the provider's report.
@@ -19,8 +19,8 @@ pub(super) async fn reconcile(world: &World, config: &Config) -> (Option<i32>, V
     (ended.code, report["providers"][0].clone())
 }
 
-fn field(seen: &Seen, name: &str) -> String {
-    let field = seen.form().into_iter().find(|(key, _)| key == name);
+fn field(request: &FakeRequest, name: &str) -> String {
+    let field = request.form().into_iter().find(|(key, _)| key == name);
     field.map(|(_, value)| value).unwrap_or_default()
 }
 
@@ -37,25 +37,29 @@ pub(super) fn twilio_record(
     })
 }
 
-pub(super) fn twilio(book: &mut Book, seen: &Seen) -> Reply {
-    if seen.method == "POST" {
-        let (to, from, body) = (field(seen, "To"), field(seen, "From"), field(seen, "Body"));
+pub(super) fn twilio(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    if request.method == "POST" {
+        let (to, from, body) = (
+            field(request, "To"),
+            field(request, "From"),
+            field(request, "Body"),
+        );
         let record = match &*body {
             "undelivered" => twilio_record(&to, &from, &body, "undelivered", Some(30005)),
             _ => twilio_record(&to, &from, &body, "delivered", None),
         };
-        return Reply::json(201, json!({ "sid": book.take("", &to, record) }));
+        return Reply::json(201, json!({ "sid": state.accept("", &to, record) }));
     }
-    let start: usize = seen.asked("PageToken").parse().unwrap_or_default();
-    let to = seen.asked("To");
-    let log = book.log().iter().filter(|it| to.is_empty() || it.to == to);
+    let start: usize = request.query_param("PageToken").parse().unwrap_or_default();
+    let to = request.query_param("To");
+    let log = state.log().iter().filter(|it| to.is_empty() || it.to == to);
     let page = log.rev().skip(start).take(1000).map(|taken| {
         let mut record = taken.request.clone();
         record["sid"] = json!(taken.id);
         record
     });
     let end = start + 1000;
-    let next = (end < book.log().len()).then(|| format!("{}?PageToken={end}", seen.path));
+    let next = (end < state.log().len()).then(|| format!("{}?PageToken={end}", request.path));
     Reply::json(
         200,
         json!({ "messages": page.collect::<Vec<_>>(), "next_page_uri": next }),
@@ -72,21 +76,21 @@ async fn twilio_reconciliation_settles_doubt_updates_statuses_and_reports_foreig
         fake.url
     );
     let config = config(&world, "sms", AtMostOnce, service);
-    let worker = world.start_as(&config, "worker").await;
+    let worker = world.start_with_roles(&config, "worker").await;
     let publisher = world.publisher(&config).await;
     let faults = [
         ("delivered", None),
         ("undelivered", None),
-        ("lost", Some(Fault::LoseAnswer)),
+        ("lost", Some(Fault::LoseResponse)),
         ("refused", Some(json_fault(400, json!({ "code": 21211 })))),
     ];
     for (index, (key, fault)) in faults.into_iter().enumerate() {
-        fault.into_iter().for_each(|fault| fake.next(fault));
+        fault.into_iter().for_each(|fault| fake.inject(fault));
         publisher
             .json("c", &message(key, &format!("+44207946001{index}")))
             .await;
         world
-            .row_when("has an outcome", "c", key, |row| {
+            .wait_for_row("has an outcome", "c", key, |row| {
                 row.phase.is_final() || row.doubt_cause.is_some()
             })
             .await;
@@ -103,10 +107,10 @@ async fn twilio_reconciliation_settles_doubt_updates_statuses_and_reports_foreig
         "failed",
         Some(21211),
     );
-    fake.book().take("", "", refused);
+    fake.state().accept("", "", refused);
     for index in 0..2100 {
         let to = format!("+3361234{index:04}");
-        fake.book().take(
+        fake.state().accept(
             "",
             &to,
             twilio_record(&to, "Other", "Hello", "delivered", None),
@@ -138,13 +142,13 @@ async fn twilio_reconciliation_settles_doubt_updates_statuses_and_reports_foreig
 }
 
 /// Each email is accepted, and then has the event that its subject names. One event per page.
-fn mailgun(book: &mut Book, seen: &Seen) -> Reply {
+fn mailgun(state: &mut ServiceState, seen: &FakeRequest) -> Reply {
     if seen.method == "POST" {
         let request = json!({ "event": field(seen, "subject"), "at": Utc::now().timestamp() });
-        let id = book.take(&field(seen, "v:ref"), &field(seen, "to"), request);
+        let id = state.accept(&field(seen, "v:ref"), &field(seen, "to"), request);
         return Reply::json(200, json!({ "id": format!("<{id}>") }));
     }
-    let events = book.log().iter().flat_map(|email| {
+    let events = state.log().iter().flat_map(|email| {
         [json!("accepted"), email.request["event"].clone()].map(|event| {
             json!({
                 "event": event, "severity": "permanent", "reason": "bounce", "timestamp": email.request["at"],
@@ -153,7 +157,7 @@ fn mailgun(book: &mut Book, seen: &Seen) -> Reply {
             })
         })
     });
-    let index: usize = seen.asked("page").parse().unwrap_or_default();
+    let index: usize = seen.query_param("page").parse().unwrap_or_default();
     let items: Vec<Value> = events.skip(index).take(1).collect();
     let next = format!("{}?page={}", seen.path, index + 1);
     Reply::json(200, json!({ "items": items, "paging": { "next": next } }))
@@ -168,7 +172,7 @@ async fn mailguns_events_count_once_per_email_and_suppress_like_receipts() {
         fake.url
     );
     let config = config(&world, "email", AtMostOnce, service);
-    let worker = world.start_as(&config, "worker").await;
+    let worker = world.start_with_roles(&config, "worker").await;
     let publisher = world.publisher(&config).await;
     let table = [
         ("delivered", Delivery::Delivered, Value::Null),
@@ -180,7 +184,7 @@ async fn mailguns_events_count_once_per_email_and_suppress_like_receipts() {
             .json("c", &message(event, &format!("{event}@example.org")))
             .await;
     }
-    world.rest(table.len()).await;
+    world.wait_until_terminal(table.len()).await;
     worker.stop().await;
     // A complaint can be about an email from before the period. It is applied, but not counted.
     let backdate = sqlx::query(

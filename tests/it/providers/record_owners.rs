@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::account::json_fault;
 use super::effects::config;
-use super::fake::{Book, Fake, Fault, Reply, Seen};
+use super::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 use super::reconcile::{reconcile, twilio, twilio_record};
 use crate::harness::{Channel, Config, Row, World, wait_until};
 
@@ -69,16 +69,16 @@ impl Account {
 
     /// Runs a worker without a resolver until the row meets a condition.
     async fn work_until(&self, channel: &str, key: &str, condition: impl Fn(&Row) -> bool) {
-        let worker = self.world.start_as(&self.config, "worker").await;
+        let worker = self.world.start_with_roles(&self.config, "worker").await;
         let world = &self.world;
         world
-            .row_when("is processed", channel, key, condition)
+            .wait_for_row("is processed", channel, key, condition)
             .await;
         worker.stop().await;
     }
 
     async fn send(&self, message: Value, fault: Option<Fault>) {
-        fault.into_iter().for_each(|fault| self.fake.next(fault));
+        fault.into_iter().for_each(|fault| self.fake.inject(fault));
         self.publish(&message).await;
         let [channel, key] = ["channel", "key"].map(|name| message[name].as_str().unwrap());
         self.work_until(channel, key, has_outcome).await;
@@ -95,7 +95,7 @@ impl Account {
         let attempt = self.world.row("c", key).await.attempt.to_string();
         self.decide(&[key, "--attempt", &attempt, "--resend", "--yes"])
             .await;
-        self.fake.next(fault);
+        self.fake.inject(fault);
         self.work_until("c", key, has_outcome).await;
     }
 
@@ -142,7 +142,7 @@ impl Account {
 
     /// Runs the resolver until it has looked up every row in doubt.
     async fn look_up(&self) {
-        let resolver = self.world.start_as(&self.config, "resolver").await;
+        let resolver = self.world.start_with_roles(&self.config, "resolver").await;
         for row in self.world.rows().await {
             wait_until("it is looked up", async || {
                 let history = self.world.history(&row.channel, &row.key).await;
@@ -156,7 +156,7 @@ impl Account {
 
     fn export(&self) -> String {
         let mut file = "Sid,To,Body,Status,SentDate\n".to_owned();
-        for message in self.fake.book().log() {
+        for message in self.fake.state().log() {
             let field = |name: &str| message.request[name].as_str().unwrap();
             let at = DateTime::parse_from_rfc2822(field("date_created")).unwrap();
             let (id, to, at) = (&message.id, &message.to, at.to_rfc3339());
@@ -211,7 +211,7 @@ async fn a_record_predating_the_due_time_settles_nothing_in_a_gap() {
             let mut record = twilio_record(to, SENDER, TEXT, "delivered", None);
             let at = Utc::now() - TimeDelta::minutes(minutes_ago);
             record["date_created"] = json!(at.to_rfc2822());
-            account.fake.book().take("", to, record);
+            account.fake.state().accept("", to, record);
         }
         let came_due = "update entry set accepted_at = now() - interval '1 day',
             due_at = now() - interval '30 min', send_at = now() - interval '30 min'";
@@ -232,13 +232,13 @@ async fn an_operators_resend_is_settled_only_by_its_own_record() {
         let account = Account::new().await;
         account.send(sms("c", "lost", ANN), None).await;
         account.send(sms("c", "repeated", BOB), None).await;
-        for message in &mut account.fake.book().taken {
+        for message in &mut account.fake.state().accepted {
             message.request["status"] = json!("undelivered");
         }
         let receipts = "update entry set delivery = 'undelivered', delivery_at = now()";
         account.execute(receipts).await;
         account.resend("lost", Fault::LoseRequest).await;
-        account.resend("repeated", Fault::LoseAnswer).await;
+        account.resend("repeated", Fault::LoseResponse).await;
         let sent = account.sent_according_to(source).await;
         assert_eq!(sent, ["repeated id-3"], "{source:?}");
     }
@@ -257,7 +257,7 @@ async fn an_earlier_unidentified_or_refused_message_does_not_settle_a_resend() {
     let refusal = json_fault(400, json!({ "code": 21211 }));
     account.send(sms("c", "refused", BOB), Some(refusal)).await;
     let record = twilio_record(BOB, SENDER, TEXT, "failed", Some(21211));
-    account.fake.book().take("", BOB, record);
+    account.fake.state().accept("", BOB, record);
     account.resend("refused", Fault::LoseRequest).await;
     for source in SOURCES.into_iter().rev() {
         assert_eq!(
@@ -272,12 +272,12 @@ async fn an_earlier_unidentified_or_refused_message_does_not_settle_a_resend() {
 async fn two_provider_names_on_one_account_do_not_take_each_others_records() {
     for source in SOURCES {
         let account = Account::new().await;
-        for (to, fault) in [(ANN, None), (BOB, Some(Fault::LoseAnswer))] {
+        for (to, fault) in [(ANN, None), (BOB, Some(Fault::LoseResponse))] {
             account.send(sms("d", to, to), fault).await;
             let lost = Some(Fault::LoseRequest);
             account.send(sms("c", to, to), lost).await;
         }
-        let (to, lost) = ("+442079460013", Some(Fault::LoseAnswer));
+        let (to, lost) = ("+442079460013", Some(Fault::LoseResponse));
         account.send(sms("d", "own", to), None).await;
         account.send(sms("c", "own", to), lost).await;
         let sent = account.sent_according_to(source).await;
@@ -289,7 +289,7 @@ async fn two_provider_names_on_one_account_do_not_take_each_others_records() {
 async fn the_first_attempt_of_a_resent_notification_explains_a_record() {
     let account = Account::new().await;
     let first = twilio_record(ANN, SENDER, TEXT, "delivered", None);
-    account.fake.book().take("", ANN, first);
+    account.fake.state().accept("", ANN, first);
     account.send(sms("c", "twice", ANN), None).await;
     let resent = "update entry set possible_duplicates = 1";
     account.execute(resent).await;
@@ -309,25 +309,25 @@ async fn a_notification_with_another_text_explains_only_a_redacted_record() {
             let mut other = sms("c", &format!("other {to}"), to);
             other["text"] = json!("Your parcel is here");
             account.send(other, Some(Fault::LoseRequest)).await;
-            let lost = Some(Fault::LoseAnswer);
+            let lost = Some(Fault::LoseResponse);
             account.send(sms("c", to, to), lost).await;
         }
-        account.fake.book().taken[1].request["body"] = json!("");
+        account.fake.state().accepted[1].request["body"] = json!("");
         let sent = account.sent_according_to(source).await;
         assert_eq!(sent, [format!("{ANN} id-1")], "{source:?}");
     }
 }
 
 /// Accepts every request, as it may once it has forgotten the id.
-fn infobip(book: &mut Book, seen: &Seen) -> Reply {
-    if seen.method == "POST" {
-        let id = &seen.json()["messages"][0]["destinations"][0]["messageId"];
+fn infobip(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    if request.method == "POST" {
+        let id = &request.json()["messages"][0]["destinations"][0]["messageId"];
         let record =
             json!({ "messageId": id, "sentAt": Utc::now(), "status": { "groupId": 1, "id": 26 } });
-        book.take("", "", record.clone());
+        state.accept("", "", record.clone());
         return Reply::json(200, json!({ "messages": [record] }));
     }
-    let records: Vec<_> = book.log().iter().map(|it| &it.request).collect();
+    let records: Vec<_> = state.log().iter().map(|it| &it.request).collect();
     Reply::json(200, json!({ "results": records }))
 }
 
@@ -346,7 +346,7 @@ async fn infobip_copies_with_one_id_are_distinguished_by_time() {
         config,
     };
     account.send(sms("c", "one", ANN), None).await;
-    let original = account.fake.book().taken[0].request.clone();
+    let original = account.fake.state().accepted[0].request.clone();
     let earlier = json!(Utc::now() - TimeDelta::minutes(11));
     let (mut refusal, mut copy) = (original.clone(), original.clone());
     refusal["sentAt"] = earlier.clone();
@@ -354,7 +354,7 @@ async fn infobip_copies_with_one_id_are_distinguished_by_time() {
     copy["sentAt"] = earlier;
     // Neither the same record on another page nor a request refused for lack of credit is a copy.
     for (record, code, copies) in [(original, 0, 0), (refusal, 0, 0), (copy, 1, 1)] {
-        account.fake.book().take("", "", record);
+        account.fake.state().accept("", "", record);
         let (exit, report) = reconcile(&account.world, &account.config).await;
         let counts = ["matched", "uncounted_copies"].map(|name| &report["counts"][name]);
         assert_eq!(

@@ -8,7 +8,7 @@ use nuncio::provider::WebhookError;
 use serde_json::json;
 
 use super::account::{Account, accepted, json_fault, seconds, statuses_of, webhook_signature};
-use super::fake::{Book, Fault, Reply, Seen};
+use super::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "resend"
@@ -16,17 +16,17 @@ api_key = "env:API_KEY"
 receipts = { secret = "whsec_c2VjcmV0" }
 "#;
 
-fn resend(book: &mut Book, seen: &Seen) -> Reply {
-    if seen.header("authorization") != "Bearer api_key" {
+fn resend(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    if request.header("authorization") != "Bearer api_key" {
         return Reply::json(
             401,
             json!({ "statusCode": 401, "name": "missing_api_key", "message": "" }),
         );
     }
-    match (&*seen.method, &*seen.path) {
+    match (&*request.method, &*request.path) {
         ("POST", "/emails") => {
-            let (key, mail) = (seen.header("idempotency-key"), seen.json());
-            let earlier = book.taken.iter().find(|taken| taken.reference == key);
+            let (key, mail) = (request.header("idempotency-key"), request.json());
+            let earlier = state.accepted.iter().find(|taken| taken.reference == key);
             let id = match earlier {
                 Some(taken) if taken.request == mail => taken.id.clone(),
                 Some(_) => {
@@ -37,7 +37,7 @@ fn resend(book: &mut Book, seen: &Seen) -> Reply {
                         }),
                     );
                 }
-                None => book.take(
+                None => state.accept(
                     key,
                     mail["to"][0].as_str().expect("one element"),
                     mail.clone(),
@@ -58,7 +58,7 @@ async fn resend_replays_the_first_response_for_the_same_key() {
     assert_eq!(account.send().await, accepted("id-1"));
     assert_eq!(account.send().await, accepted("id-1"));
     assert_eq!(
-        account.fake.book().taken[0].request,
+        account.fake.state().accepted[0].request,
         json!({
             "from": "Billing <billing@example.com>", "to": ["ann@example.org"],
             "subject": "Your invoice", "text": "It is in your account.",
@@ -69,7 +69,7 @@ async fn resend_replays_the_first_response_for_the_same_key() {
     account.notification().content.text = Some("Another text".into());
     let outcome = account.send().await;
     assert_eq!(label(&outcome), "key_mismatch");
-    assert_eq!(account.fake.book().taken.len(), 1);
+    assert_eq!(account.fake.state().accepted.len(), 1);
 }
 
 #[tokio::test]
@@ -97,9 +97,9 @@ async fn resend_errors_are_classified_by_name() {
     ];
     account.assert_outcomes(table).await;
     account.assert_lookup_fails().await;
-    account.fake.next(error(401, "restricted_api_key"));
+    account.fake.inject(error(401, "restricted_api_key"));
     assert_eq!(account.credentials().await, Ok(()));
-    account.fake.next(error(403, "invalid_api_key"));
+    account.fake.inject(error(403, "invalid_api_key"));
     assert!(account.credentials().await.is_err());
 }
 

@@ -12,7 +12,7 @@ use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, seconds, statuses_of};
-use super::fake::{Book, Fault, Reply, Seen};
+use super::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 /// The DER prefix of a P-256 public key, which precedes the point.
 const KEY_PREFIX: &str = "3059301306072a8648ce3d020106082a8648ce3d030107034200";
@@ -30,29 +30,32 @@ pub(super) fn key_pair() -> EcdsaKeyPair {
     EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, key.as_ref(), &random).expect("a key")
 }
 
-fn sendgrid(book: &mut Book, seen: &Seen) -> Reply {
-    if seen.header("authorization") != "Bearer api_key" {
+fn sendgrid(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    if request.header("authorization") != "Bearer api_key" {
         return Reply::json(
             401,
             json!({ "errors": [{ "message": "authorization required" }] }),
         );
     }
-    match (&*seen.method, &*seen.path) {
+    match (&*request.method, &*request.path) {
         ("POST", "/v3/mail/send") => {
-            let mail = seen.json();
+            let mail = request.json();
             let personalization = &mail["personalizations"][0];
             let text = |value: &Value| value.as_str().expect("a string").to_owned();
             let (reference, to) = (
                 text(&personalization["custom_args"]["ref"]),
                 text(&personalization["to"][0]["email"]),
             );
-            let id = book.take(&reference, &to, mail);
+            let id = state.accept(&reference, &to, mail);
             Reply::text(202, "").header("X-Message-Id", id)
         }
         ("POST", "/v3/logs") => {
-            let query = seen.json()["query"].as_str().expect("a query").to_owned();
+            let query = request.json()["query"]
+                .as_str()
+                .expect("a query")
+                .to_owned();
             let is_queried = |to: &str| query.starts_with(&format!("to_email = '{to}' AND "));
-            let messages: Vec<_> = book
+            let messages: Vec<_> = state
                 .log()
                 .iter()
                 .filter(|taken| is_queried(&taken.to))
@@ -66,8 +69,8 @@ fn sendgrid(book: &mut Book, seen: &Seen) -> Reply {
                 .strip_prefix("/v3/logs/")
                 .expect("a message")
                 .trim_end_matches(".recvd-1");
-            let taken = book
-                .taken
+            let taken = state
+                .accepted
                 .iter()
                 .find(|taken| taken.id == id)
                 .expect("it was in the list");
@@ -107,9 +110,9 @@ async fn an_unattributed_sendgrid_email_fails_the_lookup() {
     );
     let look_up = async |own: &Value, of_event: &Value| {
         let list = json!({ "messages": [listed("id-9", "ann@example.org")] });
-        account.fake.next(json_fault(200, list));
+        account.fake.inject(json_fault(200, list));
         let details = detailed("id-9", own.clone(), of_event.clone());
-        account.fake.next(json_fault(200, details));
+        account.fake.inject(json_fault(200, details));
         account.look_up().await
     };
     let (absent, empty) = (LookupResult::Absent, json!({}));
@@ -132,9 +135,9 @@ async fn sendgrid_lookup_tries_the_original_and_lowercase_address() {
     account.notification().to = "Ann@example.org".into();
     let reference = account.reference();
     for to in ["Ann@example.org", "ann@example.org"] {
-        account.fake.book().taken.clear();
+        account.fake.state().accepted.clear();
         assert_eq!(account.look_up().await, LookupResult::Absent);
-        account.fake.book().take(&reference, to, Value::Null);
+        account.fake.state().accept(&reference, to, Value::Null);
         assert_eq!(account.look_up().await, found(&["id-1"]), "{to}");
     }
 }
@@ -145,14 +148,14 @@ async fn sendgrid_lookup_searches_by_recipient_then_fetches_each_email() {
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.look_up().await, LookupResult::Absent);
     for (other, to) in [("a", "ann@example.org"), ("b", "bob@example.org")] {
-        account.fake.book().take(other, to, Value::Null);
+        account.fake.state().accept(other, to, Value::Null);
     }
     assert_eq!(account.look_up().await, LookupResult::Absent);
     account.send_with_lost_response().await;
     assert_eq!(account.look_up().await, found(&["id-3"]));
     assert_eq!(account.send().await, accepted("id-4"));
     assert_eq!(
-        account.fake.book().taken[2].request,
+        account.fake.state().accepted[2].request,
         json!({
             "personalizations": [{
                 "to": [{ "email": "ann@example.org" }], "custom_args": { "ref": account.reference() }
@@ -192,8 +195,8 @@ async fn sendgrid_errors_are_classified_and_failed_lookups_prove_nothing() {
     for _ in 0..30 {
         account
             .fake
-            .book()
-            .take("other", "ann@example.org", Value::Null);
+            .state()
+            .accept("other", "ann@example.org", Value::Null);
     }
     account.assert_lookups_fail([Fault::LoseRequest]).await;
     let result = account.look_up().await;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::account::{Account, accepted, json_fault, statuses_of};
-use super::fake::{Book, Fault, Reply, Seen};
+use super::fake::{FakeRequest, Fault, Reply, ServiceState};
 use super::sns::{event, sns};
 
 pub(super) const SETTINGS: &str = r#"
@@ -21,24 +21,24 @@ configuration_set = "nuncio"
 receipts = { topic = "arn:aws:sns:eu-west-1:1:texts" }
 "#;
 
-fn ses(book: &mut Book, seen: &Seen) -> Reply {
-    if seen.path.contains("SimpleNotificationService") {
-        return sns(book, seen);
+fn ses(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    if request.path.contains("SimpleNotificationService") {
+        return sns(state, request);
     }
-    if !seen
+    if !request
         .header("authorization")
         .contains("/eu-west-1/ses/aws4_request, ")
     {
         return Reply::json(403, json!({ "message": "words" }))
             .header("x-amzn-errortype", "InvalidClientTokenId");
     }
-    match (&*seen.method, &*seen.path) {
+    match (&*request.method, &*request.path) {
         ("POST", "/v2/email/outbound-emails") => {
-            let mail = seen.json();
+            let mail = request.json();
             let text = |value: &Value| value.as_str().expect("a string").to_owned();
             let reference = text(&mail["EmailTags"][0]["Value"]);
             let to = text(&mail["Destination"]["ToAddresses"][0]);
-            let id = book.take(&reference, &to, mail);
+            let id = state.accept(&reference, &to, mail);
             Reply::json(200, json!({ "MessageId": id }))
         }
         ("GET", "/v2/email/account") => Reply::json(200, json!({ "SendingEnabled": true })),
@@ -52,7 +52,7 @@ async fn ses_accepts_an_email_with_our_reference_as_a_tag() {
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted("id-1"));
     assert_eq!(
-        account.fake.book().taken[0].request,
+        account.fake.state().accepted[0].request,
         json!({
             "FromEmailAddress": "Billing <billing@example.com>",
             "Destination": { "ToAddresses": ["ann@example.org"] },
@@ -71,7 +71,7 @@ async fn ses_accepts_an_email_with_our_reference_as_a_tag() {
     content.from = Some("\"Größe, GmbH\" <billing@example.com>".into());
     content.reply_to = Some(format!("{}<ann@example.com>", name));
     account.send().await;
-    let mail = account.fake.book().taken[1].request.clone();
+    let mail = account.fake.state().accepted[1].request.clone();
     assert_eq!(
         mail["FromEmailAddress"],
         "=?utf-8?b?R3LDtsOfZSwgR21iSA==?= <billing@example.com>"

@@ -13,7 +13,7 @@ use tokio::process::{Child, ChildStdout};
 
 use super::account::Account;
 use super::fake::{Fake, Reply};
-use crate::harness::{Channel, Gives, World};
+use crate::harness::{Channel, Supports, World};
 
 pub(super) struct Relay {
     pub(super) port: u16,
@@ -336,7 +336,7 @@ async fn check_verifies_smtp_credentials_over_starttls_and_implicit_tls() {
             let mut config =
                 world
                     .config()
-                    .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+                    .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
             // Checked even though no channel uses it.
             config.end = format!(
                 "[providers.relay]\nkind = \"smtp\"\nurl = \"{scheme}://localhost:{}\"\n\
@@ -369,7 +369,7 @@ async fn check_reports_a_rejected_channel_sender_and_sends_nothing() {
     ] {
         let mut config = world
             .config()
-            .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+            .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
         config.end = format!(
             "[channels.mail]\nkind = \"email\"\npolicy = \"at-most-once\"\nproviders = [\"relay\"]\n\
              from = \"Billing <{from}>\"\n\

@@ -14,14 +14,14 @@ async fn account(
     status: u16,
     more: &str,
 ) -> Account {
-    let endpoint = Fake::serve(move |book, seen| {
-        let token = tokens.get(book.taken.len());
-        let form: serde_json::Map<_, _> = seen
+    let endpoint = Fake::serve(move |state, request| {
+        let token = tokens.get(state.accepted.len());
+        let form: serde_json::Map<_, _> = request
             .form()
             .into_iter()
             .map(|(name, value)| (name, json!(value)))
             .collect();
-        book.take("", "token", form.into());
+        state.accept("", "token", form.into());
         match token {
             Some(token) => Reply::json(200, json!({ "access_token": token, "expires_in": 3600 })),
             None => Reply::json(
@@ -46,7 +46,7 @@ async fn account(
 }
 
 fn fetches(account: &Account) -> usize {
-    account.fake.book().taken.len()
+    account.fake.state().accepted.len()
 }
 
 #[tokio::test]
@@ -71,7 +71,7 @@ async fn concurrent_sessions_share_one_token_of_either_grant() {
         );
         assert_eq!(relay.mail().await["to"], "ann@example.org");
         assert_eq!(fetches(&account), 1);
-        assert_eq!(account.fake.book().taken[0].request, expected);
+        assert_eq!(account.fake.state().accepted[0].request, expected);
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use url::Url;
 
 use super::account::Account;
-use super::fake::{Book, Fault, Reply, Seen};
+use super::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 /// The configured topic.
 pub const TOPIC: &str = "arn:aws:sns:eu-west-1:1:texts";
@@ -25,8 +25,8 @@ fn key() -> KeyPair {
 }
 
 /// The fake SNS API: serves the certificate and confirms subscriptions.
-pub fn sns(_: &mut Book, seen: &Seen) -> Reply {
-    if !seen.path.ends_with(".pem") {
+pub fn sns(_: &mut ServiceState, request: &FakeRequest) -> Reply {
+    if !request.path.ends_with(".pem") {
         return Reply::text(200, "<ConfirmSubscriptionResponse/>");
     }
     let mut certificate = CertificateParams::default();
@@ -245,7 +245,7 @@ async fn a_subscription_is_confirmed_when_the_topic_is_ours() {
 #[tokio::test]
 async fn a_failed_certificate_fetch_asks_for_redelivery() {
     let account = account().await;
-    account.fake.next(Fault::Refuse(Reply::text(503, "")));
+    account.fake.inject(Fault::Refuse(Reply::text(503, "")));
     let post = notification().to_string();
     let read = account
         .post_and_fetch(at(WHEN), &post, &mut Vec::new())

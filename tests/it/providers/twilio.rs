@@ -12,7 +12,7 @@ use ring::hmac;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, statuses_of};
-use super::fake::{Book, Fault, Reply, Seen};
+use super::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "twilio"
@@ -25,26 +25,27 @@ receipts = { secret = "env:TWILIO_TOKEN" }
 /// The page size of the log, which lists the newest message first.
 const PAGE_SIZE: usize = 2;
 
-pub fn twilio(book: &mut Book, seen: &Seen) -> Reply {
+pub fn twilio(state: &mut ServiceState, request: &FakeRequest) -> Reply {
     // "AC0123:twilio_token"
-    if seen.header("authorization") != "Basic QUMwMTIzOnR3aWxpb190b2tlbg==" {
+    if request.header("authorization") != "Basic QUMwMTIzOnR3aWxpb190b2tlbg==" {
         return Reply::json(
             401,
             json!({ "code": 20003, "message": "Authenticate", "status": 401 }),
         );
     }
-    match (&*seen.method, &*seen.path) {
+    match (&*request.method, &*request.path) {
         ("POST", "/2010-04-01/Accounts/AC0123/Messages.json") => {
-            let form: BTreeMap<_, _> = seen.form().into_iter().collect();
+            let form: BTreeMap<_, _> = request.form().into_iter().collect();
             let to = form["To"].clone();
-            let id = book.take("", &to, json!(form));
+            let id = state.accept("", &to, json!(form));
             Reply::json(201, json!({ "sid": id, "status": "queued" }))
         }
         ("GET", "/2010-04-01/Accounts/AC0123/Messages.json") => {
-            let first: usize = seen.asked("Page").parse().unwrap_or_default();
-            let all = book.log().iter().rev();
-            let mut all =
-                all.filter(|taken| taken.to == seen.asked("To") || seen.asked("To").is_empty());
+            let first: usize = request.query_param("Page").parse().unwrap_or_default();
+            let all = state.log().iter().rev();
+            let mut all = all.filter(|taken| {
+                taken.to == request.query_param("To") || request.query_param("To").is_empty()
+            });
             let page: Vec<_> = all
                 .by_ref()
                 .skip(first * PAGE_SIZE)
@@ -53,7 +54,7 @@ pub fn twilio(book: &mut Book, seen: &Seen) -> Reply {
                 .collect();
             let next = all
                 .next()
-                .map(|_| format!("{}?To=%2B442079460018&Page={}", seen.path, first + 1));
+                .map(|_| format!("{}?To=%2B442079460018&Page={}", request.path, first + 1));
             Reply::json(200, json!({ "messages": page, "next_page_uri": next }))
         }
         _ => Reply::text(404, ""),
@@ -61,7 +62,7 @@ pub fn twilio(book: &mut Book, seen: &Seen) -> Reply {
 }
 
 /// A log record. Fields of the stored request override the defaults.
-fn record(taken: &super::fake::Taken) -> Value {
+fn record(taken: &super::fake::AcceptedMessage) -> Value {
     let field =
         |name: &str, default: &str| taken.request[name].as_str().unwrap_or(default).to_owned();
     json!({
@@ -89,7 +90,7 @@ async fn twilio_accepts_an_sms_with_our_reference_in_the_callback_url() {
         account.reference()
     );
     assert_eq!(
-        account.fake.book().taken[0].request,
+        account.fake.state().accepted[0].request,
         json!({
             "From": "+442079460000", "To": "+442079460018", "Body": "Your code is 1234",
             "StatusCallback": callback, "ValidityPeriod": "600"
@@ -99,9 +100,9 @@ async fn twilio_accepts_an_sms_with_our_reference_in_the_callback_url() {
     let service = "MG0123456789abcdef0123456789abcdef";
     account.notification().content.from = Some(service.into());
     account.send().await;
-    let book = account.fake.book();
-    assert_eq!(book.taken[1].request["MessagingServiceSid"], service);
-    assert_eq!(book.taken[1].request["From"], Value::Null);
+    let state = account.fake.state();
+    assert_eq!(state.accepted[1].request["MessagingServiceSid"], service);
+    assert_eq!(state.accepted[1].request["From"], Value::Null);
 }
 
 #[tokio::test]
@@ -122,7 +123,7 @@ async fn twilio_errors_are_classified_as_message_account_or_transient() {
         (Fault::LoseRequest, "connection_lost"),
     ];
     account.assert_outcomes(table).await;
-    assert!(account.fake.book().taken.is_empty());
+    assert!(account.fake.state().accepted.is_empty());
     // The channel's sender would be refused for every message.
     let channel = "from = \"+442079460000\"";
     let mut account = Account::with_channel(&account.fake, "sms", channel, SETTINGS);
@@ -137,7 +138,7 @@ async fn twilio_lookup_matches_on_text_recipient_and_time() {
     account.assert_found_after_log_lag("id-1").await;
 
     // Other messages to the same recipient, over several pages.
-    let ours = account.fake.book().taken[0].request.clone();
+    let ours = account.fake.state().accepted[0].request.clone();
     let hours_ago = (Utc::now() - TimeDelta::hours(2)).to_rfc2822();
     for (field, value) in [
         ("Body", "Your code is 5678"),
@@ -147,23 +148,24 @@ async fn twilio_lookup_matches_on_text_recipient_and_time() {
     ] {
         let mut other = ours.clone();
         other[field] = json!(value);
-        account.fake.book().take("", "+442079460018", other);
+        account.fake.state().accept("", "+442079460018", other);
     }
     assert_eq!(account.look_up().await, found(&["id-1"]));
     // An account may redact bodies, so another record can be indistinguishable from ours.
     let mut redacted = ours.clone();
     redacted["Body"] = json!("");
-    account.fake.book().take("", "+442079460018", redacted);
+    account.fake.state().accept("", "+442079460018", redacted);
     assert_eq!(account.look_up().await, found(&["id-1", "id-6"]));
     // Twilio may also replace characters to save segments.
-    account.fake.book().taken.truncate(1);
+    account.fake.state().accepted.truncate(1);
     account.notification().content.text = Some("Your code is 1234 – don’t share it…".into());
-    account.fake.book().taken[0].request["Body"] = json!("Your code is 1234 - don't share it...");
+    account.fake.state().accepted[0].request["Body"] =
+        json!("Your code is 1234 - don't share it...");
     assert_eq!(account.look_up().await, found(&["id-1"]));
     // Its clock may be behind, and it normalizes phone numbers.
-    account.fake.book().taken.truncate(1);
+    account.fake.state().accepted.truncate(1);
     let late = (Utc::now() - TimeDelta::seconds(100)).to_rfc2822();
-    account.fake.book().taken[0].request["date_created"] = json!(late);
+    account.fake.state().accepted[0].request["date_created"] = json!(late);
     account.notification().content.from = Some("+44 20 7946 0000".into());
     assert_eq!(account.look_up().await, found(&["id-1"]));
 }
@@ -172,11 +174,11 @@ async fn twilio_lookup_matches_on_text_recipient_and_time() {
 async fn twilio_lookup_stops_at_old_records_and_fails_on_bad_pages() {
     let account = Account::open(twilio, SETTINGS).await;
     account.send().await;
-    let ours = account.fake.book().taken[0].request.clone();
+    let ours = account.fake.state().accepted[0].request.clone();
     for days in [9, 9, 8] {
         let mut old = ours.clone();
         old["date_created"] = json!((Utc::now() - TimeDelta::days(days)).to_rfc2822());
-        account.fake.book().take("", "+442079460018", old);
+        account.fake.state().accept("", "+442079460018", old);
     }
     // The first page is a week old, so later pages are assumed to be older still.
     assert_eq!(account.look_up().await, LookupResult::Absent);
@@ -196,7 +198,7 @@ async fn twilio_lookup_stops_at_old_records_and_fails_on_bad_pages() {
         json_fault(200, undated),
         json_fault(200, others),
         json_fault(200, bare),
-        Fault::LoseAnswer,
+        Fault::LoseResponse,
     ];
     account.assert_lookups_fail(faults).await;
 }

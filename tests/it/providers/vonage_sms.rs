@@ -9,7 +9,7 @@ use ring::hmac;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, json_fault, seconds, statuses_of};
-use super::fake::{Book, Fault, Reply, Seen};
+use super::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "vonage-sms"
@@ -19,15 +19,15 @@ validity = "30m"
 receipts = { secret = "env:SIGNATURE_SECRET" }
 "#;
 
-fn vonage(book: &mut Book, seen: &Seen) -> Reply {
+fn vonage(state: &mut ServiceState, request: &FakeRequest) -> Reply {
     // "abcd1234:api_secret"
-    let is_authorized = seen.header("authorization") == "Basic YWJjZDEyMzQ6YXBpX3NlY3JldA==";
-    match (&*seen.method, &*seen.path) {
+    let is_authorized = request.header("authorization") == "Basic YWJjZDEyMzQ6YXBpX3NlY3JldA==";
+    match (&*request.method, &*request.path) {
         ("POST", "/sms/json") if !is_authorized => parts(&["4"]),
         ("POST", "/sms/json") => {
-            let form: BTreeMap<_, _> = seen.form().into_iter().collect();
+            let form: BTreeMap<_, _> = request.form().into_iter().collect();
             let (reference, to) = (form["client-ref"].clone(), form["to"].clone());
-            let id = book.take(&reference, &to, json!(form));
+            let id = state.accept(&reference, &to, json!(form));
             Reply::json(
                 200,
                 json!({
@@ -61,7 +61,7 @@ async fn vonage_accepts_an_sms_with_our_reference() {
     assert_eq!(account.credentials().await, Ok(()));
     assert_eq!(account.send().await, accepted("id-1"));
     assert_eq!(
-        account.fake.book().taken[0].request,
+        account.fake.state().accepted[0].request,
         json!({
             "from": "442079460000", "to": "442079460018", "text": "Your code is 1234", "type": "text",
             "client-ref": account.reference(), "ttl": "1800000",
@@ -71,7 +71,7 @@ async fn vonage_accepts_an_sms_with_our_reference() {
     // Text outside the GSM alphabet must be declared as Unicode.
     account.notification().content.text = Some("Váš kód je 1234".into());
     account.send().await;
-    assert_eq!(account.fake.book().taken[1].request["type"], "unicode");
+    assert_eq!(account.fake.state().accepted[1].request["type"], "unicode");
 }
 
 #[tokio::test]
@@ -98,7 +98,7 @@ async fn vonage_segment_statuses_inside_a_200_are_classified() {
         (Fault::LoseRequest, "connection_lost"),
     ];
     account.assert_outcomes(table).await;
-    assert!(account.fake.book().taken.is_empty());
+    assert!(account.fake.state().accepted.is_empty());
 }
 
 /// A receipt's fields, signed as the account's settings say: HMAC-SHA256.

@@ -13,17 +13,19 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
 use super::postmark::{post_as, receipts_url};
-use crate::harness::{Channel, Gives, Http, World, wait_until};
+use crate::harness::{Channel, HttpClient, Supports, World, wait_until};
 
 fn channel(name: &str) -> Channel {
-    Channel::new(name, AtMostOnce, Gives::Nothing)
+    Channel::new(name, AtMostOnce, Supports::Nothing)
 }
 
 #[tokio::test]
 async fn sandbox_receipts_report_delivery_and_resolve_doubt_unless_dropped() {
     let world = World::new().await;
     let config = world.config().channel(channel("sms")).receipts();
-    let mut worker = world.start_as(&config, "worker,resolver,receipts").await;
+    let mut worker = world
+        .start_with_roles(&config, "worker,resolver,receipts")
+        .await;
     let publisher = world.publisher(&config).await;
     world.sandbox.post_receipts_to(&mut worker, "sms").await;
     let lost = World::reference("sms", "response-lost").to_string();
@@ -41,7 +43,7 @@ async fn sandbox_receipts_report_delivery_and_resolve_doubt_unless_dropped() {
         ("french", Delivery::Undelivered),
     ] {
         let row = world
-            .row_when("has a receipt", "sms", key, |row| {
+            .wait_for_row("has a receipt", "sms", key, |row| {
                 row.phase == Phase::Sent && row.delivery.is_some()
             })
             .await;
@@ -75,14 +77,17 @@ async fn a_sandbox_listing_returns_each_record_in_the_period_once() {
     // The first ten are older than the period, and the last twenty share one time.
     world
         .sandbox
-        .foreign(json!({"count": 20, "over": "200m", "to": "+336123000##"}))
+        .add_foreign_records(json!({"count": 20, "over": "200m", "to": "+336123000##"}))
         .await;
-    world.sandbox.foreign(json!({"count": 20})).await;
+    world
+        .sandbox
+        .add_foreign_records(json!({"count": 20}))
+        .await;
     let send = format!("http://{}/send", world.sandbox.address);
     for key in 0..10 {
         let body = json!({"to": "+447900100000", "text": "a".repeat(161), "reference": World::reference("sms", &key.to_string())});
-        Http::new()
-            .ask(reqwest::Method::POST, &send, body.to_string())
+        HttpClient::new()
+            .request(reqwest::Method::POST, &send, body.to_string())
             .await;
     }
     let (now, minutes) = (chrono::Utc::now(), chrono::TimeDelta::minutes);
@@ -140,7 +145,7 @@ async fn stalled_large_bodies_block_neither_small_receipts_nor_other_providers()
             .toml()
             .replace("bearer = \"sandbox\"", "query = { token = \"t\" }"),
     );
-    let mut worker = world.start_as(&config, "receipts").await;
+    let mut worker = world.start_with_roles(&config, "receipts").await;
     let mail = receipts_url(&mut worker).await;
     let address = url::Url::parse(&mail)
         .unwrap()

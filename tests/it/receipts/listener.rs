@@ -21,7 +21,7 @@ const LEASE_EXPIRY: Duration = Duration::from_secs(61);
 
 fn assert_no_secrets_logged(world: &World) {
     for secret in [TO, PASSWORD, "server_token", "Your order"] {
-        assert_eq!(world.said(secret), 0, "{secret} is in a log");
+        assert_eq!(world.count_log_lines(secret), 0, "{secret} is in a log");
     }
 }
 
@@ -30,7 +30,9 @@ async fn a_receipt_before_the_response_is_recorded_without_disturbing_the_worker
     let world = World::new().await;
     let postmark = Postmark::serve().await;
     let config = postmark.config(&world);
-    let mut worker = world.start_as(&config, "worker,resolver,receipts").await;
+    let mut worker = world
+        .start_with_roles(&config, "worker,resolver,receipts")
+        .await;
     let url = receipts_url(&mut worker).await;
     postmark.hold_responses();
     world
@@ -47,7 +49,7 @@ async fn a_receipt_before_the_response_is_recorded_without_disturbing_the_worker
     assert_eq!(row.delivery, Some(Delivery::Delivered));
 
     postmark.release_responses();
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!(rows[0].settled_by.as_deref(), Some("answer"));
     assert_eq!(rows[0].delivery, Some(Delivery::Delivered));
     assert_eq!(
@@ -80,7 +82,7 @@ async fn a_receipt_settles_a_killed_workers_row_without_a_lookup() {
     let world = World::new().await;
     let postmark = Postmark::serve().await;
     let config = postmark.config(&world);
-    let mut worker = world.start_as(&config, "worker,receipts").await;
+    let mut worker = world.start_with_roles(&config, "worker,receipts").await;
     let url = receipts_url(&mut worker).await;
     postmark.hold_responses();
     world
@@ -91,10 +93,10 @@ async fn a_receipt_settles_a_killed_workers_row_without_a_lookup() {
     let reference = postmark.wait_for_mail().await;
     assert_eq!(post_event(&url, &event("Bounce", &reference)).await, 200);
     worker.kill().await;
-    world.let_pass(LEASE_EXPIRY).await;
+    world.advance_time(LEASE_EXPIRY).await;
 
-    let resolver = world.start_as(&config, "resolver").await;
-    let rows = world.rest(1).await;
+    let resolver = world.start_with_roles(&config, "resolver").await;
+    let rows = world.wait_until_terminal(1).await;
     resolver.stop().await;
     assert_eq!(
         (rows[0].phase, rows[0].settled_by.as_deref()),
@@ -115,7 +117,7 @@ async fn a_forged_receipt_changes_nothing_and_an_authentic_one_resolves_doubt() 
     let world = World::new().await;
     let postmark = Postmark::serve().await;
     let config = postmark.config(&world);
-    let mut worker = world.start_as(&config, "worker").await;
+    let mut worker = world.start_with_roles(&config, "worker").await;
     postmark.hold_responses();
     world
         .publisher(&config)
@@ -124,9 +126,9 @@ async fn a_forged_receipt_changes_nothing_and_an_authentic_one_resolves_doubt() 
         .await;
     let reference = postmark.wait_for_mail().await;
     worker.kill().await;
-    world.let_pass(LEASE_EXPIRY).await;
+    world.advance_time(LEASE_EXPIRY).await;
 
-    let mut listener = world.start_as(&config, "receipts").await;
+    let mut listener = world.start_with_roles(&config, "receipts").await;
     let url = receipts_url(&mut listener).await;
     let delivered = event("Delivery", &reference);
     let text = delivered.to_string();
@@ -173,23 +175,23 @@ async fn a_receipt_gets_503_while_the_database_is_unreachable() {
     let world = World::new().await;
     let postmark = Postmark::serve().await;
     let config = postmark.config(&world);
-    let database_proxy = Proxy::before_url(&world.database.url).await;
-    let proxied = config.clone().database_through(database_proxy.address);
-    let mut worker = world.start_as(&proxied, "worker,receipts").await;
+    let database_proxy = Proxy::for_url(&world.database.url).await;
+    let proxied = config.clone().database_via(database_proxy.address);
+    let mut worker = world.start_with_roles(&proxied, "worker,receipts").await;
     let url = receipts_url(&mut worker).await;
     world
         .publisher(&config)
         .await
         .json("mail", &mail("order-1"))
         .await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     let reference = postmark.wait_for_mail().await;
 
     let delivered = event("Delivery", &reference);
-    database_proxy.flow(Flow::Refuse);
+    database_proxy.set_flow(Flow::Refuse);
     database_proxy.cut();
     assert_eq!(post_event(&url, &delivered).await, 503);
-    database_proxy.flow(Flow::Pass);
+    database_proxy.set_flow(Flow::Pass);
     // The first retries may still use a broken connection.
     let is_accepted = async || (post_event(&url, &delivered).await == 200).then_some(());
     wait_until("a retry is accepted", is_accepted).await;
@@ -214,7 +216,9 @@ async fn start_post(url: &str, headers: &str) -> TcpStream {
 async fn slow_bodies_block_nothing_and_unauthenticated_ones_are_not_read() {
     let world = World::new().await;
     let postmark = Postmark::serve().await;
-    let mut worker = world.start_as(&postmark.config(&world), "receipts").await;
+    let mut worker = world
+        .start_with_roles(&postmark.config(&world), "receipts")
+        .await;
     let url = receipts_url(&mut worker).await;
 
     let mut status_line = [0; 12];

@@ -89,7 +89,7 @@ fn a_receipt_resolves_doubt_in_every_phase_and_is_recorded() {
             assert_eq!(row.provider_id.as_deref(), Some("PM-1"));
             assert_eq!((row.doubt_since, row.due_at), (None, None));
             let expected = "gateway reports: bounced. So it was sent";
-            assert_eq!(h.last_line(id).await.2, expected);
+            assert_eq!(h.last_history_entry(id).await.2, expected);
         }
     });
 }
@@ -102,7 +102,7 @@ fn a_receipt_stops_the_retry_of_a_row_recorded_as_unsent() {
         let batch = [receipt(Some(id), None, Delivery::Accepted)];
         receipt_recorder(&h).record(&batch).await.unwrap();
         assert_eq!(h.row(id).await.phase, Sent);
-        let (_, _, detail) = h.last_line(id).await;
+        let (_, _, detail) = h.last_history_entry(id).await;
         insta::assert_snapshot!(detail, @"gateway reports: accepted. So it was sent, although it was recorded as not sent");
     });
 }

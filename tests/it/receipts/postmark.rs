@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use nuncio::domain::policy::Policy;
 use serde_json::{Value, json};
 
-use crate::harness::{Channel, Config, Flow, Gives, Proxy, Worker, World, wait_until};
+use crate::harness::{Channel, Config, Flow, Proxy, Supports, Worker, World, wait_until};
 use crate::providers::fake::Fake;
 use crate::providers::postmark::postmark;
 
@@ -27,13 +27,13 @@ impl Postmark {
     pub async fn serve() -> Self {
         let lookups = Arc::<AtomicUsize>::default();
         let counter = lookups.clone();
-        let fake = Fake::serve(move |book, seen| {
-            counter.fetch_add(usize::from(seen.method == "GET"), Ordering::Relaxed);
-            postmark(book, seen)
+        let fake = Fake::serve(move |state, request| {
+            counter.fetch_add(usize::from(request.method == "GET"), Ordering::Relaxed);
+            postmark(state, request)
         })
         .await;
         Self {
-            proxy: Proxy::before_url(&fake.url).await,
+            proxy: Proxy::for_url(&fake.url).await,
             fake,
             lookups,
         }
@@ -41,7 +41,7 @@ impl Postmark {
 
     /// A configuration with this provider on the channel `mail`, and a receipt listener.
     pub fn config(&self, world: &World) -> Config {
-        let mut channel = Channel::new("mail", Policy::AtMostOnce, Gives::Nothing);
+        let mut channel = Channel::new("mail", Policy::AtMostOnce, Supports::Nothing);
         channel.kind = "email";
         channel.more = "from = \"shop@example.com\"\n".into();
         channel.service = Some(format!(
@@ -58,17 +58,18 @@ impl Postmark {
 
     /// Keeps accepting mail, but withholds the responses until [`Postmark::release_responses`].
     pub fn hold_responses(&self) {
-        self.proxy.flow(Flow::HoldAnswers);
+        self.proxy.set_flow(Flow::HoldResponses);
     }
 
     pub fn release_responses(&self) {
-        self.proxy.flow(Flow::Pass);
+        self.proxy.set_flow(Flow::Pass);
     }
 
     /// The references of all accepted mail.
     pub fn accepted(&self) -> Vec<String> {
-        let book = self.fake.book();
-        book.taken
+        let state = self.fake.state();
+        state
+            .accepted
             .iter()
             .map(|mail| mail.reference.clone())
             .collect()
@@ -105,7 +106,7 @@ pub fn event(kind: &str, reference: &str) -> Value {
 
 /// The URL at which a worker receives receipts for `mail`.
 pub async fn receipts_url(worker: &mut Worker) -> String {
-    let line = worker.says("listening for receipts address=").await;
+    let line = worker.wait_for_log("listening for receipts address=").await;
     let address = line.split("address=").nth(1).unwrap();
     let address = address.split(' ').next().unwrap();
     format!("http://{address}/receipts/mail")

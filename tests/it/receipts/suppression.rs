@@ -11,14 +11,14 @@ async fn a_bounce_complaint_or_opt_out_suppresses_until_an_operator_removes_it()
     let world = World::new().await;
     let postmark = Postmark::serve().await;
     let config = postmark.config(&world);
-    let mut worker = world.start_as(&config, "worker,receipts").await;
+    let mut worker = world.start_with_roles(&config, "worker,receipts").await;
     let url = receipts_url(&mut worker).await;
     let publisher = world.publisher(&config).await;
     let send = async |key: &str| {
         publisher.json("mail", &mail(key)).await;
         let is_final = |row: &Row| row.phase.is_final();
         world
-            .row_when("is final", "mail", key, is_final)
+            .wait_for_row("is final", "mail", key, is_final)
             .await
             .phase
     };
@@ -55,5 +55,5 @@ async fn a_bounce_complaint_or_opt_out_suppresses_until_an_operator_removes_it()
     }
     assert_eq!(postmark.accepted().len(), kinds.len());
     worker.stop().await;
-    assert_eq!(world.said(TO), 0, "an address is in a log");
+    assert_eq!(world.count_log_lines(TO), 0, "an address is in a log");
 }

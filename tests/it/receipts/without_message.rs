@@ -83,7 +83,7 @@ fn account_refusals_in_receipts_mark_the_provider_unavailable_once() {
             let unavailable = h.ledger.unavailable_providers().await.unwrap();
             assert_eq!(unavailable.len(), 1);
             assert_eq!(
-                (unavailable[0].trouble, unavailable[0].times),
+                (unavailable[0].cause, unavailable[0].times),
                 (TripCause::Account, 1)
             );
         }
@@ -97,7 +97,7 @@ fn account_refusals_in_receipts_mark_the_provider_unavailable_once() {
         recorder.receive(&[refused]).await.unwrap();
         let unavailable = h.ledger.unavailable_providers().await.unwrap();
         assert_eq!(
-            (unavailable[0].trouble, unavailable[0].times),
+            (unavailable[0].cause, unavailable[0].times),
             (TripCause::Account, 3)
         );
     });

@@ -13,7 +13,7 @@ use sqlx::{Connection as _, Row as _};
 use uuid::Uuid;
 
 use super::{FIRST, RELEASES, SECOND, THIRD};
-use crate::harness::{Http, World, wait_until};
+use crate::harness::{HttpClient, World, wait_until};
 
 pub async fn entries(world: &World) -> Vec<PgRow> {
     sqlx::query("select * from entry order by channel, key")
@@ -47,7 +47,7 @@ async fn released_keys_are_deduplicated_and_opt_outs_stay_suppressed() {
     let entries = entries(&world).await;
     let quarantined = world.quarantine().await.len();
     // Without a resolver, any request to the provider is a bug.
-    let mut worker = world.start_as(&config, "worker").await;
+    let mut worker = world.start_with_roles(&config, "worker").await;
     let publisher = world.publisher(&config).await;
     for entry in &entries {
         let channel: &str = entry.get("channel");
@@ -80,7 +80,7 @@ async fn released_keys_are_deduplicated_and_opt_outs_stay_suppressed() {
         publisher.json(channel, &new).await;
         let is_suppressed = |row: &crate::harness::Row| row.phase == Suppressed;
         world
-            .row_when("suppressed", channel, key, is_suppressed)
+            .wait_for_row("suppressed", channel, key, is_suppressed)
             .await;
     }
     worker.stop().await;
@@ -101,21 +101,21 @@ async fn open_rows_of_a_release_are_settled_sent_or_resolved() {
     let accepted = sqlx::query_scalar(accepted).fetch_all(&world.database.pool);
     let accepted: Vec<Uuid> = accepted.await.expect("the ledger can be read");
     let (http, url) = (
-        Http::new(),
+        HttpClient::new(),
         format!("http://{}/send", world.sandbox.address),
     );
     for id in &accepted {
         let body = json!({ "to": "+447900100000", "text": "hello", "reference": id });
-        http.ask(Method::POST, &url, body.to_string()).await;
+        http.request(Method::POST, &url, body.to_string()).await;
     }
     let worker = world.start(&config).await;
     for killed in ["killed/1", "killed/2", "killed/3"] {
         // Its provider dedupes and has a log.
         world
-            .row_when("settled", "alo", killed, |row| row.phase == Sent)
+            .wait_for_row("settled", "alo", killed, |row| row.phase == Sent)
             .await;
         world
-            .row_when("parked", "amo", killed, |row| row.phase == Parked)
+            .wait_for_row("parked", "amo", killed, |row| row.phase == Parked)
             .await;
     }
     sqlx::query("update entry set due_at = now() where key = 'later/1'")
@@ -123,7 +123,7 @@ async fn open_rows_of_a_release_are_settled_sent_or_resolved() {
         .await
         .expect("the update succeeds");
     world
-        .row_when("sent", "amo", "later/1", |row| row.phase == Sent)
+        .wait_for_row("sent", "amo", "later/1", |row| row.phase == Sent)
         .await;
 
     let decided = world

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 use sqlx::{AssertSqlSafe, PgConnection};
 
-use crate::harness::{Channel, Config, Gives, World};
+use crate::harness::{Channel, Config, Supports, World};
 
 /// Shifts every timestamp by the same interval, as if the release's workers had just been killed.
 const KILLED_JUST_NOW: &str = "
@@ -146,7 +146,7 @@ impl Release {
     pub fn config(&self, world: &World) -> Config {
         let mut config = world.config();
         for (name, policy) in self.channels {
-            config = config.channel(Channel::new(name, *policy, Gives::Nothing));
+            config = config.channel(Channel::new(name, *policy, Supports::Nothing));
         }
         let provider = world.sandbox.address.to_string();
         let mut file = self

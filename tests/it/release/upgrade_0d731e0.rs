@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use super::SECOND;
 use super::ledger::{entries, message};
 use super::surface::{assert_present, fields};
-use crate::harness::{Http, World, wait_until};
+use crate::harness::{HttpClient, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn phases_keys_and_guards_survive_the_upgrade() {
@@ -62,7 +62,7 @@ async fn phases_keys_and_guards_survive_the_upgrade() {
             )
             .await;
         let row = world
-            .row_when("final", "amo", key, |row| row.phase.is_final())
+            .wait_for_row("final", "amo", key, |row| row.phase.is_final())
             .await;
         assert_eq!(row.phase, Suppressed, "{key}");
     }
@@ -98,14 +98,14 @@ async fn waiting_work_is_finished_and_reported_with_the_released_fields() {
     let mut config = SECOND.config(&world);
     config.whole = Some(config.toml().replace("127.0.0.1:20027", &webhook));
     let mut worker = world
-        .start_as(&config, "worker,resolver,intake,outbox,events")
+        .start_with_roles(&config, "worker,resolver,intake,outbox,events")
         .await;
 
     let due = sqlx::query("update entry set due_at = now() where key = 'later/1'");
     due.execute(&world.database.pool).await.unwrap();
     for key in ["outbox/1", "later/1"] {
         world
-            .row_when("sent", "mail", key, |row| row.phase == Sent)
+            .wait_for_row("sent", "mail", key, |row| row.phase == Sent)
             .await;
     }
     for row in world.rows().await {
@@ -119,12 +119,12 @@ async fn waiting_work_is_finished_and_reported_with_the_released_fields() {
     for event in events.lock().unwrap().iter() {
         fields(event, String::new(), &mut found);
     }
-    let line = worker.says("listening for notifications").await;
+    let line = worker.wait_for_log("listening for notifications").await;
     let api = format!(
         "http://{}/v1",
         line.split_once("address=").unwrap().1.trim()
     );
-    let get = async |path: &str| Http::new().get(&format!("{api}/{path}")).await.json();
+    let get = async |path: &str| HttpClient::new().get(&format!("{api}/{path}")).await.json();
     fields(
         &get("notifications?channel=amo&key=fault/0").await,
         "get".into(),

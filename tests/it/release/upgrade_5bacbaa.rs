@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::THIRD;
 use super::surface::{assert_present, fields};
-use crate::harness::{Config, Http, Worker, World};
+use crate::harness::{Config, HttpClient, Worker, World};
 
 /// The current program, running on that release's ledger.
 struct Upgraded {
@@ -30,7 +30,7 @@ impl Upgraded {
         THIRD.restore(&world).await;
         let config = THIRD.config(&world);
         let mut worker = world
-            .start_as(&config, "worker,resolver,receipts,intake")
+            .start_with_roles(&config, "worker,resolver,receipts,intake")
             .await;
         let api = url(&mut worker, "notifications").await + "/v1";
         Self {
@@ -57,13 +57,15 @@ impl Upgraded {
             message["subject"] = json!("News");
         }
         self.post(message).await;
-        let row = (self.world).row_when("final", channel, key, |row| row.phase.is_final());
+        let row = (self.world).wait_for_row("final", channel, key, |row| row.phase.is_final());
         row.await.phase
     }
 }
 
 async fn url(worker: &mut Worker, listener: &str) -> String {
-    let line = worker.says(&format!("listening for {listener}")).await;
+    let line = worker
+        .wait_for_log(&format!("listening for {listener}"))
+        .await;
     format!("http://{}", line.split_once("address=").unwrap().1.trim())
 }
 
@@ -89,7 +91,9 @@ async fn phases_are_kept_and_erased_messages_still_detect_duplicates_and_conflic
 async fn released_unsubscribe_links_opt_outs_and_quotas_are_honoured() {
     let mut upgraded = Upgraded::start().await;
     let link = url(&mut upgraded.worker, "receipts").await + THIRD.read("unsubscribe.txt").trim();
-    let clicked = Http::new().ask(Method::POST, &link, String::new()).await;
+    let clicked = HttpClient::new()
+        .request(Method::POST, &link, String::new())
+        .await;
     assert_eq!(clicked.status, 200);
     for (channel, key, to, phase) in [
         ("news", "clicked", "bob@example.org", Suppressed),
@@ -116,7 +120,7 @@ async fn the_waiting_invoice_is_sent_with_its_file() {
     let ended = world.nuncio(&config, &resume).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
     world
-        .row_when("sent", "invoices", "invoice/2", |row| row.phase == Sent)
+        .wait_for_row("sent", "invoices", "invoice/2", |row| row.phase == Sent)
         .await;
     worker.stop().await;
     let references = world.sandbox.counts().await;
@@ -134,7 +138,7 @@ async fn released_http_routes_and_fields_still_exist() {
     let upgraded = Upgraded::start().await;
     let get = async |path: &str| {
         let url = format!("{}/{path}", upgraded.api);
-        Http::new().get(&url).await.json()
+        HttpClient::new().get(&url).await.json()
     };
     let mut found = BTreeSet::new();
     let parked = get("notifications?channel=codes&key=lost").await;

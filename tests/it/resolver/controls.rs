@@ -7,9 +7,9 @@ use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 use serde_json::json;
 use sqlx::AssertSqlSafe;
 
-use crate::harness::{Channel, Config, Gives, World};
+use crate::harness::{Channel, Config, Supports, World};
 use crate::ops::health::findings;
-use crate::providers::fake::{Fake, Fault, Reply, Seen};
+use crate::providers::fake::{Fake, FakeRequest, Fault, Reply};
 use crate::providers::postmark::postmark;
 
 /// Whether the log shows the message with this key, given the keys that were looked up before.
@@ -40,10 +40,11 @@ impl Account {
             lookups: Vec::new(),
         }));
         let shared = log.clone();
-        let fake = Fake::serve(move |book, seen| {
-            if seen.method == "GET" {
-                let mut taken = book.taken.iter();
-                let message = taken.find(|one| one.reference == seen.asked("metadata_ref"));
+        let fake = Fake::serve(move |state, request| {
+            if request.method == "GET" {
+                let mut taken = state.accepted.iter();
+                let message =
+                    taken.find(|one| one.reference == request.query_param("metadata_ref"));
                 let key = message.map_or("", |one| one.request["Subject"].as_str().unwrap());
                 let mut log = shared.lock().unwrap();
                 let is_shown = (log.shows)(key, &log.lookups);
@@ -53,16 +54,16 @@ impl Account {
                 }
             }
             // Every token is valid.
-            let mut headers = seen.headers.clone();
+            let mut headers = request.headers.clone();
             headers.insert("x-postmark-server-token", "server_token".parse().unwrap());
-            let seen = Seen {
+            let request = FakeRequest {
                 headers,
-                method: seen.method.clone(),
-                path: seen.path.clone(),
-                query: seen.query.clone(),
-                body: seen.body.clone(),
+                method: request.method.clone(),
+                path: request.path.clone(),
+                query: request.query.clone(),
+                body: request.body.clone(),
             };
-            postmark(book, &seen)
+            postmark(state, &request)
         });
         Self {
             world: World::new().await,
@@ -74,8 +75,8 @@ impl Account {
     }
 
     fn config(&self) -> Config {
-        let mut channel = Channel::new("mail", self.policy, Gives::LookUp)
-            .line("from = \"shop@example.com\"\nresolve_within = \"1h\"");
+        let mut channel = Channel::new("mail", self.policy, Supports::Lookup)
+            .setting("from = \"shop@example.com\"\nresolve_within = \"1h\"");
         channel.kind = "email";
         channel.service = Some(format!(
             "kind = \"postmark\"\ntest_url = \"{}\"\nsettle = \"10m\"\nretention = \"7d\"\n{}",
@@ -87,13 +88,13 @@ impl Account {
     /// Sends one message per key. `lost-request` never arrives, and `lost-response` is sent but stays in doubt.
     async fn send(&self, keys: &[&str]) {
         let config = self.config();
-        let worker = self.world.start_as(&config, "worker").await;
+        let worker = self.world.start_with_roles(&config, "worker").await;
         let publisher = self.world.publisher(&config).await;
         for key in keys {
             if key.starts_with("lost-request") {
-                self.fake.next(Fault::LoseRequest);
+                self.fake.inject(Fault::LoseRequest);
             } else if key.starts_with("lost-response") {
-                self.fake.next(Fault::LoseAnswer);
+                self.fake.inject(Fault::LoseResponse);
             }
             let message =
                 json!({ "key": key, "to": "ann@example.org", "subject": key, "text": "Hello" });
@@ -101,7 +102,7 @@ impl Account {
             let has_outcome =
                 |row: &crate::harness::Row| row.phase == Sent || row.doubt_cause.is_some();
             self.world
-                .row_when("an outcome", "mail", key, has_outcome)
+                .wait_for_row("an outcome", "mail", key, has_outcome)
                 .await;
         }
         worker.stop().await;
@@ -113,7 +114,7 @@ impl Account {
     }
 
     /// Moves everything that has happened into the past.
-    async fn let_pass(&self, time: &str) {
+    async fn advance_time(&self, time: &str) {
         let sql = "update entry set accepted_at = accepted_at - T, due_at = due_at - T, doubt_since = doubt_since - T,
                 first_request_at = first_request_at - T, last_request_at = last_request_at - T, settled_at = settled_at - T;
             update acceptance set at = at - T;
@@ -163,12 +164,12 @@ async fn absence_from_another_stream_proves_nothing() {
         account.send(&["lost-response"]).await;
         account.settings = "server_token = \"first\"\nmessage_stream = \"broadcast\"";
         // The scope outlasts a takeover by a process with the new settings.
-        account.let_pass("1 min").await;
+        account.advance_time("1 min").await;
         account.resolve(COMPLETE).await;
         account
             .assert_row("lost-response", Sending, "next check")
             .await;
-        account.let_pass("10 min").await;
+        account.advance_time("10 min").await;
         account.resolve(COMPLETE).await;
         account
             .assert_row("lost-response", phase, "another account, stream")
@@ -183,10 +184,10 @@ async fn neither_a_rotated_secret_nor_a_reverted_setting_changes_the_scope() {
     let mut account = Account::new(AtMostOnce).await;
     account.send(&["lost-request"]).await;
     account.settings = "server_token = \"first\"\nmessage_stream = \"broadcast\"";
-    account.let_pass("1 min").await;
+    account.advance_time("1 min").await;
     account.resolve(COMPLETE).await;
     account.settings = "server_token = \"second\"";
-    account.let_pass("10 min").await;
+    account.advance_time("10 min").await;
     account.resolve(COMPLETE).await;
     account
         .assert_row(
@@ -204,7 +205,7 @@ async fn a_row_without_a_recorded_scope_relies_on_the_controls() {
     account.execute("delete from process_scope").await;
     account.settings = "server_token = \"first\"\nmessage_stream = \"broadcast\"";
     account.send(&["after"]).await;
-    account.let_pass("11 min").await;
+    account.advance_time("11 min").await;
     account.resolve(COMPLETE).await;
     account
         .assert_row("lost-response", Sending, "also lacks messages")
@@ -231,14 +232,14 @@ async fn a_log_that_lacks_a_control_is_reported_and_proves_nothing_until_it_reco
         println!("the log: {name}");
         let account = Account::new(AtMostOnce).await;
         account.send(&["before", "lost-response", "after"]).await;
-        account.let_pass("11 min").await;
+        account.advance_time("11 min").await;
         account.resolve(shows).await;
         account
             .assert_row("lost-response", Sending, "also lacks messages")
             .await;
         assert_eq!(account.findings().await, FINDING);
 
-        account.let_pass("1 min").await;
+        account.advance_time("1 min").await;
         account.resolve(COMPLETE).await;
         account.assert_row("lost-response", Sent, "1 message").await;
         assert_eq!(account.findings().await, [""; 0]);
@@ -251,7 +252,7 @@ async fn with_an_empty_log_the_policy_decides_and_the_finding_lasts_a_day() {
         let account = Account::new(policy).await;
         account.send(&["lost-response", "after"]).await;
         for time in ["11 min", "1 hour"] {
-            account.let_pass(time).await;
+            account.advance_time(time).await;
             account.resolve(EMPTY).await;
         }
         account
@@ -259,7 +260,7 @@ async fn with_an_empty_log_the_policy_decides_and_the_finding_lasts_a_day() {
             .await;
         let row = account.world.row("mail", "lost-response").await;
         assert_eq!(row.possible_duplicates, counted);
-        account.let_pass("23 hours").await;
+        account.advance_time("23 hours").await;
         account.resolve(EMPTY).await;
         assert_eq!(account.findings().await, FINDING);
         let check = account
@@ -267,7 +268,7 @@ async fn with_an_empty_log_the_policy_decides_and_the_finding_lasts_a_day() {
             .nuncio(&account.config(), &["check", "--json"])
             .await;
         assert!(check.stdout.contains("does not show messages"), "{check:?}");
-        account.let_pass("1 hour").await;
+        account.advance_time("1 hour").await;
         assert_eq!(account.findings().await, [""; 0]);
     }
 }
@@ -276,7 +277,7 @@ async fn with_an_empty_log_the_policy_decides_and_the_finding_lasts_a_day() {
 async fn a_recent_control_counts_if_found_and_is_awaited_otherwise() {
     let account = Account::new(AtMostOnce).await;
     account.send(&["before", "lost-request"]).await;
-    account.let_pass("11 min").await;
+    account.advance_time("11 min").await;
     account.send(&["after"]).await;
     account.resolve(|key, _| key == "before").await;
     account
@@ -309,12 +310,12 @@ async fn without_a_later_control_a_paused_channel_waits_for_a_lagging_log() {
     ];
     let paused = account.world.nuncio(&account.config(), &pause).await;
     assert_eq!(paused.code, Some(0), "{paused:?}");
-    account.let_pass("11 min").await;
+    account.advance_time("11 min").await;
     account.resolve(|key, _| key == "before").await;
     account
         .assert_row("lost-response", Sending, "no later one to test it for lag")
         .await;
-    account.let_pass("2 min").await;
+    account.advance_time("2 min").await;
     account.resolve(COMPLETE).await;
     account.assert_row("lost-response", Sent, "1 message").await;
 }
@@ -323,7 +324,7 @@ async fn without_a_later_control_a_paused_channel_waits_for_a_lagging_log() {
 async fn messages_that_the_log_may_omit_are_not_used_as_controls() {
     let mut account = Account::new(AtMostOnce).await;
     account.send(&["too-old"]).await;
-    account.let_pass("7 days").await;
+    account.advance_time("7 days").await;
     account.settings = "server_token = \"first\"\nmessage_stream = \"broadcast\"";
     account.send(&["other-stream"]).await;
     account.settings = "server_token = \"first\"";
@@ -334,7 +335,7 @@ async fn messages_that_the_log_may_omit_are_not_used_as_controls() {
         update entry set recipient = '' where key = 'forgotten';
         update entry set phase = 'sent', settled_at = now(), settled_by = 'receipt' where key = 'by-receipt'";
     account.execute(sql).await;
-    account.let_pass("11 min").await;
+    account.advance_time("11 min").await;
     assert_eq!(account.resolve(EMPTY).await, 1);
     account
         .assert_row(
@@ -349,7 +350,7 @@ async fn messages_that_the_log_may_omit_are_not_used_as_controls() {
 async fn controls_are_found_among_messages_that_were_scheduled_long_before() {
     let account = Account::new(AtMostOnce).await;
     account.send(&["before", "lost-response", "after"]).await;
-    account.let_pass("11 min").await;
+    account.advance_time("11 min").await;
     // Insert more rows of another provider in between than one search scans.
     let sql = r#"update entry set accepted_at = accepted_at - interval '1 day';
         insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, settled_at)
@@ -368,7 +369,7 @@ async fn a_later_control_is_found_even_if_it_was_scheduled_first() {
     account
         .send(&["before-1", "before-2", "before-3", "lost-response", "after"])
         .await;
-    account.let_pass("11 min").await;
+    account.advance_time("11 min").await;
     account
         .execute(
             "update entry set accepted_at = accepted_at - interval '1 day' where key = 'after'",
@@ -385,9 +386,9 @@ async fn a_backlog_shares_its_controls_and_survives_one_missing_record() {
     const ROWS: usize = 200;
     let account = Account::new(AtMostOnce).await;
     account.send(&["before-1", "before-2"]).await;
-    account.let_pass("2 hours").await;
+    account.advance_time("2 hours").await;
     account.send(&["after-1", "after-2"]).await;
-    account.let_pass("1 hour").await;
+    account.advance_time("1 hour").await;
     crate::resolver::backlog::seed(&account.world, "mail", ROWS).await;
     let spread = "update entry set first_request_at = first_request_at + key::int * interval '1 s',
         last_request_at = last_request_at + key::int * interval '1 s' where doubt_since is not null";

@@ -7,8 +7,8 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 use sqlx::{Connection, Postgres, Transaction};
 
-use crate::harness::wording::stable;
-use crate::harness::{Channel, Config, Flow, Gives, Proxy, Row, Worker, World, wait_until};
+use crate::harness::wording::normalize;
+use crate::harness::{Channel, Config, Flow, Proxy, Row, Supports, Worker, World, wait_until};
 
 /// Nearly the shortest valid request timeout and lease, since these tests wait for a real lease to expire.
 const SHORT_TIMES: (&str, &str) = ("3s", "8100ms");
@@ -16,30 +16,32 @@ const SHORT_TIMES: (&str, &str) = ("3s", "8100ms");
 #[tokio::test]
 async fn a_live_worker_can_record_its_outcome_at_the_end_of_its_lease() {
     let world = World::new().await;
-    let ledger_proxy = Proxy::before_url(&world.database.url).await;
-    let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing)
-        .times(SHORT_TIMES.0, SHORT_TIMES.1)
-        .line("resend = { first = \"1h\", longest = \"1h\" }");
+    let ledger_proxy = Proxy::for_url(&world.database.url).await;
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing)
+        .timeouts(SHORT_TIMES.0, SHORT_TIMES.1)
+        .setting("resend = { first = \"1h\", longest = \"1h\" }");
     let config = world.config().channel(channel);
-    let proxied = config.clone().database_through(ledger_proxy.address);
+    let proxied = config.clone().database_via(ledger_proxy.address);
     let reference = World::reference("sms", "order-1");
     world.sandbox.script([(reference, vec![Fault::Hang])]).await;
-    let worker = world.start_as(&proxied, "worker").await;
+    let worker = world.start_with_roles(&proxied, "worker").await;
     world.publisher(&config).await.send("sms", "order-1").await;
-    world.sandbox.sent(reference, 1).await;
+    world.sandbox.wait_for_sends(reference, 1).await;
     // The worker receives the acceptance, but cannot record it.
-    ledger_proxy.flow(Flow::Hold);
+    ledger_proxy.set_flow(Flow::Hold);
     world.sandbox.release().await;
-    world.sandbox.answered(reference, 1).await;
+    world.sandbox.wait_for_responses(reference, 1).await;
 
-    world.let_pass(Duration::from_secs(9)).await;
-    let job = world.begin(&config, &["run", "--role", "resolver"]);
+    world.advance_time(Duration::from_secs(9)).await;
+    let job = world.spawn_command(&config, &["run", "--role", "resolver"]);
     let in_doubt = |row: &Row| row.doubt_since.is_some();
-    let row = world.row_when("in doubt", "sms", "order-1", in_doubt).await;
+    let row = world
+        .wait_for_row("in doubt", "sms", "order-1", in_doubt)
+        .await;
     assert_eq!((row.phase, row.attempt), (Sending, 1));
     ledger_proxy.cut();
-    ledger_proxy.flow(Flow::Pass);
-    world.rest(1).await;
+    ledger_proxy.set_flow(Flow::Pass);
+    world.wait_until_terminal(1).await;
     let row = world.row("sms", "order-1").await;
     assert_eq!(
         (row.phase, row.sends, row.possible_duplicates),
@@ -54,27 +56,27 @@ async fn a_live_worker_can_record_its_outcome_at_the_end_of_its_lease() {
 #[tokio::test]
 async fn a_late_acceptance_settles_a_parked_row_as_sent() {
     let world = World::new().await;
-    let ledger_proxy = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::for_url(&world.database.url).await;
     let channel =
-        Channel::new("sms", AtMostOnce, Gives::Nothing).times(SHORT_TIMES.0, SHORT_TIMES.1);
+        Channel::new("sms", AtMostOnce, Supports::Nothing).timeouts(SHORT_TIMES.0, SHORT_TIMES.1);
     let config = world.config().channel(channel);
-    let proxied = config.clone().database_through(ledger_proxy.address);
+    let proxied = config.clone().database_via(ledger_proxy.address);
     let reference = World::reference("sms", "order-1");
     world.sandbox.script([(reference, vec![Fault::Hang])]).await;
-    let worker = world.start_as(&proxied, "worker").await;
+    let worker = world.start_with_roles(&proxied, "worker").await;
     world.publisher(&config).await.send("sms", "order-1").await;
-    world.sandbox.sent(reference, 1).await;
-    ledger_proxy.flow(Flow::Hold);
+    world.sandbox.wait_for_sends(reference, 1).await;
+    ledger_proxy.set_flow(Flow::Hold);
     world.sandbox.release().await;
-    world.sandbox.answered(reference, 1).await;
+    world.sandbox.wait_for_responses(reference, 1).await;
 
-    let resolver = world.begin(&config, &["run", "--role", "resolver"]);
+    let resolver = world.spawn_command(&config, &["run", "--role", "resolver"]);
     let parked = |row: &Row| row.phase == Parked;
-    world.row_when("parked", "sms", "order-1", parked).await;
+    world.wait_for_row("parked", "sms", "order-1", parked).await;
     ledger_proxy.cut();
-    ledger_proxy.flow(Flow::Pass);
+    ledger_proxy.set_flow(Flow::Pass);
     let sent = |row: &Row| row.phase == Sent;
-    let row = world.row_when("sent", "sms", "order-1", sent).await;
+    let row = world.wait_for_row("sent", "sms", "order-1", sent).await;
     assert_eq!(row.settled_by.as_deref(), Some("receipt"));
     assert!(row.provider_id.is_some(), "{row:?}");
     for process in [resolver, worker] {
@@ -110,11 +112,14 @@ async fn block_due_claims(
         .sandbox
         .script([("*", vec![Fault::Refuse503; 5])])
         .await;
-    let mut worker = world.start_as(config, "worker").await;
+    let mut worker = world.start_with_roles(config, "worker").await;
     let publisher = world.publisher(config).await;
     let five = (1..=5).map(|n| ("sms".to_owned(), format!("order-{n}")));
     publisher.send_all(five).await;
-    world.database.waiter("a commit is blocked").await;
+    world
+        .database
+        .wait_for_blocked_session("a commit is blocked")
+        .await;
     wait_until("the worker's claim has timed out", async || {
         let errors = worker.metrics().await.sum("nuncio_ledger_errors_total", "");
         (errors >= 1.0).then_some(())
@@ -126,13 +131,13 @@ async fn block_due_claims(
 #[tokio::test]
 async fn due_rows_whose_claim_commits_after_its_timeout_are_sent_once() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let mut holder = world.database.session().await;
     let mut lock = holder.begin().await.expect("a session");
     let worker = block_due_claims(&world, &config, &mut lock).await;
     lock.rollback().await.expect("the lock is released");
-    for row in world.rest(5).await {
+    for row in world.wait_until_terminal(5).await {
         assert_eq!((row.phase, row.doubt_since), (Sent, None), "{row:?}");
     }
     assert_eq!(worker.stop().await.code, Some(0));
@@ -142,14 +147,14 @@ async fn due_rows_whose_claim_commits_after_its_timeout_are_sent_once() {
 #[tokio::test]
 async fn a_stopping_worker_requeues_its_unconfirmed_claims() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel).grace("40s");
     let mut holder = world.database.session().await;
     let mut lock = holder.begin().await.expect("a session");
     let mut worker = block_due_claims(&world, &config, &mut lock).await;
     worker.terminate();
     worker
-        .says("stopping: waiting for messages in flight")
+        .wait_for_log("stopping: waiting for messages in flight")
         .await;
     lock.rollback().await.expect("the lock is released");
     assert_eq!(worker.ended().await.code, Some(0));
@@ -161,15 +166,15 @@ async fn a_stopping_worker_requeues_its_unconfirmed_claims() {
 #[tokio::test]
 async fn a_stored_but_unapplied_receipt_settles_its_row() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     world.sandbox.script([("*", vec![Fault::Hang])]).await;
-    let mut worker = world.start_as(&config, "worker").await;
+    let mut worker = world.start_with_roles(&config, "worker").await;
     world.publisher(&config).await.send("sms", "order-1").await;
     let reference = World::reference("sms", "order-1");
-    world.sandbox.asked(reference, 1).await;
+    world.sandbox.wait_for_requests(reference, 1).await;
     worker.kill().await;
-    world.let_pass(Duration::from_secs(61)).await;
+    world.advance_time(Duration::from_secs(61)).await;
     let pass = world.reconcile(&config, &[]).await;
     assert_eq!(pass.code, Some(1), "{}", pass.stderr);
     assert_eq!(world.row("sms", "order-1").await.phase, Parked);
@@ -190,8 +195,9 @@ async fn a_stored_but_unapplied_receipt_settles_its_row() {
 #[tokio::test]
 async fn resends_in_doubt_stop_at_max_possible_duplicates() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing)
-        .line("max_possible_duplicates = 2\nresend = { first = \"100ms\", longest = \"200ms\" }");
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing).setting(
+        "max_possible_duplicates = 2\nresend = { first = \"100ms\", longest = \"200ms\" }",
+    );
     let config = world.config().channel(channel);
     let reference = World::reference("sms", "order-1");
     let lost = vec![Fault::CutAfterAccept; 9];
@@ -199,11 +205,11 @@ async fn resends_in_doubt_stop_at_max_possible_duplicates() {
     let worker = world.start(&config).await;
     world.publisher(&config).await.send("sms", "order-1").await;
     let parked = |row: &Row| row.phase == Parked;
-    let row = world.row_when("parked", "sms", "order-1", parked).await;
+    let row = world.wait_for_row("parked", "sms", "order-1", parked).await;
     assert_eq!((row.sends, row.possible_duplicates), (3, 2));
     let history = world.history("sms", "order-1").await;
     let why = &history.last().expect("a history").detail;
-    insta::assert_snapshot!(stable(why), @"in doubt, the connection was lost after the request had begun: cannot be settled, and it was sent again 2 times (max_possible_duplicates = 2): parked for an operator");
+    insta::assert_snapshot!(normalize(why), @"in doubt, the connection was lost after the request had begun: cannot be settled, and it was sent again 2 times (max_possible_duplicates = 2): parked for an operator");
     assert_eq!(worker.stop().await.code, Some(0));
     world.audit(&config).await;
 }

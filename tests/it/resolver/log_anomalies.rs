@@ -5,25 +5,25 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 
-use crate::harness::{Channel, Gives, Proxy, World};
+use crate::harness::{Channel, Proxy, Supports, World};
 
 /// The gateway retries internally, so one request produces two messages. nuncio must not add a third.
 #[tokio::test]
 async fn two_log_records_for_one_request_are_flagged_and_cause_no_resend() {
-    use Gives::{FuzzyLookUp, LookUp};
+    use Supports::{FuzzyLookup, Lookup};
     let world = World::new().await;
     let mut config = world.config();
     let table = [
-        ("a", LookUp, AtMostOnce, Phase::Sent),
-        ("b", LookUp, AtLeastOnce, Phase::Sent),
-        ("c", FuzzyLookUp, AtMostOnce, Phase::Parked),
-        ("d", FuzzyLookUp, AtLeastOnce, Phase::Parked),
+        ("a", Lookup, AtMostOnce, Phase::Sent),
+        ("b", Lookup, AtLeastOnce, Phase::Sent),
+        ("c", FuzzyLookup, AtMostOnce, Phase::Parked),
+        ("d", FuzzyLookup, AtLeastOnce, Phase::Parked),
     ];
     let mut proxies = Vec::new();
-    for (name, gives, policy, _) in table {
-        let proxy = Proxy::before(world.sandbox.address).await;
+    for (name, supports, policy, _) in table {
+        let proxy = Proxy::for_address(world.sandbox.address).await;
         proxy.cut_after("content of");
-        let channel = Channel::new(name, policy, gives).through(proxy.address);
+        let channel = Channel::new(name, policy, supports).provider_at(proxy.address);
         config = config.channel(channel);
         proxies.push(proxy);
     }
@@ -37,18 +37,21 @@ async fn two_log_records_for_one_request_are_flagged_and_cause_no_resend() {
     for (name, ..) in table {
         publisher.send(name, name).await;
     }
-    world.rest(table.len()).await;
+    world.wait_until_terminal(table.len()).await;
     worker.stop().await;
-    for (name, gives, _, phase) in table {
+    for (name, supports, _, phase) in table {
         let row = world.row(name, name).await;
         assert_eq!(row.phase, phase, "{row:?}");
-        let arrived = world.sandbox.so_far(World::reference(name, name)).await;
+        let arrived = world
+            .sandbox
+            .requests_for(World::reference(name, name))
+            .await;
         assert_eq!(
             (arrived.requests.len(), arrived.accepted),
             (1, 2),
             "{row:?}"
         );
-        if gives == LookUp {
+        if supports == Lookup {
             assert_eq!(row.settled_by.as_deref(), Some("look_up"));
             let history = world.history(name, name).await;
             let flagged = history
@@ -65,18 +68,18 @@ async fn two_log_records_for_one_request_are_flagged_and_cause_no_resend() {
 /// only if the old key certainly had no effect.
 #[tokio::test]
 async fn a_cached_failure_leads_to_one_new_key_or_a_parked_row() {
-    use Gives::{Replay, ReplayAndLookUp};
+    use Supports::{Replay, ReplayAndLookup};
     let world = World::new().await;
     let mut config = world.config();
     // Channel, provider capability, policy, final phase, keys used, and possible duplicates.
     let table = [
-        ("a", ReplayAndLookUp, AtMostOnce, Phase::Sent, 2, 0),
-        ("b", ReplayAndLookUp, AtLeastOnce, Phase::Sent, 2, 0),
+        ("a", ReplayAndLookup, AtMostOnce, Phase::Sent, 2, 0),
+        ("b", ReplayAndLookup, AtLeastOnce, Phase::Sent, 2, 0),
         ("c", Replay, AtMostOnce, Phase::Parked, 1, 0),
         ("d", Replay, AtLeastOnce, Phase::Sent, 2, 1),
     ];
-    for (name, gives, policy, ..) in table {
-        config = config.channel(Channel::new(name, policy, gives));
+    for (name, supports, policy, ..) in table {
+        config = config.channel(Channel::new(name, policy, supports));
     }
     let cached = |name| {
         (
@@ -93,7 +96,7 @@ async fn a_cached_failure_leads_to_one_new_key_or_a_parked_row() {
     for (name, ..) in table {
         publisher.send(name, "order-1").await;
     }
-    world.rest(table.len()).await;
+    world.wait_until_terminal(table.len()).await;
     worker.stop().await;
     for (name, _, _, phase, generation, duplicates) in table {
         let row = world.row(name, "order-1").await;
@@ -117,7 +120,7 @@ async fn a_cached_failure_leads_to_one_new_key_or_a_parked_row() {
         // The original and one replay, however long the log takes to settle.
         let tried = world
             .sandbox
-            .so_far(World::reference(name, "order-1"))
+            .requests_for(World::reference(name, "order-1"))
             .await;
         assert_eq!(tried.requests.len(), 2, "{tried:?}");
     }

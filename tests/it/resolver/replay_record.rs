@@ -5,14 +5,14 @@ use chrono::{DateTime, Utc};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::simulation::sandbox::Fault;
 
-use crate::harness::{Channel, Gives, World};
+use crate::harness::{Channel, Supports, World};
 
 #[tokio::test]
 async fn a_replay_is_recorded_while_it_is_in_flight() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::ReplayAndLookUp));
+        .channel(Channel::new("sms", AtMostOnce, Supports::ReplayAndLookup));
     let reference = World::reference("sms", "order-1");
     world
         .sandbox
@@ -22,7 +22,7 @@ async fn a_replay_is_recorded_while_it_is_in_flight() {
     world.publisher(&config).await.send("sms", "order-1").await;
 
     // The first request is lost. The replay is accepted, but gets no response.
-    let arrived = world.sandbox.sent(reference, 1).await;
+    let arrived = world.sandbox.wait_for_sends(reference, 1).await;
     let replayed_at = arrived.requests[1]["at"].as_str().expect("a time");
     let replayed_at: DateTime<Utc> = replayed_at.parse().expect("a time");
     worker.kill().await;

@@ -4,7 +4,7 @@ use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 
-use crate::harness::Gives::{Replay, Tombstone};
+use crate::harness::Supports::{Replay, Tombstone};
 use crate::harness::{Channel, Config, World};
 
 const KEY: &str = "order-1";
@@ -12,15 +12,15 @@ const KEY: &str = "order-1";
 /// One channel for each policy and kind of deduplication. Requests include the default sender.
 fn channels(world: &World) -> Config {
     let mut config = world.config();
-    for (name, policy, gives) in [
+    for (name, policy, supports) in [
         ("once", AtMostOnce, Replay),
         ("least", AtLeastOnce, Replay),
         ("tombstone", AtLeastOnce, Tombstone),
     ] {
-        let mut channel = Channel::new(name, policy, gives)
-            .line("from = \"ACME\"")
+        let mut channel = Channel::new(name, policy, supports)
+            .setting("from = \"ACME\"")
             .field("sender", "{{ from }}");
-        channel.more_of_provider = "auth = { bearer = \"hush\" }".into();
+        channel.provider_extra = "auth = { bearer = \"hush\" }".into();
         config = config.channel(channel);
     }
     config
@@ -33,13 +33,13 @@ async fn lose_responses(world: &World, config: &Config) {
         (reference, vec![Fault::CutAfterAccept])
     });
     world.sandbox.script(faults).await;
-    let worker = world.start_as(config, "worker").await;
+    let worker = world.start_with_roles(config, "worker").await;
     let publisher = world.publisher(config).await;
     for channel in &config.channels {
         publisher.send(&channel.name, KEY).await;
         let in_doubt = |row: &crate::harness::Row| row.doubt_since.is_some();
         world
-            .row_when("in doubt", &channel.name, KEY, in_doubt)
+            .wait_for_row("in doubt", &channel.name, KEY, in_doubt)
             .await;
     }
     worker.stop().await;
@@ -59,11 +59,11 @@ async fn a_replay_after_a_template_and_sender_change_causes_no_duplicate() {
             .field("priority", "p{{ metadata.priority }}");
     }
     let worker = world.start(&config).await;
-    for row in world.rest(config.channels.len()).await {
+    for row in world.wait_until_terminal(config.channels.len()).await {
         let proof = row.settled_by.as_deref();
         assert_eq!((row.phase, proof), (Sent, Some("replay")), "{row:?}");
         assert_eq!((row.generation, row.possible_duplicates), (1, 0), "{row:?}");
-        let arrived = world.sandbox.so_far(row.id).await;
+        let arrived = world.sandbox.requests_for(row.id).await;
         assert_eq!(
             (arrived.accepted, arrived.requests.len()),
             (1, 2),

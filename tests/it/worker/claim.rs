@@ -18,8 +18,8 @@ use sqlx::PgPool;
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
-use crate::harness::wording::stable;
-use crate::harness::{Channel, Cut, Flow, Gives, Proxy, World, body, wait_until};
+use crate::harness::wording::normalize;
+use crate::harness::{Channel, Cut, Flow, Proxy, Supports, World, body, wait_until};
 
 /// A provider that reads each request's claim in its own database session before it responds.
 #[derive(Clone)]
@@ -72,7 +72,7 @@ impl ClaimObserver {
 async fn every_request_is_preceded_by_a_committed_claim() {
     let world = World::new().await;
     let (provider, observer) = ClaimObserver::serve(&world).await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).through(provider);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).provider_at(provider);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     publisher
@@ -92,7 +92,7 @@ async fn every_request_is_preceded_by_a_committed_claim() {
             "less than the request timeout is left: {lease_left}"
         );
     }
-    let rows = world.rest(100).await;
+    let rows = world.wait_until_terminal(100).await;
     worker.stop().await;
     assert!(rows.iter().all(|row| row.phase == Sent));
 }
@@ -100,14 +100,14 @@ async fn every_request_is_preceded_by_a_committed_claim() {
 #[tokio::test]
 async fn a_crash_before_the_claim_commits_leaves_the_messages_in_the_queue() {
     let world = World::new().await;
-    let ledger_proxy = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::for_url(&world.database.url).await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(ledger_proxy.address);
+    let proxied = config.clone().database_via(ledger_proxy.address);
     let mut worker = world.start(&proxied).await;
-    ledger_proxy.flow(Flow::Hold);
+    ledger_proxy.set_flow(Flow::Hold);
     for n in 1..=5 {
         publisher.send("sms", &format!("order-{n}")).await;
     }
@@ -116,9 +116,9 @@ async fn a_crash_before_the_claim_commits_leaves_the_messages_in_the_queue() {
         (world.broker.ready(&queue).await.0 == 0).then_some(())
     })
     .await;
-    let received = ledger_proxy.heard();
+    let received = ledger_proxy.bytes_received();
     wait_until("the worker has queried the ledger", async || {
-        (ledger_proxy.heard() > received || received > 0).then_some(())
+        (ledger_proxy.bytes_received() > received || received > 0).then_some(())
     })
     .await;
     worker.kill().await;
@@ -130,7 +130,7 @@ async fn a_crash_before_the_claim_commits_leaves_the_messages_in_the_queue() {
     .await;
     assert_eq!(world.rows().await, []);
     let worker = world.start(&config).await;
-    let rows = world.rest(5).await;
+    let rows = world.wait_until_terminal(5).await;
     worker.stop().await;
     assert!(rows.iter().all(|row| row.phase == Sent && row.attempt == 1));
     world.audit(&config).await;
@@ -139,16 +139,16 @@ async fn a_crash_before_the_claim_commits_leaves_the_messages_in_the_queue() {
 #[tokio::test]
 async fn a_redelivery_after_a_crash_between_claim_and_ack_is_dropped() {
     let world = World::new().await;
-    let ledger_proxy = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::for_url(&world.database.url).await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::LookUp));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Lookup));
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(ledger_proxy.address);
+    let proxied = config.clone().database_via(ledger_proxy.address);
     let mut worker = world.start(&proxied).await;
     ledger_proxy.hold_after("order-1");
     publisher.send("sms", "order-1").await;
-    ledger_proxy.has_caught().await;
+    ledger_proxy.wait_for_trap().await;
     let row = world.row("sms", "order-1").await;
     assert_eq!(row.phase, Sending);
     worker.kill().await;
@@ -167,9 +167,9 @@ async fn a_redelivery_after_a_crash_between_claim_and_ack_is_dropped() {
         (Sending, 1),
         "not resent without evidence"
     );
-    assert_eq!(world.sandbox.so_far(row.id).await.requests.len(), 0);
-    world.let_pass(Duration::from_secs(60)).await;
-    world.rest(1).await;
+    assert_eq!(world.sandbox.requests_for(row.id).await.requests.len(), 0);
+    world.advance_time(Duration::from_secs(60)).await;
+    world.wait_until_terminal(1).await;
     worker.stop().await;
     let row = world.row("sms", "order-1").await;
     assert_eq!((row.phase, row.sends), (Sent, 2));
@@ -179,24 +179,24 @@ async fn a_redelivery_after_a_crash_between_claim_and_ack_is_dropped() {
 #[tokio::test]
 async fn a_claim_that_is_confirmed_too_late_makes_no_request() {
     let world = World::new().await;
-    let ledger_proxy = Proxy::before_url(&world.database.url).await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).times("5s", "10100ms");
+    let ledger_proxy = Proxy::for_url(&world.database.url).await;
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).timeouts("5s", "10100ms");
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(ledger_proxy.address);
-    let worker = world.start_as(&proxied, "worker").await;
+    let proxied = config.clone().database_via(ledger_proxy.address);
+    let worker = world.start_with_roles(&proxied, "worker").await;
     ledger_proxy.hold_after("order-1");
     publisher.send("sms", "order-1").await;
     // Wait until less of the lease is left than the request timeout.
     world
-        .row_when("near the end of its lease", "sms", "order-1", |row| {
+        .wait_for_row("near the end of its lease", "sms", "order-1", |row| {
             row.lease_ends()
                 .is_some_and(|due| due - chrono::Utc::now() < chrono::TimeDelta::seconds(5))
         })
         .await;
-    ledger_proxy.let_go();
+    ledger_proxy.release();
 
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     worker.stop().await;
     let row = world.row("sms", "order-1").await;
     let history = world.history("sms", "order-1").await;
@@ -206,8 +206,8 @@ async fn a_claim_that_is_confirmed_too_late_makes_no_request() {
         (2, 1),
         "the first made no request"
     );
-    insta::assert_snapshot!(stable(&history[0].detail), @"not sent, no request was made: the lease would have expired during the request");
-    let arrived = world.sandbox.so_far(row.id).await;
+    insta::assert_snapshot!(normalize(&history[0].detail), @"not sent, no request was made: the lease would have expired during the request");
+    let arrived = world.sandbox.requests_for(row.id).await;
     assert_eq!(arrived.requests.len(), 1);
     world.audit(&config).await;
 }
@@ -215,21 +215,24 @@ async fn a_claim_that_is_confirmed_too_late_makes_no_request() {
 #[tokio::test]
 async fn an_unconfirmed_claim_is_recognized_on_retry_and_sent_once() {
     let world = World::new().await;
-    let ledger_proxy = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::for_url(&world.database.url).await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtLeastOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtLeastOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(ledger_proxy.address);
-    let worker = world.start_as(&proxied, "worker").await;
+    let proxied = config.clone().database_via(ledger_proxy.address);
+    let worker = world.start_with_roles(&proxied, "worker").await;
     ledger_proxy.cut_after("order-1");
     publisher.send("sms", "order-1").await;
-    ledger_proxy.has_caught().await;
+    ledger_proxy.wait_for_trap().await;
 
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     worker.stop().await;
     assert_eq!((rows[0].phase, rows[0].attempt), (Sent, 1));
-    assert_eq!(world.sandbox.so_far(rows[0].id).await.requests.len(), 1);
+    assert_eq!(
+        world.sandbox.requests_for(rows[0].id).await.requests.len(),
+        1
+    );
     world.audit(&config).await;
 }
 
@@ -237,8 +240,8 @@ async fn an_unconfirmed_claim_is_recognized_on_retry_and_sent_once() {
 async fn due_rows_with_an_unconfirmed_claim_are_requeued_and_sent_once() {
     for policy in [AtMostOnce, AtLeastOnce] {
         let world = World::new().await;
-        let ledger_proxy = Proxy::before_postgres(&world.database.url).await;
-        let channel = Channel::new("sms", policy, Gives::Nothing);
+        let ledger_proxy = Proxy::for_postgres(&world.database.url).await;
+        let channel = Channel::new("sms", policy, Supports::Nothing);
         let config = world.config().channel(channel);
         let publisher = world.publisher(&config).await;
         for n in 1..=5 {
@@ -247,7 +250,7 @@ async fn due_rows_with_an_unconfirmed_claim_are_requeued_and_sent_once() {
             publisher.json("sms", &message).await;
         }
         // This worker stores them and stops before they are due.
-        let worker = world.start_as(&config, "worker").await;
+        let worker = world.start_with_roles(&config, "worker").await;
         wait_until("all are queued", async || {
             (world.rows().await.len() == 5).then_some(())
         })
@@ -260,16 +263,16 @@ async fn due_rows_with_an_unconfirmed_claim_are_requeued_and_sent_once() {
 
         // The first claim of due rows commits, but its confirmation is lost.
         ledger_proxy.cut_around(Cut::After, "with due as");
-        let proxied = config.clone().database_through(ledger_proxy.address);
+        let proxied = config.clone().database_via(ledger_proxy.address);
         // No resolver runs, so the worker must recover the rows itself.
-        let worker = world.start_as(&proxied, "worker").await;
-        ledger_proxy.has_caught().await;
+        let worker = world.start_with_roles(&proxied, "worker").await;
+        ledger_proxy.wait_for_trap().await;
         let claimed = world.rows().await;
         assert!(claimed.iter().all(|row| row.attempt >= 1), "{claimed:#?}");
 
-        let rows = world.rest(5).await;
+        let rows = world.wait_until_terminal(5).await;
         worker.stop().await;
-        assert_eq!(ledger_proxy.caught(), 1);
+        assert_eq!(ledger_proxy.traps_fired(), 1);
         for row in &rows {
             assert_eq!(
                 (row.phase, row.attempt, row.sends),
@@ -277,7 +280,7 @@ async fn due_rows_with_an_unconfirmed_claim_are_requeued_and_sent_once() {
                 "{row:#?}"
             );
             assert_eq!(row.possible_duplicates, 0, "{row:#?}");
-            assert_eq!(world.sandbox.so_far(row.id).await.requests.len(), 1);
+            assert_eq!(world.sandbox.requests_for(row.id).await.requests.len(), 1);
         }
         world.audit(&config).await;
     }
@@ -286,19 +289,19 @@ async fn due_rows_with_an_unconfirmed_claim_are_requeued_and_sent_once() {
 #[tokio::test]
 async fn rewriting_an_outcome_after_an_unconfirmed_commit_changes_nothing() {
     let world = World::new().await;
-    let ledger_proxy = Proxy::before_url(&world.database.url).await;
+    let ledger_proxy = Proxy::for_url(&world.database.url).await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(ledger_proxy.address);
-    let worker = world.start_as(&proxied, "worker").await;
+    let proxied = config.clone().database_via(ledger_proxy.address);
+    let worker = world.start_with_roles(&proxied, "worker").await;
     // The prefix of the sandbox's message IDs, which are written with the outcome.
     ledger_proxy.cut_after("sbx-");
     publisher.send("sms", "order-1").await;
-    ledger_proxy.has_caught().await;
+    ledger_proxy.wait_for_trap().await;
 
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     worker.stop().await;
     assert_eq!((rows[0].phase, rows[0].attempt), (Sent, 1));
     assert_ne!(rows[0].phase, Parked);

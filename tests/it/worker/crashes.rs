@@ -8,13 +8,13 @@ use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 use sqlx::Connection;
 
-use crate::harness::Gives::{FuzzyLookUp, LookUp, Nothing, Replay, ReplayAndLookUp, Tombstone};
-use crate::harness::{Channel, Config, Flow, Gives, Proxy, Row, Worker, World, wait_until};
+use crate::harness::Supports::{FuzzyLookup, Lookup, Nothing, Replay, ReplayAndLookup, Tombstone};
+use crate::harness::{Channel, Config, Flow, Proxy, Row, Supports, Worker, World, wait_until};
 
 /// The expected state of a notification after its worker was killed and the doubt was resolved.
 #[derive(Debug)]
 struct Case {
-    gives: Gives,
+    supports: Supports,
     policy: Policy,
     /// Messages that the provider sent, over all attempts.
     sent: u64,
@@ -32,12 +32,12 @@ const NEVER_ARRIVED: [Case; 12] = [
     case(Nothing,         AtLeastOnce, 1, Sent,   Some("answer"), 1, "cannot be settled, so at-least-once sends it again: a possible duplicate"),
     case(Replay,          AtMostOnce,  1, Sent,   Some("replay"), 0, "under the same key"),
     case(Replay,          AtLeastOnce, 1, Sent,   Some("replay"), 0, "under the same key"),
-    case(LookUp,          AtMostOnce,  1, Sent,   Some("answer"), 0, "proved not sent, sent again"),
-    case(LookUp,          AtLeastOnce, 1, Sent,   Some("answer"), 0, "proved not sent, sent again"),
-    case(ReplayAndLookUp, AtMostOnce,  1, Sent,   Some("replay"), 0, "under the same key"),
-    case(ReplayAndLookUp, AtLeastOnce, 1, Sent,   Some("replay"), 0, "under the same key"),
-    case(FuzzyLookUp,     AtMostOnce,  0, Parked, None,           0, "cannot be settled, so at-most-once parks it"),
-    case(FuzzyLookUp,     AtLeastOnce, 1, Sent,   Some("answer"), 1, "cannot be settled, so at-least-once sends it again: a possible duplicate"),
+    case(Lookup,          AtMostOnce,  1, Sent,   Some("answer"), 0, "proved not sent, sent again"),
+    case(Lookup,          AtLeastOnce, 1, Sent,   Some("answer"), 0, "proved not sent, sent again"),
+    case(ReplayAndLookup, AtMostOnce,  1, Sent,   Some("replay"), 0, "under the same key"),
+    case(ReplayAndLookup, AtLeastOnce, 1, Sent,   Some("replay"), 0, "under the same key"),
+    case(FuzzyLookup,     AtMostOnce,  0, Parked, None,           0, "cannot be settled, so at-most-once parks it"),
+    case(FuzzyLookup,     AtLeastOnce, 1, Sent,   Some("answer"), 1, "cannot be settled, so at-least-once sends it again: a possible duplicate"),
     case(Tombstone,       AtMostOnce,  1, Sent,   Some("replay"), 0, "under the same key"),
     case(Tombstone,       AtLeastOnce, 1, Sent,   Some("replay"), 0, "under the same key"),
 ];
@@ -49,18 +49,18 @@ const ACCEPTED: [Case; 12] = [
     case(Nothing,         AtLeastOnce, 2, Sent,   Some("answer"),   1, "cannot be settled, so at-least-once sends it again: a possible duplicate"),
     case(Replay,          AtMostOnce,  1, Sent,   Some("replay"),   0, "under the same key"),
     case(Replay,          AtLeastOnce, 1, Sent,   Some("replay"),   0, "under the same key"),
-    case(LookUp,          AtMostOnce,  1, Sent,   Some("look_up"),  0, "1 message"),
-    case(LookUp,          AtLeastOnce, 1, Sent,   Some("look_up"),  0, "1 message"),
-    case(ReplayAndLookUp, AtMostOnce,  1, Sent,   Some("replay"),   0, "under the same key"),
-    case(ReplayAndLookUp, AtLeastOnce, 1, Sent,   Some("replay"),   0, "under the same key"),
-    case(FuzzyLookUp,     AtMostOnce,  1, Sent,   Some("inferred"), 0, "1 message"),
-    case(FuzzyLookUp,     AtLeastOnce, 1, Sent,   Some("inferred"), 0, "1 message"),
+    case(Lookup,          AtMostOnce,  1, Sent,   Some("look_up"),  0, "1 message"),
+    case(Lookup,          AtLeastOnce, 1, Sent,   Some("look_up"),  0, "1 message"),
+    case(ReplayAndLookup, AtMostOnce,  1, Sent,   Some("replay"),   0, "under the same key"),
+    case(ReplayAndLookup, AtLeastOnce, 1, Sent,   Some("replay"),   0, "under the same key"),
+    case(FuzzyLookup,     AtMostOnce,  1, Sent,   Some("inferred"), 0, "1 message"),
+    case(FuzzyLookup,     AtLeastOnce, 1, Sent,   Some("inferred"), 0, "1 message"),
     case(Tombstone,       AtMostOnce,  1, Sent,   Some("replay"),   0, "the provider has it already"),
     case(Tombstone,       AtLeastOnce, 1, Sent,   Some("replay"),   0, "the provider has it already"),
 ];
 
 const fn case(
-    gives: Gives,
+    supports: Supports,
     policy: Policy,
     sent: u64,
     phase: Phase,
@@ -69,7 +69,7 @@ const fn case(
     history: &'static str,
 ) -> Case {
     Case {
-        gives,
+        supports,
         policy,
         sent,
         phase,
@@ -82,25 +82,25 @@ const fn case(
 #[tokio::test]
 async fn a_crash_between_claim_and_request_is_settled_by_evidence_or_policy() {
     let world = World::new().await;
-    let provider_proxy = Proxy::before(world.sandbox.address).await;
-    provider_proxy.flow(Flow::Hold);
+    let provider_proxy = Proxy::for_address(world.sandbox.address).await;
+    provider_proxy.set_flow(Flow::Hold);
     let mut config = channels(&world, &NEVER_ARRIVED);
     for channel in &mut config.channels {
         channel.provider = Some(provider_proxy.address);
     }
-    let mut worker = world.start_as(&config, "worker").await;
+    let mut worker = world.start_with_roles(&config, "worker").await;
     publish_one_each(&world, &config).await;
     // Visible to another session, so the claims are committed.
     wait_for_claims(&world, &config).await;
     worker.kill().await;
     // Discard the requests that the proxy holds.
     provider_proxy.cut();
-    provider_proxy.flow(Flow::Pass);
+    provider_proxy.set_flow(Flow::Pass);
     assert_eq!(world.sandbox.summary().await["requests"], 0);
 
-    world.let_pass(LEASE).await;
+    world.advance_time(LEASE).await;
     let worker = world.start(&config).await;
-    world.rest(config.channels.len()).await;
+    world.wait_until_terminal(config.channels.len()).await;
     worker.stop().await;
     check(&world, &config, &NEVER_ARRIVED).await;
 }
@@ -113,9 +113,9 @@ async fn a_crash_between_acceptance_and_response_is_settled_by_evidence_or_polic
     wait_for_claims(&world, &config).await;
     worker.kill().await;
 
-    world.let_pass(LEASE).await;
+    world.advance_time(LEASE).await;
     // Run the resolver as repeated single passes, as a scheduler would.
-    let worker = world.start_as(&config, "worker").await;
+    let worker = world.start_with_roles(&config, "worker").await;
     let mut parked = String::new();
     wait_until("reconcile settles all doubt", async || {
         let pass = world.reconcile(&config, &[]).await;
@@ -145,19 +145,22 @@ async fn a_crash_between_response_and_commit_is_settled_by_evidence_or_policy() 
     let mut worker = start_hanging_sends(&world, &config).await;
     let mut holder = world.database.session().await;
     let mut lock = holder.begin().await.unwrap();
-    world.database.hold_outcomes(&mut lock).await;
+    world.database.block_outcome_writes(&mut lock).await;
     world.sandbox.release().await;
     wait_for_responses(&world, &config).await;
-    world.database.waiter("the outcome is being written").await;
+    world
+        .database
+        .wait_for_blocked_session("the outcome is being written")
+        .await;
     worker.kill().await;
     // Postgres would otherwise finish the dead client's statement.
-    world.database.end_sessions_of_programs().await;
+    world.database.terminate_program_sessions().await;
     lock.rollback().await.unwrap();
     wait_for_claims(&world, &config).await;
 
-    world.let_pass(LEASE).await;
+    world.advance_time(LEASE).await;
     let worker = world.start(&config).await;
-    world.rest(config.channels.len()).await;
+    world.wait_until_terminal(config.channels.len()).await;
     worker.stop().await;
     check(&world, &config, &ACCEPTED).await;
 }
@@ -171,14 +174,17 @@ async fn an_outcome_already_sent_to_the_database_survives_a_crash() {
     let mut worker = start_hanging_sends(&world, &config).await;
     let mut holder = world.database.session().await;
     let mut lock = holder.begin().await.unwrap();
-    world.database.hold_outcomes(&mut lock).await;
+    world.database.block_outcome_writes(&mut lock).await;
     world.sandbox.release().await;
-    world.database.waiter("the outcome is being written").await;
+    world
+        .database
+        .wait_for_blocked_session("the outcome is being written")
+        .await;
     worker.kill().await;
     lock.rollback().await.unwrap();
 
     let row = world
-        .row_when("sent", "sms", KEY, |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", KEY, |row| row.phase == Sent)
         .await;
     assert_eq!(
         (row.attempt, row.settled_by.as_deref()),
@@ -196,12 +202,12 @@ const LEASE: Duration = Duration::from_secs(60);
 /// One channel for each case.
 fn channels(world: &World, table: &[Case]) -> Config {
     table.iter().fold(world.config(), |config, case| {
-        config.channel(Channel::new(&name(case), case.policy, case.gives))
+        config.channel(Channel::new(&name(case), case.policy, case.supports))
     })
 }
 
 fn name(case: &Case) -> String {
-    format!("{:?}-{}", case.gives, case.policy).to_lowercase()
+    format!("{:?}-{}", case.supports, case.policy).to_lowercase()
 }
 
 async fn publish_one_each(world: &World, config: &Config) {
@@ -221,12 +227,12 @@ async fn start_hanging_sends(world: &World, config: &Config) -> Worker {
         .iter()
         .map(|channel| (World::reference(&channel.name, KEY), vec![Fault::Hang]));
     world.sandbox.script(hangs).await;
-    let worker = world.start_as(config, "worker").await;
+    let worker = world.start_with_roles(config, "worker").await;
     publish_one_each(world, config).await;
     for channel in &config.channels {
         world
             .sandbox
-            .sent(World::reference(&channel.name, KEY), 1)
+            .wait_for_sends(World::reference(&channel.name, KEY), 1)
             .await;
     }
     worker
@@ -235,7 +241,7 @@ async fn start_hanging_sends(world: &World, config: &Config) -> Worker {
 async fn wait_for_responses(world: &World, config: &Config) {
     for channel in &config.channels {
         let reference = World::reference(&channel.name, KEY);
-        world.sandbox.answered(reference, 1).await;
+        world.sandbox.wait_for_responses(reference, 1).await;
     }
 }
 
@@ -243,7 +249,7 @@ async fn wait_for_responses(world: &World, config: &Config) {
 async fn wait_for_claims(world: &World, config: &Config) {
     for channel in &config.channels {
         world
-            .row_when("claimed", &channel.name, KEY, |row| {
+            .wait_for_row("claimed", &channel.name, KEY, |row| {
                 (row.phase, row.attempt) == (Sending, 1) && row.doubt_since.is_none()
             })
             .await;
@@ -254,7 +260,7 @@ async fn check(world: &World, config: &Config, table: &[Case]) {
     for case in table {
         let channel = name(case);
         let row = world.row(&channel, KEY).await;
-        let sent = world.sandbox.so_far(row.id).await.accepted;
+        let sent = world.sandbox.requests_for(row.id).await.accepted;
         assert_eq!(
             (
                 sent,

@@ -3,14 +3,14 @@
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use crate::harness::{Channel, Gives, World};
+use crate::harness::{Channel, Supports, World};
 
 #[tokio::test]
 async fn a_message_is_sent_its_duplicate_dropped_and_invalid_json_quarantined() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let mut worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     publisher.send("sms", "order-1").await;
@@ -18,7 +18,7 @@ async fn a_message_is_sent_its_duplicate_dropped_and_invalid_json_quarantined() 
     publisher.raw("sms", b"no JSON", None).await;
 
     let row = world
-        .row_when("sent", "sms", "order-1", |row| row.phase == Phase::Sent)
+        .wait_for_row("sent", "sms", "order-1", |row| row.phase == Phase::Sent)
         .await;
     assert_eq!(row.settled_by.as_deref(), Some("answer"));
     crate::harness::wait_until("the duplicate is counted", async || {

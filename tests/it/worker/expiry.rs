@@ -8,8 +8,8 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::{Fault, Settings};
 use serde_json::{Value, json};
 
-use crate::harness::wording::stable;
-use crate::harness::{Channel, Flow, Gives, Proxy, World, body, wait_until};
+use crate::harness::wording::normalize;
+use crate::harness::{Channel, Flow, Proxy, Supports, World, body, wait_until};
 
 /// Long enough for a message to reach an idle worker on a busy machine, and shorter than the worker's 10 s timeout for
 /// a statement.
@@ -43,34 +43,34 @@ async fn wait_past(world: &World, time: DateTime<Utc>) {
 
 async fn requests(world: &World, channel: &str, key: &str) -> usize {
     let reference = World::reference(channel, key);
-    world.sandbox.so_far(reference).await.requests.len()
+    world.sandbox.requests_for(reference).await.requests.len()
 }
 
 #[tokio::test]
 async fn a_message_that_expires_after_its_claim_makes_no_request() {
     let world = World::new().await;
-    let ledger_proxy = Proxy::before_url(&world.database.url).await;
-    let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing);
+    let ledger_proxy = Proxy::for_url(&world.database.url).await;
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(ledger_proxy.address);
-    let worker = world.start_as(&proxied, "worker").await;
+    let proxied = config.clone().database_via(ledger_proxy.address);
+    let worker = world.start_with_roles(&proxied, "worker").await;
     ledger_proxy.hold_after("order-1");
     let expiry = Utc::now() + SOON;
     publisher
         .json("sms", &expiring("sms", "order-1", expiry))
         .await;
     // The claim is committed, but its confirmation is delayed.
-    ledger_proxy.has_caught().await;
+    ledger_proxy.wait_for_trap().await;
     let claimed = world.row("sms", "order-1").await;
     assert_eq!((claimed.attempt, claimed.sends), (1, 1), "{claimed:?}");
     wait_past(&world, expiry).await;
-    ledger_proxy.let_go();
+    ledger_proxy.release();
 
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Expired, 0));
     let told = world.history("sms", "order-1").await;
-    insta::assert_snapshot!(stable(&told[0].detail), @"not sent, too old: it expired while waiting to be sent");
+    insta::assert_snapshot!(normalize(&told[0].detail), @"not sent, too old: it expired while waiting to be sent");
     assert_eq!(requests(&world, "sms", "order-1").await, 0);
     worker.stop().await;
     world.audit(&config).await;
@@ -79,17 +79,17 @@ async fn a_message_that_expires_after_its_claim_makes_no_request() {
 #[tokio::test]
 async fn a_retry_and_a_resend_that_expire_after_their_claim_make_no_request() {
     let world = World::new().await;
-    let ledger_proxy = Proxy::before_postgres(&world.database.url).await;
-    let channel = Channel::new("sms-later", AtLeastOnce, Gives::Nothing);
+    let ledger_proxy = Proxy::for_postgres(&world.database.url).await;
+    let channel = Channel::new("sms-later", AtLeastOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
-    let worker = world.start_as(&config, "worker").await;
+    let worker = world.start_with_roles(&config, "worker").await;
     for key in ["retry", "resend"] {
         let mut message = body("sms-later", key);
         message["send_at"] = json!(Utc::now() + TimeDelta::hours(1));
         publisher.json("sms-later", &message).await;
         let queued = |row: &crate::harness::Row| row.phase == Queued;
-        world.row_when("queued", "sms-later", key, queued).await;
+        world.wait_for_row("queued", "sms-later", key, queued).await;
     }
     worker.stop().await;
     // One was requeued while in doubt, as by at-least-once or an operator.
@@ -104,16 +104,16 @@ async fn a_retry_and_a_resend_that_expire_after_their_claim_make_no_request() {
     )
     .await;
     ledger_proxy.hold_after_statement("with due as");
-    let proxied = config.clone().database_through(ledger_proxy.address);
-    let worker = world.start_as(&proxied, "worker").await;
-    ledger_proxy.has_caught().await;
+    let proxied = config.clone().database_via(ledger_proxy.address);
+    let worker = world.start_with_roles(&proxied, "worker").await;
+    ledger_proxy.wait_for_trap().await;
     let claimed = world.rows().await;
     assert!(claimed.iter().all(|row| row.attempt == 1), "{claimed:#?}");
     wait_past(&world, expiry).await;
-    ledger_proxy.let_go();
+    ledger_proxy.release();
 
     let row = world
-        .row_when("expired", "sms-later", "retry", |row| row.phase == Expired)
+        .wait_for_row("expired", "sms-later", "retry", |row| row.phase == Expired)
         .await;
     assert_eq!(row.sends, 0);
     // A row in doubt is left to the resolver, which never resends an expired message.
@@ -122,10 +122,10 @@ async fn a_retry_and_a_resend_that_expire_after_their_claim_make_no_request() {
         (row.due_at != claimed[0].due_at).then_some(())
     })
     .await;
-    world.let_pass(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_secs(60)).await;
     let pass = world.reconcile(&config, &[]).await;
     assert_eq!(pass.code, Some(0), "{}", pass.stdout);
-    let rows = world.rest(2).await;
+    let rows = world.wait_until_terminal(2).await;
     assert_eq!(rows[0].phase, Unconfirmed);
     for key in ["retry", "resend"] {
         assert_eq!(requests(&world, "sms-later", key).await, 0, "{key}");
@@ -137,24 +137,24 @@ async fn a_retry_and_a_resend_that_expire_after_their_claim_make_no_request() {
 #[tokio::test]
 async fn a_message_that_expires_during_a_stall_or_outage_makes_no_request() {
     let world = World::new().await;
-    let ledger_proxy = Proxy::before_url(&world.database.url).await;
-    let stalled = Channel::new("stalled", AtMostOnce, Gives::Nothing).concurrency(1);
-    let offline = Channel::new("away", AtMostOnce, Gives::Nothing);
+    let ledger_proxy = Proxy::for_url(&world.database.url).await;
+    let stalled = Channel::new("stalled", AtMostOnce, Supports::Nothing).concurrency(1);
+    let offline = Channel::new("away", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(stalled).channel(offline);
     let publisher = world.publisher(&config).await;
-    let proxied = config.clone().database_through(ledger_proxy.address);
+    let proxied = config.clone().database_via(ledger_proxy.address);
     let worker = world.start(&proxied).await;
     let first = World::reference("stalled", "first");
     world.sandbox.script([(first, vec![Fault::Hang])]).await;
     publisher.send("stalled", "first").await;
-    world.sandbox.sent(first, 1).await;
+    world.sandbox.wait_for_sends(first, 1).await;
 
     // The only slot is taken.
     let expiry = Utc::now() + SOON;
     publisher
         .json("stalled", &expiring("stalled", "second", expiry))
         .await;
-    ledger_proxy.flow(Flow::Refuse);
+    ledger_proxy.set_flow(Flow::Refuse);
     ledger_proxy.cut();
     publisher
         .json("away", &expiring("away", "third", expiry))
@@ -163,9 +163,9 @@ async fn a_message_that_expires_during_a_stall_or_outage_makes_no_request() {
     wait_past(&world, expiry).await;
     assert_eq!(world.rows().await.len(), 1);
     world.sandbox.release().await;
-    ledger_proxy.flow(Flow::Pass);
+    ledger_proxy.set_flow(Flow::Pass);
 
-    let rows = world.rest(4).await;
+    let rows = world.wait_until_terminal(4).await;
     let phases: Vec<_> = rows.iter().map(|row| (&*row.key, row.phase)).collect();
     assert_eq!(
         phases,
@@ -185,7 +185,8 @@ async fn a_message_that_expires_during_a_stall_or_outage_makes_no_request() {
 #[tokio::test]
 async fn a_manually_published_message_ages_in_the_queue() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line("expires_after = \"1s\"");
+    let channel =
+        Channel::new("sms", AtMostOnce, Supports::Nothing).setting("expires_after = \"1s\"");
     let config = world.config().channel(channel);
     let publish = ["publish", "--channel", "sms", "--key", "code"];
     let message = ["--to", "+442079460018", "--text", "Your code is 1234"];
@@ -195,7 +196,7 @@ async fn a_manually_published_message_ages_in_the_queue() {
     assert_eq!(published.code, Some(0), "{}", published.stderr);
     wait_past(&world, Utc::now() + TimeDelta::seconds(1)).await;
     let worker = world.start(&config).await;
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Expired, 0));
     worker.stop().await;
 }
@@ -207,8 +208,8 @@ async fn every_request_carries_the_same_expiry_even_if_the_channel_set_it() {
         ..Settings::default()
     })
     .await;
-    let channel = Channel::new("sms", AtLeastOnce, Gives::Replay)
-        .line("expires_after = \"1h\"")
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Replay)
+        .setting("expires_after = \"1h\"")
         .field("valid_until", "{{ expires_at }}")
         .field("valid_until_unix", "{{ expires_at_unix }}");
     let config = world.config().channel(channel);
@@ -235,14 +236,14 @@ async fn every_request_carries_the_same_expiry_even_if_the_channel_set_it() {
     let worker = world.start(&config).await;
     let is_scheduled = |row: &crate::harness::Row| row.phase == Queued && row.attempt == 0;
     world
-        .row_when("waiting", "sms", "later", is_scheduled)
+        .wait_for_row("waiting", "sms", "later", is_scheduled)
         .await;
     execute(
         &world,
         "update entry set due_at = now() where key = 'later'",
     )
     .await;
-    world.rest(5).await;
+    world.wait_until_terminal(5).await;
     worker.stop().await;
     for key in keys {
         let bodies = world.sandbox.bodies(World::reference("sms", key)).await;
@@ -276,7 +277,7 @@ async fn a_local_time_is_kept_to_the_second_across_a_restart() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
     // Start it before choosing the time, since it must stop again before that time.
     let first = world.start(&config).await;
@@ -288,15 +289,15 @@ async fn a_local_time_is_kept_to_the_second_across_a_restart() {
     message["time_zone"] = json!("Asia/Kathmandu");
     publisher.json("sms", &message).await;
     let queued = |row: &crate::harness::Row| row.phase == Queued;
-    let row = world.row_when("queued", "sms", "order-1", queued).await;
+    let row = world.wait_for_row("queued", "sms", "order-1", queued).await;
     assert_eq!(row.due_at, Some(send_at));
     first.stop().await;
     assert_eq!(world.row("sms", "order-1").await, row);
 
     let second = world.start(&config).await;
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Sent, 1));
-    let arrived = world.sandbox.so_far(rows[0].id).await;
+    let arrived = world.sandbox.requests_for(rows[0].id).await;
     let at: DateTime<Utc> = serde_json::from_value(arrived.requests[0]["at"].clone()).unwrap();
     assert!(at >= send_at, "sent at {at}, before {send_at}");
     second.stop().await;

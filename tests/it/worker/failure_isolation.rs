@@ -4,14 +4,14 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 
-use crate::harness::{Channel, Gives, World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
 
 #[tokio::test]
 async fn only_the_refused_message_of_a_batch_is_retried() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let refused = World::reference("sms", "order-3");
     world
         .sandbox
@@ -21,7 +21,7 @@ async fn only_the_refused_message_of_a_batch_is_retried() {
     let mut worker = world.start(&config).await;
     let five = || (1..=5).map(|n| ("sms".to_owned(), format!("order-{n}")));
     publisher.send_all(five()).await;
-    let rows = world.rest(5).await;
+    let rows = world.wait_until_terminal(5).await;
     // The producer publishes all five again.
     publisher.send_all(five()).await;
     wait_until("the duplicates are dropped", async || {
@@ -46,20 +46,20 @@ async fn only_the_refused_message_of_a_batch_is_retried() {
 
 #[tokio::test]
 async fn a_timeout_after_acceptance_is_settled_by_evidence_or_policy() {
-    use Gives::{LookUp, Nothing, Replay};
+    use Supports::{Lookup, Nothing, Replay};
     let world = World::new().await;
     let mut config = world.config();
     // Channel, provider capability, policy, final phase, and messages sent.
     let table = [
         ("a", Nothing, AtMostOnce, Phase::Parked, 1),
         ("b", Nothing, AtLeastOnce, Phase::Sent, 2),
-        ("c", LookUp, AtMostOnce, Phase::Sent, 1),
+        ("c", Lookup, AtMostOnce, Phase::Sent, 1),
         ("d", Replay, AtLeastOnce, Phase::Sent, 1),
     ];
-    for (name, gives, policy, ..) in table {
-        config = config.channel(Channel::new(name, policy, gives).times("5s", "15s"));
+    for (name, supports, policy, ..) in table {
+        config = config.channel(Channel::new(name, policy, supports).timeouts("5s", "15s"));
         let first = World::reference(name, "order-1");
-        world.sandbox.so_far(first).await;
+        world.sandbox.requests_for(first).await;
     }
     world
         .sandbox
@@ -70,7 +70,7 @@ async fn a_timeout_after_acceptance_is_settled_by_evidence_or_policy() {
     for (name, ..) in table {
         publisher.send(name, "order-1").await;
     }
-    let rows = world.rest(table.len()).await;
+    let rows = world.wait_until_terminal(table.len()).await;
     for (row, (name, _, _, phase, sent)) in rows.iter().zip(table) {
         assert_eq!(row.phase, phase, "{row:?}");
         let counts = world.sandbox.counts().await;

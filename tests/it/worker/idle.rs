@@ -4,7 +4,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use crate::harness::{Channel, Gives, World, body, wait_until};
+use crate::harness::{Channel, Supports, World, body, wait_until};
 
 const CHANNELS: i64 = 10;
 
@@ -21,14 +21,15 @@ async fn idle_channels_share_one_poll_that_finds_a_due_row() {
     let world = World::new().await;
     let pool = &world.database.pool;
     let channels = (0..CHANNELS).map(|n| {
-        Channel::new(&format!("sms-{n}"), AtMostOnce, Gives::Nothing).line("keep_content = \"1h\"")
+        Channel::new(&format!("sms-{n}"), AtMostOnce, Supports::Nothing)
+            .setting("keep_content = \"1h\"")
     });
     let config = channels.fold(world.config(), |config, channel| config.channel(channel));
     sqlx::raw_sql(RECORD_STATEMENTS)
         .execute(pool)
         .await
         .unwrap();
-    let worker = world.start_as(&config, "worker").await;
+    let worker = world.start_with_roles(&config, "worker").await;
     let count = async |table: &str| -> i64 {
         let count = sqlx::query_scalar("select count(*) from statement_log where name = $1");
         count.bind(table).fetch_one(pool).await.unwrap()
@@ -51,7 +52,9 @@ async fn idle_channels_share_one_poll_that_finds_a_due_row() {
     let mut message = body("sms-7", "later");
     message["send_at"] = "2126-02-01T09:00:00Z".into();
     world.publisher(&config).await.json("sms-7", &message).await;
-    world.row_when("stored", "sms-7", "later", |_| true).await;
+    world
+        .wait_for_row("stored", "sms-7", "later", |_| true)
+        .await;
     idle().await;
     // Polling would make six claims per channel.
     let claims = count("entry").await;
@@ -59,6 +62,6 @@ async fn idle_channels_share_one_poll_that_finds_a_due_row() {
 
     let due = sqlx::query("update entry set due_at = now()");
     due.execute(pool).await.unwrap();
-    assert_eq!(world.rest(1).await[0].phase, Sent);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
     worker.stop().await;
 }

@@ -4,12 +4,12 @@ use nuncio::domain::phase::Phase::{Queued, Sending, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::simulation::sandbox::Fault;
 
-use crate::harness::{Channel, Gives, World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
 
 #[tokio::test]
 async fn a_delivery_is_acked_before_the_provider_responds() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let mut config = world.config().channel(channel);
     // The broker delivers the second message only after the first is acked.
     config.prefetch = 1;
@@ -18,11 +18,11 @@ async fn a_delivery_is_acked_before_the_provider_responds() {
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     publisher.send("sms", "order-1").await;
-    world.sandbox.sent(first, 1).await;
+    world.sandbox.wait_for_sends(first, 1).await;
     publisher.send("sms", "order-2").await;
 
     world
-        .row_when("sent", "sms", "order-2", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "order-2", |row| row.phase == Sent)
         .await;
     let row = world.row("sms", "order-1").await;
     assert_eq!(row.phase, Sending);
@@ -31,7 +31,7 @@ async fn a_delivery_is_acked_before_the_provider_responds() {
         "the first request ended before the second was sent"
     );
     world.sandbox.release().await;
-    world.rest(2).await;
+    world.wait_until_terminal(2).await;
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -39,24 +39,24 @@ async fn a_delivery_is_acked_before_the_provider_responds() {
 #[tokio::test]
 async fn a_message_waiting_for_a_slot_is_acked_and_sent_from_the_ledger() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).concurrency(1);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).concurrency(1);
     let config = world.config().channel(channel);
     let first = World::reference("sms", "order-1");
     world.sandbox.script([(first, vec![Fault::Hang])]).await;
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
     publisher.send("sms", "order-1").await;
-    world.sandbox.sent(first, 1).await;
+    world.sandbox.wait_for_sends(first, 1).await;
     publisher.send("sms", "order-2").await;
     publisher.send("sms", "order-3").await;
     for key in ["order-2", "order-3"] {
         world
-            .row_when("queued", "sms", key, |row| row.phase == Queued)
+            .wait_for_row("queued", "sms", key, |row| row.phase == Queued)
             .await;
     }
     assert_eq!(world.row("sms", "order-1").await.phase, Sending);
     world.sandbox.release().await;
-    let rows = world.rest(3).await;
+    let rows = world.wait_until_terminal(3).await;
     assert!(rows.iter().all(|row| row.sends == 1), "{rows:#?}");
     worker.stop().await;
     world.audit(&config).await;
@@ -67,7 +67,7 @@ async fn requests_in_flight_hold_no_connection_or_row_lock() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing))
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing))
         .pool(1);
     let hangs: Vec<_> = (1..=5)
         .map(|n| World::reference("sms", &format!("order-{n}")))
@@ -80,13 +80,13 @@ async fn requests_in_flight_hold_no_connection_or_row_lock() {
         .send_all((1..=5).map(|n| ("sms".into(), format!("order-{n}"))))
         .await;
     for id in &hangs {
-        world.sandbox.sent(*id, 1).await;
+        world.sandbox.wait_for_sends(*id, 1).await;
     }
 
     // The one connection serves another message from claim to settle, and the readiness check.
     publisher.send("sms", "order-6").await;
     world
-        .row_when("sent", "sms", "order-6", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "order-6", |row| row.phase == Sent)
         .await;
     worker.ready().await;
     assert_eq!(world.sandbox.summary().await["holding"], 5);
@@ -114,7 +114,7 @@ async fn requests_in_flight_hold_no_connection_or_row_lock() {
         (world.sandbox.summary().await["holding"] == 0).then_some(())
     })
     .await;
-    world.rest(6).await;
+    world.wait_until_terminal(6).await;
     worker.stop().await;
     world.audit(&config).await;
 }

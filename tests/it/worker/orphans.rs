@@ -7,15 +7,15 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
-use crate::harness::wording::{lines_with, stable};
-use crate::harness::{Channel, Gives, Row, World, body, recipient, wait_until};
+use crate::harness::wording::{lines_with, normalize};
+use crate::harness::{Channel, Row, Supports, World, body, recipient, wait_until};
 
 #[tokio::test]
 async fn rows_of_a_removed_channel_are_logged_counted_listed_and_left_unchanged() {
     let world = World::new().await;
-    let sms = || Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let sms = || Channel::new("sms", AtMostOnce, Supports::Nothing);
     let with = world.config().channel(sms());
-    let with = with.channel(Channel::new("old", AtLeastOnce, Gives::Nothing));
+    let with = with.channel(Channel::new("old", AtLeastOnce, Supports::Nothing));
     world
         .sandbox
         .script([(recipient("hangs"), vec![Fault::Hang])])
@@ -25,19 +25,21 @@ async fn rows_of_a_removed_channel_are_logged_counted_listed_and_left_unchanged(
     later["send_at"] = json!(Utc::now() + TimeDelta::days(1));
     publisher.json("old", &later).await;
     publisher.send("old", "hangs").await;
-    let mut worker = world.start_as(&with, "worker").await;
+    let mut worker = world.start_with_roles(&with, "worker").await;
     let hanging = World::reference("old", "hangs");
-    world.sandbox.asked(hanging, 1).await;
+    world.sandbox.wait_for_requests(hanging, 1).await;
     world
-        .row_when("queued", "old", "later", |row| row.phase == Queued)
+        .wait_for_row("queued", "old", "later", |row| row.phase == Queued)
         .await;
     worker.kill().await;
 
     let without = world.config().channel(sms());
     let mut worker = world.start(&without).await;
-    let warning = worker.says("Channel old is not configured here").await;
-    insta::assert_snapshot!(stable(&warning), @"WARN nuncio::app::start: Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 1 sending. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio list --stuck --channel old");
-    world.let_pass(std::time::Duration::from_secs(60)).await;
+    let warning = worker
+        .wait_for_log("Channel old is not configured here")
+        .await;
+    insta::assert_snapshot!(normalize(&warning), @"WARN nuncio::app::start: Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 1 sending. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio list --stuck --channel old");
+    world.advance_time(std::time::Duration::from_secs(60)).await;
     wait_until("a metric counts them", async || {
         let metrics = worker.metrics().await;
         (metrics.sum("nuncio_orphaned_rows", "channel=\"old\"") == 2.0).then_some(())
@@ -60,9 +62,12 @@ async fn rows_of_a_removed_channel_are_logged_counted_listed_and_left_unchanged(
 
     // A worker that has the channel takes them over.
     let worker = world.start(&with).await;
-    assert_eq!(world.said("Channel old is not configured here"), 1);
+    assert_eq!(
+        world.count_log_lines("Channel old is not configured here"),
+        1
+    );
     world
-        .row_when("settled", "old", "hangs", |row| row.phase.is_final())
+        .wait_for_row("settled", "old", "hangs", |row| row.phase.is_final())
         .await;
     worker.stop().await;
 }
@@ -72,14 +77,14 @@ async fn only_an_operator_moves_a_row_in_doubt_from_a_removed_provider() {
     // `other` is still configured, but is no longer a provider of this channel.
     for provider in ["gone", "other"] {
         let world = World::new().await;
-        let channel = |name| Channel::new(name, AtLeastOnce, Gives::Nothing);
+        let channel = |name| Channel::new(name, AtLeastOnce, Supports::Nothing);
         let config = world.config().channel(channel("sms"));
         let config = config.channel(channel("other"));
         world.sandbox.script([("*", vec![Fault::Hang])]).await;
         world.publisher(&config).await.send("sms", "k").await;
-        let mut worker = world.start_as(&config, "worker").await;
+        let mut worker = world.start_with_roles(&config, "worker").await;
         let reference = World::reference("sms", "k");
-        world.sandbox.asked(reference, 1).await;
+        world.sandbox.wait_for_requests(reference, 1).await;
         worker.kill().await;
         let change = async |change: &str| {
             let change = AssertSqlSafe(format!("update entry set {change}"));
@@ -87,16 +92,16 @@ async fn only_an_operator_moves_a_row_in_doubt_from_a_removed_provider() {
             done.expect("the ledger can be written");
         };
         change(&format!("provider = '{provider}'")).await;
-        world.let_pass(std::time::Duration::from_secs(60)).await;
+        world.advance_time(std::time::Duration::from_secs(60)).await;
         let worker = world.start(&config).await;
         let parked = |row: &Row| row.phase == Parked;
-        let row = world.row_when("parked", "sms", "k", parked).await;
+        let row = world.wait_for_row("parked", "sms", "k", parked).await;
         assert_eq!((row.sends, row.possible_duplicates), (1, 0));
 
         // The state in which at-least-once leaves a resend while its provider is unavailable.
         change("phase = 'queued', parked_at = null, due_at = now()").await;
         let parked_again = |now: &Row| now.phase == Parked && now.attempt > row.attempt;
-        let row = world.row_when("parked again", "sms", "k", parked_again);
+        let row = world.wait_for_row("parked again", "sms", "k", parked_again);
         assert_eq!(row.await.sends, 1);
         let history = world.history("sms", "k").await;
         let why = format!("not sent again: {provider} is no longer a provider of this channel");
@@ -109,7 +114,7 @@ async fn only_an_operator_moves_a_row_in_doubt_from_a_removed_provider() {
             .await;
         assert_eq!(decided.code, Some(0), "{decided:?}");
         let sent = |row: &Row| row.phase == Sent;
-        let row = world.row_when("sent", "sms", "k", sent).await;
+        let row = world.wait_for_row("sent", "sms", "k", sent).await;
         assert_eq!((row.sends, row.possible_duplicates), (2, 1));
         worker.stop().await;
     }

@@ -20,7 +20,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tokio::process::{Child, Command};
 
-use crate::harness::{Channel, Gives, PATIENCE, World, wait_until};
+use crate::harness::{Channel, Supports, WAIT_TIMEOUT, World, wait_until};
 
 const NUMBER: &str = "15550001234";
 const TEXT: &str = "code 918273";
@@ -141,20 +141,20 @@ fn start(name: &str, config: &Path, log: &Path) -> Child {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resolver_panic_is_logged_and_stops_the_process() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::LookUp);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Lookup);
     let config = world.config().channel(channel);
     let id = World::reference("sms", "order-1");
     world.sandbox.script([(id, vec![Fault::Hang])]).await;
     let mut worker = world.start(&config).await;
     world.publisher(&config).await.send("sms", "order-1").await;
-    world.sandbox.sent(id, 1).await;
+    world.sandbox.wait_for_sends(id, 1).await;
     worker.kill().await;
-    world.let_pass(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_secs(60)).await;
 
     let file = world.file(&config);
     let log = file.with_extension("resolver");
     let mut resolver = start("a_resolver_that_panics", &file, &log);
-    let ended = tokio::time::timeout(PATIENCE, resolver.wait()).await;
+    let ended = tokio::time::timeout(WAIT_TIMEOUT, resolver.wait()).await;
     let output = std::fs::read_to_string(&log).expect("a log");
     let ended = ended.unwrap_or_else(|_| panic!("the resolver is still running:\n{output}"));
     assert!(ended.expect("a child").success(), "{output}");
@@ -162,9 +162,9 @@ async fn a_resolver_panic_is_logged_and_stops_the_process() {
 
     // A healthy process then settles the row.
     world.sandbox.release().await;
-    world.let_pass(Duration::from_secs(900)).await;
+    world.advance_time(Duration::from_secs(900)).await;
     let worker = world.start(&config).await;
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Phase::Sent, 1));
     world.audit(&config).await;
     worker.stop().await;
@@ -173,7 +173,7 @@ async fn a_resolver_panic_is_logged_and_stops_the_process() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_send_panic_leaves_doubt_spares_the_worker_and_logs_no_content() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::LookUp).concurrency(2);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Lookup).concurrency(2);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let file = world.file(&config);
@@ -198,7 +198,7 @@ async fn a_send_panic_leaves_doubt_spares_the_worker_and_logs_no_content() {
         .id()
         .and_then(|id| Pid::from_raw(id.try_into().ok()?));
     kill_process(id.expect("it runs"), Signal::TERM).expect("the signal is sent");
-    let ended = tokio::time::timeout(PATIENCE, worker.wait()).await;
+    let ended = tokio::time::timeout(WAIT_TIMEOUT, worker.wait()).await;
     let output = std::fs::read_to_string(&log).expect("a log");
     assert!(
         ended.expect("it ends").expect("a child").success(),
@@ -227,10 +227,10 @@ async fn a_send_panic_leaves_doubt_spares_the_worker_and_logs_no_content() {
     }
 
     // The provider's log proves that all five were sent.
-    world.let_pass(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_secs(60)).await;
     let ended = world.reconcile(&config, &[]).await;
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
-    let rows = world.rest(5).await;
+    let rows = world.wait_until_terminal(5).await;
     assert!(
         rows.iter()
             .all(|row| row.phase == Phase::Sent && row.sends == 1),

@@ -4,7 +4,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::json;
 
-use crate::harness::{Channel, Gives, SLOTS_TO_SPARE, World, body, wait_until};
+use crate::harness::{AMPLE_CONCURRENCY, Channel, Supports, World, body, wait_until};
 
 /// The sandbox refuses messages to this number as opted out.
 const OPTED_OUT: &str = "+15550000002";
@@ -22,8 +22,8 @@ async fn count(world: &World, sql: &'static str) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn claims_of_a_bisected_batch_are_settled_under_their_own_token() {
     let world = World::new().await;
-    let mut channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
-    channel.concurrency = SLOTS_TO_SPARE;
+    let mut channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
+    channel.concurrency = AMPLE_CONCURRENCY;
     channel.queue_type = "classic";
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
@@ -35,7 +35,7 @@ async fn claims_of_a_bisected_batch_are_settled_under_their_own_token() {
     lock.execute(&mut barrier).await.expect("locked");
     for claims in 1..=2 {
         publisher.send("sms", &format!("blocked {claims}")).await;
-        world.database.claims_wait(claims).await;
+        world.database.wait_for_blocked_claims(claims).await;
     }
     let mut rejected = body("sms", "rejected");
     rejected["send_at"] = json!("-9999-01-01T00:00:00Z");
@@ -50,7 +50,7 @@ async fn claims_of_a_bisected_batch_are_settled_under_their_own_token() {
     let commit = sqlx::raw_sql("commit").execute(&mut barrier).await;
     commit.expect("committed");
 
-    world.rest(4).await;
+    world.wait_until_terminal(4).await;
     worker.stop().await;
     // Under another token, an acceptance misses its batch and updates the entry instead.
     let accepted =
@@ -62,7 +62,7 @@ async fn claims_of_a_bisected_batch_are_settled_under_their_own_token() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejected_opt_out_blocks_no_other_outcome_and_is_stored_later() {
     let world = World::new().await;
-    let mut channel = Channel::new("sms", AtMostOnce, Gives::Nothing).times("20s", "10m");
+    let mut channel = Channel::new("sms", AtMostOnce, Supports::Nothing).timeouts("20s", "10m");
     channel.concurrency = 1;
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
@@ -73,19 +73,23 @@ async fn a_rejected_opt_out_blocks_no_other_outcome_and_is_stored_later() {
     let mut refused = body("sms", "refused");
     refused["to"] = json!(OPTED_OUT);
     publisher.json("sms", &refused).await;
-    let error = worker.says("cannot add a refused recipient").await;
+    let error = worker.wait_for_log("cannot add a refused recipient").await;
     publisher.send("sms", "other").await;
-    (world.row_when("sent", "sms", "other", |row| row.phase == Phase::Sent)).await;
+    (world.wait_for_row("sent", "sms", "other", |row| row.phase == Phase::Sent)).await;
     let withheld = world.row("sms", "refused").await;
     assert_eq!(withheld.phase, Phase::Sending);
     assert!(error.contains(&withheld.id.to_string()), "{error}");
 
     let accept = "alter table suppression drop constraint rejects_all";
     execute(&world, accept).await;
-    let settled = world.row_when("final", "sms", "refused", |row| row.phase.is_final());
+    let settled = world.wait_for_row("final", "sms", "refused", |row| row.phase.is_final());
     assert_eq!(settled.await.phase, Phase::Suppressed);
     assert_eq!(count(&world, "select count(*) from suppression").await, 1);
     worker.stop().await;
-    assert_eq!(world.said(OPTED_OUT), 0, "a recipient was logged");
+    assert_eq!(
+        world.count_log_lines(OPTED_OUT),
+        0,
+        "a recipient was logged"
+    );
     world.audit(&config).await;
 }

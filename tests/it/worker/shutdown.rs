@@ -8,7 +8,7 @@ use nuncio::simulation::sandbox::Fault;
 use rustix::process::Signal;
 
 use crate::harness::wording::lines_with;
-use crate::harness::{Channel, Flow, Gives, Proxy, Row, World, wait_until};
+use crate::harness::{Channel, Flow, Proxy, Row, Supports, World, wait_until};
 
 const MESSAGES: usize = 60;
 const CONCURRENCY: usize = 8;
@@ -19,8 +19,8 @@ async fn shutdown_during_sends_loses_nothing_and_sends_nothing_twice() {
     // Without deduplication or a log, any doubt left by the shutdown would show as a parked row or a duplicate.
     let config = world
         .config()
-        .channel(Channel::new("once", AtMostOnce, Gives::Nothing).concurrency(CONCURRENCY))
-        .channel(Channel::new("least", AtLeastOnce, Gives::Nothing).concurrency(CONCURRENCY));
+        .channel(Channel::new("once", AtMostOnce, Supports::Nothing).concurrency(CONCURRENCY))
+        .channel(Channel::new("least", AtLeastOnce, Supports::Nothing).concurrency(CONCURRENCY));
     world
         .sandbox
         .script([("*", vec![Fault::Hang; 2 * CONCURRENCY])])
@@ -37,7 +37,7 @@ async fn shutdown_during_sends_loses_nothing_and_sends_nothing_twice() {
     })
     .await;
     worker.terminate();
-    worker.says("waiting for messages in flight").await;
+    worker.wait_for_log("waiting for messages in flight").await;
     world.sandbox.release().await;
     let ended = worker.ended().await;
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
@@ -72,7 +72,7 @@ async fn shutdown_during_sends_loses_nothing_and_sends_nothing_twice() {
     assert!(left > 0, "the backlog was drained before the shutdown");
 
     let worker = world.start(&config).await;
-    let rows = world.rest(2 * MESSAGES).await;
+    let rows = world.wait_until_terminal(2 * MESSAGES).await;
     worker.stop().await;
     assert!(
         rows.iter()
@@ -86,7 +86,7 @@ async fn shutdown_during_sends_loses_nothing_and_sends_nothing_twice() {
 #[tokio::test]
 async fn every_termination_signal_shuts_a_worker_down_gracefully() {
     let world = World::new().await;
-    let channel = Channel::new("once", AtMostOnce, Gives::Nothing).concurrency(CONCURRENCY);
+    let channel = Channel::new("once", AtMostOnce, Supports::Nothing).concurrency(CONCURRENCY);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let mut published = 0;
@@ -100,13 +100,13 @@ async fn every_termination_signal_shuts_a_worker_down_gracefully() {
             .await;
         // The test process may have inherited ignored signals.
         let default_signals = ["env", "--default-signal"];
-        let mut worker = world.start_by(&default_signals, &config).await;
+        let mut worker = world.start_via(&default_signals, &config).await;
         wait_until("every slot has a request in flight", async || {
             (world.sandbox.summary().await["holding"] == CONCURRENCY).then_some(())
         })
         .await;
-        worker.terminate_by(signal);
-        worker.says("waiting for messages in flight").await;
+        worker.terminate_with(signal);
+        worker.wait_for_log("waiting for messages in flight").await;
         // Shells and service managers send an extra SIGHUP, which must not force the shutdown.
         worker.signal(Signal::HUP);
         world.sandbox.release().await;
@@ -118,7 +118,7 @@ async fn every_termination_signal_shuts_a_worker_down_gracefully() {
         assert!(left.is_none(), "{signal:?}: {left:?}");
     }
     let worker = world.start(&config).await;
-    world.rest(published).await;
+    world.wait_until_terminal(published).await;
     worker.stop().await;
     let counts = world.sandbox.counts().await;
     assert!(counts.values().all(|sent| *sent == 1), "{counts:?}");
@@ -128,29 +128,29 @@ async fn every_termination_signal_shuts_a_worker_down_gracefully() {
 #[tokio::test]
 async fn a_worker_started_with_nohup_ignores_sighup() {
     let world = World::new().await;
-    let channel = Channel::new("once", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("once", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
-    let worker = world.start_by(&["nohup"], &config).await;
+    let worker = world.start_via(&["nohup"], &config).await;
     worker.signal(Signal::HUP);
     world.publisher(&config).await.send("once", "order-1").await;
-    world.rest(1).await;
-    assert_eq!(world.said("stopping: waiting"), 0);
+    world.wait_until_terminal(1).await;
+    assert_eq!(world.count_log_lines("stopping: waiting"), 0);
     assert_eq!(worker.stop().await.code, Some(0));
 }
 
 #[tokio::test]
 async fn an_unresponsive_ledger_cannot_delay_shutdown_beyond_the_grace() {
     let world = World::new().await;
-    let ledger_proxy = Proxy::before_url(&world.database.url).await;
-    let channel = Channel::new("once", AtMostOnce, Gives::Nothing).times("10s", "60s");
+    let ledger_proxy = Proxy::for_url(&world.database.url).await;
+    let channel = Channel::new("once", AtMostOnce, Supports::Nothing).timeouts("10s", "60s");
     let config = world.config().channel(channel).grace("11s");
-    let proxied = config.clone().database_through(ledger_proxy.address);
+    let proxied = config.clone().database_via(ledger_proxy.address);
     world.sandbox.script([("*", vec![Fault::Hang])]).await;
-    let mut worker = world.start_as(&proxied, "worker").await;
+    let mut worker = world.start_with_roles(&proxied, "worker").await;
     world.publisher(&config).await.send("once", "order-1").await;
     let reference = World::reference("once", "order-1");
-    world.sandbox.sent(reference, 1).await;
-    ledger_proxy.flow(Flow::Hold);
+    world.sandbox.wait_for_sends(reference, 1).await;
+    ledger_proxy.set_flow(Flow::Hold);
     worker.terminate();
     let ended = worker.ended().await;
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
@@ -162,9 +162,9 @@ async fn an_unresponsive_ledger_cannot_delay_shutdown_beyond_the_grace() {
 
     // The row stays in doubt and is not resent.
     ledger_proxy.cut();
-    world.let_pass(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_secs(60)).await;
     let worker = world.start(&config).await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     worker.stop().await;
     assert_eq!(world.row("once", "order-1").await.phase, Parked);
     world.audit(&config).await;
@@ -173,12 +173,12 @@ async fn an_unresponsive_ledger_cannot_delay_shutdown_beyond_the_grace() {
 #[tokio::test]
 async fn a_process_waiting_for_the_database_shuts_down_cleanly() {
     let world = World::new().await;
-    let ledger_proxy = Proxy::before_url(&world.database.url).await;
-    ledger_proxy.flow(Flow::Refuse);
-    let channel = Channel::new("once", AtMostOnce, Gives::Nothing);
+    let ledger_proxy = Proxy::for_url(&world.database.url).await;
+    ledger_proxy.set_flow(Flow::Refuse);
+    let channel = Channel::new("once", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
-    let mut worker = world.spawn(&config.database_through(ledger_proxy.address), &[]);
-    worker.says("waiting for the database").await;
+    let mut worker = world.spawn(&config.database_via(ledger_proxy.address), &[]);
+    worker.wait_for_log("waiting for the database").await;
     worker.terminate();
     let ended = worker.ended().await;
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
@@ -192,7 +192,7 @@ async fn a_process_waiting_for_the_database_shuts_down_cleanly() {
 #[tokio::test]
 async fn a_shutdown_grace_within_the_request_timeout_is_rejected_at_startup() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).times("20s", "60s");
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).timeouts("20s", "60s");
     let config = world.config().channel(channel).grace("20s");
     let ended = world.spawn(&config, &[]).ended().await;
     assert_eq!(ended.code, Some(64), "{}", ended.stderr);

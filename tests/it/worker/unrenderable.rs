@@ -3,22 +3,22 @@
 use nuncio::domain::phase::Phase::{Queued, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use crate::harness::{Channel, Gives, World, body};
+use crate::harness::{Channel, Supports, World, body};
 
 const KEY: &str = "order-1";
 
 #[tokio::test]
 async fn an_unrenderable_message_is_reported_once_and_listed_until_the_template_is_fixed() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Replay)
-        .line("retry = { first = \"100ms\", longest = \"100ms\" }");
+    let channel = Channel::new("sms", AtMostOnce, Supports::Replay)
+        .setting("retry = { first = \"100ms\", longest = \"100ms\" }");
     let config = world.config().channel(channel.clone());
     let worker = world.start(&config).await;
     let mut message = body("sms", KEY);
     message["send_at"] = "2126-01-31T09:00:00Z".into();
     world.publisher(&config).await.json("sms", &message).await;
     world
-        .row_when("queued", "sms", KEY, |row| row.phase == Queued)
+        .wait_for_row("queued", "sms", KEY, |row| row.phase == Queued)
         .await;
     worker.stop().await;
     sqlx::query("update entry set due_at = now()")
@@ -30,7 +30,7 @@ async fn an_unrenderable_message_is_reported_once_and_listed_until_the_template_
     let changed = world.config().channel(changed);
     let worker = world.start(&changed).await;
     let description = "retried three times";
-    let tried = world.row_when(description, "sms", KEY, |row| row.attempt > 3);
+    let tried = world.wait_for_row(description, "sms", KEY, |row| row.attempt > 3);
     let tried = tried.await.attempt;
     worker.stop().await;
     let lines = world.history("sms", KEY).await;
@@ -51,7 +51,7 @@ async fn an_unrenderable_message_is_reported_once_and_listed_until_the_template_
     }
 
     let worker = world.start(&config).await;
-    let sent = world.rest(1).await;
+    let sent = world.wait_until_terminal(1).await;
     assert_eq!((sent[0].phase, sent[0].sends), (Sent, 1));
     worker.stop().await;
     let list = world.nuncio(&config, &["list", "--stuck"]).await.stdout;

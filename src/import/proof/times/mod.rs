@@ -309,8 +309,8 @@ fn date(text: &str) -> Option<Date> {
     if text.contains('.') {
         return sure(year, second, first);
     }
-    let is_one = first.min(second) <= 12 && first.max(second) <= 31 && first.min(second) > 0;
-    is_one.then_some(Date::Slashed(first, second, i32::try_from(year).ok()?))
+    let is_date = first.min(second) <= 12 && first.max(second) <= 31 && first.min(second) > 0;
+    is_date.then_some(Date::Slashed(first, second, i32::try_from(year).ok()?))
 }
 
 fn month(word: &str) -> Option<u32> {
@@ -330,9 +330,9 @@ fn month(word: &str) -> Option<u32> {
     ];
     let word = word.trim_end_matches('.');
     let is_word = word.chars().all(char::is_alphabetic) && word.chars().count() <= 9;
-    let is_it = |names: &&[&str]| names.iter().any(|name| word.starts_with(name));
-    let place = (1..).zip(&MONTHS).find(|(_, names)| is_it(names));
-    place.filter(|_| is_word).map(|(month, _)| month)
+    let matches_month = |names: &&[&str]| names.iter().any(|name| word.starts_with(name));
+    let month_entry = (1..).zip(&MONTHS).find(|(_, names)| matches_month(names));
+    month_entry.filter(|_| is_word).map(|(month, _)| month)
 }
 
 fn is_weekday(word: &str) -> bool {

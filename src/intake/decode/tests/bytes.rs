@@ -139,9 +139,9 @@ fn a_non_utf8_encoding_is_named() {
         .chars()
         .map(|c| u8::try_from(u32::from(c)).expect("a character of Latin-1"))
         .collect();
-    let place = 1 + latin1.iter().position(|byte| *byte == 0xfc).expect("an ü");
+    let position = 1 + latin1.iter().position(|byte| *byte == 0xfc).expect("an ü");
     assert_eq!(
         detail(&latin1, &Envelope::default()).1,
-        format!("not UTF-8 at byte {place}: another encoding, such as Windows-1252")
+        format!("not UTF-8 at byte {position}: another encoding, such as Windows-1252")
     );
 }

@@ -74,8 +74,8 @@ fn an_sms_needs_text_and_has_no_email_fields() {
             "{change}"
         );
     }
-    let of_a_template = json!({"text": " ", "metadata": {"template": "7", "code": "1234"}});
-    assert_eq!(reason("sms", &sms(of_a_template)), "");
+    let templated = json!({"text": " ", "metadata": {"template": "7", "code": "1234"}});
+    assert_eq!(reason("sms", &sms(templated)), "");
 }
 
 #[test]
@@ -154,8 +154,8 @@ fn a_sender_and_a_reply_address_are_one_mailbox_each() {
             assert_eq!(reason("email", &body), "bad_content", "{name} {value}");
         }
     }
-    let given = json!({"from": "Jörg <desk@BÜCHER.example>", "reply_to": "a@B.example"});
-    let content = read("email", &mail(given)).expect("right").content;
+    let input = json!({"from": "Jörg <desk@BÜCHER.example>", "reply_to": "a@B.example"});
+    let content = read("email", &mail(input)).expect("right").content;
     assert_eq!(
         (content.from.as_deref(), content.reply_to.as_deref()),
         (
@@ -334,10 +334,10 @@ fn a_time_has_an_offset_or_a_zone_and_nothing_is_guessed() {
     ] {
         assert_eq!(reason("sms", &sms(change.clone())), "bad_time", "{change}");
     }
-    let called_off = json!({
+    let cancelled = json!({
         "send_at": "2027-01-31T08:00:00Z", "expires_at": "2027-01-30T20:00:00Z", "reschedule": true
     });
-    assert_eq!(reason("sms", &sms(called_off)), "");
+    assert_eq!(reason("sms", &sms(cancelled)), "");
 }
 
 #[test]
@@ -447,8 +447,8 @@ fn traceparent_comes_from_the_message_then_the_envelope_and_is_not_compared() {
     let beside = read(json!({}), Some(trace(2)));
     assert_eq!(beside.content.traceparent(), Some(&*trace(2)));
     assert!(own.content.has_same_fields(&beside.content));
-    let noted = read(json!({ "metadata": { "traceparent": trace(3) } }), None);
-    assert_eq!(noted.content.traceparent(), Some(&*trace(3)));
+    let from_metadata = read(json!({ "metadata": { "traceparent": trace(3) } }), None);
+    assert_eq!(from_metadata.content.traceparent(), Some(&*trace(3)));
     let none = read(json!({ "traceparent": "hello" }), Some("hello".to_owned()));
     assert!(none.content.metadata.is_empty());
 }

@@ -230,21 +230,21 @@ impl IamRole {
     }
 
     fn read(&self, response: &Response) -> Result<Grant, RequestFailure> {
-        let given = response.json().or_else(|| parse_sts_response(response));
-        let given: RoleCredentials =
-            given.ok_or_else(|| no_credentials("the response has no credentials"))?;
+        let issued = response.json().or_else(|| parse_sts_response(response));
+        let issued: RoleCredentials =
+            issued.ok_or_else(|| no_credentials("the response has no credentials"))?;
         // Measure the lifetime by the issuer's clock.
         let date = response
             .headers
             .get(DATE)
             .and_then(|date| date.to_str().ok());
         let date = date.and_then(|date| httpdate::parse_http_date(date).ok());
-        let life = given.expiration.zip(date);
+        let life = issued.expiration.zip(date);
         let life = life.and_then(|(end, now)| (end - DateTime::<Utc>::from(now)).to_std().ok());
         let keys = Keys::new(
-            given.access_key_id,
-            given.secret_access_key,
-            Some(given.token),
+            issued.access_key_id,
+            issued.secret_access_key,
+            Some(issued.token),
             None,
             "nuncio",
         );

@@ -180,7 +180,7 @@ pub fn message_id(response: &Response) -> Option<String> {
 /// Reads `configuration_set`, which routes events and so is required for receipts.
 pub(crate) fn configuration_set(section: &mut Section<'_, '_>) -> Option<String> {
     let configuration_set = section.optional("configuration_set", values::line);
-    if section.has("receipts") && !section.was_given("configuration_set") {
+    if section.has("receipts") && !section.is_specified("configuration_set") {
         section.error(
             "receipts",
             "needs a `configuration_set` that sends events to the topic",

@@ -155,7 +155,7 @@ impl Adapter for Bird {
                 false => response.accepted(id),
             };
         }
-        let (code, detail, is_about_the_sender) = match response.json::<BirdError>() {
+        let (code, detail, concerns_sender) = match response.json::<BirdError>() {
             Some(BirdError { error }) => {
                 let detail = format!("{} {} {}", error.code, error.name, error.message);
                 // SMSNoEligibleSender, SMSSenderNotConfigured, SMSSenderReserved, SenderCategoryNotPermitted.
@@ -170,13 +170,13 @@ impl Adapter for Bird {
             (409, "E01005") => response.unknown(Doubt::KeyMismatch, &detail),
             // This error is replayed for hours even after its cause is fixed, so the message needs a new key.
             (401..=403 | 429, _) if again => response.unknown(Doubt::ReplayedFailure, &detail),
-            (422, _) if again && is_about_the_sender && !response.own_sender => {
+            (422, _) if again && concerns_sender && !response.own_sender => {
                 response.unknown(Doubt::ReplayedFailure, &detail)
             }
             (429, _) => response.not_sent(NotSent::Throttled, &detail),
             // 402: out of credit.
             (401..=403, _) => response.not_sent(NotSent::Account, &detail),
-            (422, _) if is_about_the_sender => response.bad_sender(&detail),
+            (422, _) if concerns_sender => response.bad_sender(&detail),
             (400 | 422, _) if !code.is_empty() => response.refused(&detail),
             // A server error releases the key, so a replay would be a new message. Only a lookup is safe.
             (500.., _) => response.unknown(Doubt::ReplayedFailure, &detail),

@@ -234,7 +234,7 @@ impl Adapter for Brevo {
             (402, _)
             | (_, "unauthorized" | "not_enough_credits" | "account_under_validation")
             | (400, "permission_denied") => response.not_sent(NotSent::Account, &message),
-            (400, "invalid_parameter") if is_about_the_sender(&message) => {
+            (400, "invalid_parameter") if concerns_sender(&message) => {
                 response.bad_sender(&message)
             }
             (400 | 406 | 422, _) if !code.is_empty() => response.refused(&message),
@@ -289,6 +289,6 @@ impl Adapter for Brevo {
     }
 }
 
-fn is_about_the_sender(message: &str) -> bool {
+fn concerns_sender(message: &str) -> bool {
     message.contains("the sender you used")
 }

@@ -3,7 +3,7 @@
 use chrono::DateTime;
 use serde_json::Value;
 
-use super::is_about_the_sender;
+use super::concerns_sender;
 use crate::provider::adapters::prelude::*;
 
 /// A webhook body: one event.
@@ -58,7 +58,7 @@ pub(super) fn parse_status(event: &str, reason: &str) -> Option<Receipt> {
         opted_out: event == "unsubscribed",
         text: sanitize(reason, 100),
         // An email from an unverified sender is accepted first, and rejected by a later event.
-        beyond: match event == "error" && is_about_the_sender(reason) {
+        beyond: match event == "error" && concerns_sender(reason) {
             true => ReceiptScope::Sender,
             false => ReceiptScope::Nothing,
         },

@@ -28,7 +28,7 @@ pub(super) fn read(
         .into_iter()
         .filter(|way| auth.has(way))
         .collect();
-    let place = auth.own_location();
+    let location = auth.own_location();
     let credentials = match ways[..] {
         ["bearer"] => auth.secret_as("bearer", Credentials::bearer),
         ["basic"] => basic(&mut auth),
@@ -39,7 +39,7 @@ pub(super) fn read(
         ["query"] => query(&mut auth),
         _ => {
             auth.context.errors.add(
-                &place,
+                &location,
                 "expected one of bearer, basic, oauth, query, or header with value",
             );
             return None;

@@ -40,21 +40,21 @@ enum Rendered<'a> {
 impl BodyTemplate {
     /// Reads at most one of `json`, `form` and `body`.
     pub(super) fn read(section: &mut Section<'_, '_>, variables: &[&[&str]]) -> Option<Self> {
-        let given: Vec<_> = ["json", "form", "body"]
+        let provided: Vec<_> = ["json", "form", "body"]
             .into_iter()
             .filter(|name| section.has(name))
             .collect();
-        if let [_, second, ..] = given[..] {
+        if let [_, second, ..] = provided[..] {
             section.error(
                 second,
-                format!("a request has one body: {}", given.join(" or ")),
+                format!("a request has one body: {}", provided.join(" or ")),
             );
         }
         let reading = section.context;
-        let place = section.location("json");
+        let location = section.location("json");
         let json = section
             .take("json")
-            .map(|value| read_json(reading, &place, value, variables));
+            .map(|value| read_json(reading, &location, value, variables));
         let form = section
             .section("form")
             .map(|form| read_form(form, variables));
@@ -62,10 +62,10 @@ impl BodyTemplate {
         let text = section.optional("body", |value| {
             Template::parse(&values::raw_string(value)?, variables)
         });
-        if given == ["body"] && content_type.is_none() {
+        if provided == ["body"] && content_type.is_none() {
             section.error("content_type", "is missing: `body` requires it");
         }
-        if given != ["body"] && content_type.is_some() {
+        if provided != ["body"] && content_type.is_some() {
             section.error(
                 "content_type",
                 "only applies to `body`; json and form set their own",
@@ -78,7 +78,7 @@ impl BodyTemplate {
                 template,
                 content_type: content_type?,
             }),
-            (None, None, None) => given.is_empty().then_some(Self::None),
+            (None, None, None) => provided.is_empty().then_some(Self::None),
         }
     }
 
@@ -189,7 +189,7 @@ impl Json {
 
 fn read_json(
     reading: &ParseContext<'_>,
-    place: &KeyLocation,
+    location: &KeyLocation,
     value: toml_span::Value<'_>,
     variables: &[&[&str]],
 ) -> Option<Json> {
@@ -197,7 +197,7 @@ fn read_json(
         ValueInner::String(source) => match Template::or_secret(&source, variables, reading) {
             Ok(template) => Json::Text(template),
             Err(message) => {
-                reading.errors.add(place, message);
+                reading.errors.add(location, message);
                 return None;
             }
         },
@@ -207,16 +207,19 @@ fn read_json(
         ValueInner::Array(items) => {
             let items: Vec<_> = items
                 .into_iter()
-                .map(|item| read_json(reading, place, item, variables))
+                .map(|item| read_json(reading, location, item, variables))
                 .collect();
             Json::Array(items.into_iter().collect::<Option<_>>()?)
         }
         table @ ValueInner::Table(_) => {
-            let section = Section::open(reading, place.path.clone(), toml_span::Value::new(table))?;
+            let section =
+                Section::open(reading, location.path.clone(), toml_span::Value::new(table))?;
             let fields: Vec<_> = section
                 .entries()
                 .into_iter()
-                .map(|(name, place, value)| (name, read_json(reading, &place, value, variables)))
+                .map(|(name, location, value)| {
+                    (name, read_json(reading, &location, value, variables))
+                })
                 .collect();
             Json::Object(
                 fields

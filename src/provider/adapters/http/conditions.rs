@@ -178,12 +178,12 @@ impl JsonConditions {
     pub(super) fn read(section: Section<'_, '_>) -> Self {
         let reading = section.context;
         let mut expected = Vec::new();
-        for (path, place, value) in section.entries() {
+        for (path, location, value) in section.entries() {
             match json_path(&path)
                 .and_then(|path| Ok((path, values::one_or_more(inner(value), scalar)?)))
             {
                 Ok(pair) => expected.push(pair),
-                Err(message) => reading.errors.add(&place, message),
+                Err(message) => reading.errors.add(&location, message),
             }
         }
         Self(expected)
@@ -251,13 +251,13 @@ fn same(expected: &Value, found: &Value) -> bool {
 fn read_headers(section: Section<'_, '_>) -> Vec<(HeaderName, Vec<String>)> {
     let reading = section.context;
     let mut headers = Vec::new();
-    for (name, place, value) in section.entries() {
+    for (name, location, value) in section.entries() {
         let parsed =
             HeaderName::from_bytes(name.as_bytes()).map_err(|_| "invalid header name".to_owned());
         match parsed.and_then(|name| Ok((name, values::one_or_more(inner(value), values::string)?)))
         {
             Ok(header) => headers.push(header),
-            Err(message) => reading.errors.add(&place, message),
+            Err(message) => reading.errors.add(&location, message),
         }
     }
     headers

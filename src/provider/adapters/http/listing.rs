@@ -66,10 +66,10 @@ impl ConfiguredListing {
             ConfiguredRequest::read(&mut section, Method::GET, &[TIMES, PAGES], common, auth);
         let paging = Paging::read(&mut section, call.as_ref());
         let fields = RecordFields::read(&mut section, statuses);
-        if !section.was_given("id") {
+        if !section.is_specified("id") {
             section.error("id", "is missing");
         }
-        if !section.was_given("reference") && !section.was_given("to") {
+        if !section.is_specified("reference") && !section.is_specified("to") {
             section.error(
                 "reference",
                 "is missing: a record needs `reference` or `to` to be matched",
@@ -80,7 +80,7 @@ impl ConfiguredListing {
         let at = section.required("at", path);
         let [to, from, text, segments, cost] =
             ["to", "from", "text", "segments", "cost"].map(|key| section.optional(key, path));
-        let currency = match section.was_given("cost") {
+        let currency = match section.is_specified("cost") {
             true => section.required("currency", currency),
             false => None,
         };

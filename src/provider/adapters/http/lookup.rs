@@ -217,11 +217,11 @@ pub(super) fn records_path(value: toml_span::value::ValueInner<'_>) -> Result<Js
 
 /// Requires a condition on the body, because a wrong URL also yields 404.
 pub(super) fn read_absent(mut section: Section<'_, '_>) -> Conditions {
-    let place = section.own_location();
+    let location = section.own_location();
     let conditions = Conditions::read(&mut section);
     if !conditions.checks_body() {
         section.context.errors.add(
-            &place,
+            &location,
             "needs a `json` or `text` condition: a status alone may come from a wrong URL",
         );
     }

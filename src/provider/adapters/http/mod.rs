@@ -231,15 +231,15 @@ fn read_send(
     let call = ConfiguredRequest::read(&mut send, Method::POST, &[&MESSAGE], common, auth);
     let responses = ResponseRules::read(&mut send);
     if let Some(call) = &call {
-        let place = send.own_location();
+        let location = send.own_location();
         if !call.reads(&["to", "to_digits"]) {
             send.context
                 .errors
-                .add(&place, "nothing in the request carries {{ to }}");
+                .add(&location, "nothing in the request carries {{ to }}");
         }
         if dedupe.is_some_and(|dedupe| dedupe != Dedupe::None) && !call.reads(&["send_key"]) {
             send.context.errors.add(
-                &place,
+                &location,
                 "dedupe is declared, but nothing in the request carries {{ send_key }}",
             );
         }

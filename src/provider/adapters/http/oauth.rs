@@ -79,8 +79,8 @@ pub(crate) fn read(auth: &mut Section<'_, '_>, common: &CommonSettings) -> Optio
     let pair = [encoded(&id), encoded(&secret)].map(|part| part.expose_secret().to_owned());
     let pair = STANDARD.encode(pair.join(":")).into();
     // Shorter values would be redacted from unrelated words.
-    let is_telling = |value: &&SecretString| value.expose_secret().len() >= 6;
-    let fields = more.iter().map(|(_, value)| value).filter(is_telling);
+    let is_distinctive = |value: &&SecretString| value.expose_secret().len() >= 6;
+    let fields = more.iter().map(|(_, value)| value).filter(is_distinctive);
     let fields = fields.chain([&secret]);
     let in_form = |secret: &SecretString| {
         let bytes = secret.expose_secret().as_bytes();

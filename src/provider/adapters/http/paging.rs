@@ -50,7 +50,7 @@ impl Paging {
         let next = section.optional("next", |value| Extractor::parse(&values::string(value)?));
         let call = call?;
         let used = ["cursor", "page", "offset"].map(|name| call.reads(&[name]));
-        let (key, error) = match (used, section.was_given("next")) {
+        let (key, error) = match (used, section.is_specified("next")) {
             ([false, false, false], false) => return Some(Self::None),
             ([true, false, false], true) => return next.map(Self::Cursor),
             ([false, true, false], false) => return Some(Self::Page),

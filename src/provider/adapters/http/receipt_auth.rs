@@ -77,9 +77,12 @@ impl ReceiptAuth {
                 let mut expected = form_urlencoded::parse(expected.expose_secret().as_bytes());
                 // Compare hashes, so that timing does not reveal a matching prefix.
                 let is_given = expected.all(|(name, secret)| {
-                    let given = webhook.url.query_pairs().find(|(given, _)| *given == name);
-                    given.is_some_and(|(_, given)| {
-                        Sha256::digest(given.as_bytes()) == Sha256::digest(secret.as_bytes())
+                    let provided = webhook
+                        .url
+                        .query_pairs()
+                        .find(|(provided, _)| *provided == name);
+                    provided.is_some_and(|(_, provided)| {
+                        Sha256::digest(provided.as_bytes()) == Sha256::digest(secret.as_bytes())
                     })
                 });
                 (is_given, "missing or wrong token")
@@ -89,9 +92,9 @@ impl ReceiptAuth {
                 prefix,
                 key,
             } => {
-                let given = webhook.signature_header(header.as_str())?;
-                let given = given.strip_prefix(&**prefix).unwrap_or_default();
-                let decoded = [hex::decode(given).ok(), STANDARD.decode(given).ok()];
+                let provided = webhook.signature_header(header.as_str())?;
+                let provided = provided.strip_prefix(&**prefix).unwrap_or_default();
+                let decoded = [hex::decode(provided).ok(), STANDARD.decode(provided).ok()];
                 let mut signatures = decoded.into_iter().flatten();
                 let is_signed =
                     signatures.any(|signature| hmac::verify(key, webhook.body, &signature).is_ok());

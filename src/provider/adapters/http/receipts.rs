@@ -40,10 +40,10 @@ impl ConfiguredReceipts {
     ) -> Option<Self> {
         let auth = ReceiptAuth::read(&mut section, common);
         let fields = RecordFields::read(&mut section, statuses);
-        if !section.was_given("status") {
+        if !section.is_specified("status") {
             section.error("status", "is missing");
         }
-        if !section.was_given("reference") && !section.was_given("id") {
+        if !section.is_specified("reference") && !section.is_specified("id") {
             section.error(
                 "reference",
                 "is missing: a receipt needs `reference` or `id` to be matched",
@@ -52,7 +52,7 @@ impl ConfiguredReceipts {
         let records = section.optional("records", records_path);
         let at = section.optional("at", path);
         let within = section.optional("within", values::duration);
-        if within.is_some() && !section.was_given("reference") {
+        if within.is_some() && !section.is_specified("reference") {
             section.error(
                 "within",
                 "has no effect without `reference`: the id of a message in doubt is unknown",

@@ -155,8 +155,8 @@ impl Rule {
 
     /// The outcome, if the rule matches. An accepting rule that names an id only matches if the id is present.
     fn apply(&self, seen: &ParsedResponse<'_>) -> Result<Outcome, FailedCondition<'_>> {
-        if let Some(misfit) = self.conditions.first_failure(seen) {
-            return Err(misfit);
+        if let Some(mismatch) = self.conditions.first_failure(seen) {
+            return Err(mismatch);
         }
         let caught = || self.conditions.capture("id", seen).map(str::to_owned);
         let id = match &self.id {

@@ -112,10 +112,10 @@ impl SmtpEnvelope {
         let text = String::from_utf8_lossy(&response.body).to_lowercase();
         let names = |address: &Address| text.contains(&address.to_string().to_lowercase());
         // A trial account may only send to verified recipients, and gets the error for unverified senders.
-        let means_the_recipient = RejectionScope::of(&response) == RejectionScope::Sender
+        let concerns_recipient = RejectionScope::of(&response) == RejectionScope::Sender
             && names(&self.to)
             && !names(&self.from);
-        if means_the_recipient {
+        if concerns_recipient {
             RejectionScope::Email.attach_to(&mut response);
         }
         SmtpFailure::Rejected(response.into())

@@ -42,9 +42,9 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    pub(super) fn new(door: SmtpConnector) -> Self {
+    pub(super) fn new(connector: SmtpConnector) -> Self {
         Self {
-            connector: door,
+            connector,
             idle: Arc::default(),
             sessions: Arc::default(),
             handshakes: RwLock::default(),

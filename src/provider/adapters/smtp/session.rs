@@ -219,11 +219,11 @@ fn handshake_failure(error: SmtpError) -> SmtpFailure {
 
 /// Whether `name` is a valid DNS name.
 pub(super) fn is_name(name: &str) -> bool {
-    let is_a_label = |label: &str| {
+    let is_label = |label: &str| {
         let mut bytes = label.bytes();
         !label.is_empty() && bytes.all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
-    name.split('.').all(is_a_label)
+    name.split('.').all(is_label)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::process::Child;
 use url::Url;
 
-use crate::harness::{Http, wait_until};
+use crate::harness::{HttpClient, wait_until};
 
 /// The path of `promtool` or `prometheus`.
 pub fn program(name: &str) -> PathBuf {
@@ -24,7 +24,7 @@ pub fn program(name: &str) -> PathBuf {
 pub struct Prometheus {
     _child: Child,
     address: String,
-    http: Http,
+    http: HttpClient,
     directory: PathBuf,
 }
 
@@ -63,7 +63,7 @@ impl Prometheus {
         Self {
             _child: child,
             address,
-            http: Http::new(),
+            http: HttpClient::new(),
             directory,
         }
     }

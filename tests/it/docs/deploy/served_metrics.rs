@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::metric_names::{labels_used, metrics};
 use super::prometheus::Prometheus;
 use super::{ALERTS, DASHBOARD, rules};
-use crate::harness::{Channel, Config, Gives, World, wait_until};
+use crate::harness::{Channel, Config, Supports, World, wait_until};
 use crate::ledger;
 use crate::ops::harness::{Harness, notification};
 use crate::ops::health::{Sent, collect, record_reconciliation};
@@ -30,10 +30,11 @@ const PROMETHEUS_LABELS: [&str; 7] = [
 /// A configuration that exercises every metric.
 fn config(world: &World) -> Config {
     let limited = Channel {
-        more_of_provider: "rate = \"100/s\"".into(),
-        ..Channel::new("sms", AtMostOnce, Gives::Nothing)
+        provider_extra: "rate = \"100/s\"".into(),
+        ..Channel::new("sms", AtMostOnce, Supports::Nothing)
     };
-    let in_order = Channel::new("steps", AtLeastOnce, Gives::Nothing).line("ordering = \"strict\"");
+    let in_order =
+        Channel::new("steps", AtLeastOnce, Supports::Nothing).setting("ordering = \"strict\"");
     let mut config = world.config().channel(limited).channel(in_order);
     config.end = format!(
         "[events]\nexchange = \"{}.events\"\n[events.webhook]\nurl = \"http://{}/none\"\nsecret = \"whsec_{}\"\n",
@@ -104,7 +105,7 @@ async fn every_metric_in_alerts_dashboard_and_runbook_is_served_with_its_labels(
     let install = ["outbox", "install", "--apply", "shop"];
     assert_eq!(world.nuncio(&config, &install).await.code, Some(0));
     let roles = "worker,resolver,events,intake,outbox";
-    let mut worker = world.start_as(&config, roles).await;
+    let mut worker = world.start_with_roles(&config, roles).await;
     let prometheus = Prometheus::scraping(worker.address().await).await;
 
     let dashboard: Value = serde_json::from_str(DASHBOARD).expect("JSON");

@@ -8,7 +8,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use tokio::process::Command;
 
 use crate::docs::references::page;
-use crate::harness::{Channel, Config, Gives, World, wait_until};
+use crate::harness::{Channel, Config, Supports, World, wait_until};
 
 const SANDBOX: &str = "127.0.0.1:8025";
 const INTAKE: &str = "127.0.0.1:8082";
@@ -44,7 +44,7 @@ fn isolate(world: &World, generated: &str) -> Config {
         .lines()
         .filter_map(|line| line.strip_prefix("[channels.")?.strip_suffix(']'))
     {
-        config = config.channel(Channel::new(name, AtMostOnce, Gives::Replay));
+        config = config.channel(Channel::new(name, AtMostOnce, Supports::Replay));
         let table = format!("[channels.{name}]\n");
         text = text.replace(
             &table,
@@ -111,7 +111,7 @@ async fn the_tutorial_works_as_written() {
                 let generated = std::fs::read_to_string(directory.join("nuncio.toml"));
                 let config = isolate(&world, &generated.expect("written"));
                 let mut worker = world.spawn(&config, &[]);
-                let line = worker.says("listening for notifications").await;
+                let line = worker.wait_for_log("listening for notifications").await;
                 let (_, address) = line.split_once("address=").expect("a logged address");
                 address.trim().clone_into(&mut intake);
                 worker.ready().await;

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::EXAMPLES;
 use crate::harness::tools;
-use crate::harness::{Channel, Config, Gives, PATIENCE, Worker, World};
+use crate::harness::{Channel, Config, Supports, WAIT_TIMEOUT, Worker, World};
 
 const ANN: &str = "+442079460018";
 const BOB: &str = "+442079460019";
@@ -58,8 +58,8 @@ struct Site {
 impl Site {
     async fn start(category: &str) -> Self {
         let world = World::new().await;
-        let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
-        let channel = channel.line(&format!("category = \"{category}\""));
+        let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
+        let channel = channel.setting(&format!("category = \"{category}\""));
         let mut config = world.config().channel(channel);
         config.end = format!(
             "[events]\nexchange = \"{}.events\"\nsuppressions = true\n[intake]\nlisten = \"127.0.0.1:0\"\n",
@@ -70,8 +70,10 @@ impl Site {
             config.end +=
                 &format!("[intake.tokens.{token}]\nsha256 = \"{hash}\"\nsuppressions = true\n");
         }
-        let mut worker = world.start_as(&config, "worker,intake,events").await;
-        let line = worker.says("listening for notifications").await;
+        let mut worker = world
+            .start_with_roles(&config, "worker,intake,events")
+            .await;
+        let line = worker.wait_for_log("listening for notifications").await;
         let (_, fields) = line.split_once("address=").unwrap();
         let api = format!("http://{}", fields.split_whitespace().next().unwrap());
         Self {
@@ -102,7 +104,7 @@ impl Site {
         self.post("notifications", message).await;
         let row = self
             .world
-            .row_when("is final", "sms", key, |row| row.phase.is_final());
+            .wait_for_row("is final", "sms", key, |row| row.phase.is_final());
         row.await.phase
     }
 }
@@ -134,7 +136,7 @@ impl Relay {
     }
 
     async fn next_line(&mut self) -> String {
-        let line = timeout(PATIENCE, self.output.next_line()).await;
+        let line = timeout(WAIT_TIMEOUT, self.output.next_line()).await;
         let line = line.expect("the relay handles an event").unwrap();
         line.expect("the relay keeps running")
     }

@@ -9,7 +9,7 @@ use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
 use crate::harness::tools;
-use crate::harness::{Channel, Gives, World};
+use crate::harness::{Channel, Supports, World};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples");
 
@@ -18,7 +18,7 @@ async fn each_example_sends_one_text_however_often_it_runs() {
     let world = World::new().await;
     let mut config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     config.end = format!(
         "[intake]\nlisten = \"127.0.0.1:0\"\n[outbox.shop]\nurl = \"{}\"\n",
         world.database.url
@@ -28,9 +28,9 @@ async fn each_example_sends_one_text_however_often_it_runs() {
         .await;
     assert_eq!(installed.code, Some(0), "{}", installed.stderr);
     let mut worker = world
-        .start_as(&config, "worker,resolver,intake,outbox")
+        .start_with_roles(&config, "worker,resolver,intake,outbox")
         .await;
-    let line = worker.says("listening for notifications").await;
+    let line = worker.wait_for_log("listening for notifications").await;
     let (_, address) = line
         .split_once("address=")
         .expect("the log has the address");
@@ -62,7 +62,7 @@ async fn each_example_sends_one_text_however_often_it_runs() {
             assert!(output.status.success(), "{name}: {output:?}");
         }
     }
-    let rows = world.rest(programs.len()).await;
+    let rows = world.wait_until_terminal(programs.len()).await;
     assert!(
         rows.iter().all(|row| (row.phase, row.sends) == (Sent, 1)),
         "{rows:#?}"

@@ -35,7 +35,7 @@ pub async fn another_application_shares_the_account(system: &mut System) {
     start_with_receipts(system).await;
     send(system, "order", GERMAN, 200).await;
     let foreign = json!({"count": 6, "from": "OtherApp", "to": "+336123#####", "over": "20m"});
-    system.world.sandbox.foreign(foreign).await;
+    system.world.sandbox.add_foreign_records(foreign).await;
     wait_for_deliveries(system, &[(Delivered, 200)]).await;
     system.exit_codes = vec![("reconcile", 1)];
 }
@@ -53,7 +53,7 @@ pub async fn receipts_were_lost_for_an_hour(system: &mut System) {
     backdate(system, "10 min").await;
     send(system, "during", GERMAN, 50).await;
     send(system, "fr", FRENCH, 5).await;
-    system.world.rest(85).await;
+    system.world.wait_until_terminal(85).await;
     backdate(system, "1 h").await;
     collect(&system.ledger).await;
 }
@@ -173,7 +173,7 @@ async fn start_with_receipts(system: &mut System) {
     }
     let world = &system.world;
     let mut worker = world
-        .start_as(&system.config, "worker,resolver,receipts")
+        .start_with_roles(&system.config, "worker,resolver,receipts")
         .await;
     world.sandbox.post_receipts_to(&mut worker, "gateway").await;
     system.workers.push(worker);
@@ -192,7 +192,7 @@ async fn send(system: &System, name: &str, prefix: &str, count: usize) {
 async fn wait_for_deliveries(system: &System, expected: &[(Delivery, usize)]) {
     let rows = expected.iter().map(|(_, count)| count).sum();
     wait_until(&format!("the deliveries are {expected:?}"), async || {
-        let rows = system.world.rest(rows).await;
+        let rows = system.world.wait_until_terminal(rows).await;
         let count = |delivery| {
             rows.iter()
                 .filter(|row| row.delivery == Some(delivery))

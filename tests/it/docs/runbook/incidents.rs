@@ -236,7 +236,7 @@ pub async fn unclassified_response(system: &mut System) {
     let is_parked = |row: &Row| row.phase == Phase::Parked;
     let parked = system
         .world
-        .row_when("is parked", "sms", "order/42", is_parked);
+        .wait_for_row("is parked", "sms", "order/42", is_parked);
     parked.await;
     worker.stop().await;
     system.config.whole = Some(whole);

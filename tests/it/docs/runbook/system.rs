@@ -10,7 +10,7 @@ use regex::Regex;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use crate::harness::{Channel, Config, Gives, PATIENCE, Worker, World};
+use crate::harness::{Channel, Config, Supports, WAIT_TIMEOUT, Worker, World};
 use crate::ledger;
 use crate::ops::harness::Harness;
 
@@ -154,7 +154,7 @@ impl System {
         let mut stdin = child.stdin.take().expect("stdin is piped");
         // A command without a prompt may have exited already.
         let _ = stdin.write_all(YES).await;
-        let exited = tokio::time::timeout(PATIENCE, child.wait_with_output()).await;
+        let exited = tokio::time::timeout(WAIT_TIMEOUT, child.wait_with_output()).await;
         let exited = exited.unwrap_or_else(|_| panic!("timed out: {command}"));
         let exited = exited.expect("an exit status");
         drop(stdin);
@@ -198,7 +198,7 @@ fn visible_text(line: &str) -> &str {
 fn example(world: &World) -> Config {
     let mut config = world.config();
     for name in ["sms-otp", "sms"] {
-        config = config.channel(Channel::new(name, AtLeastOnce, Gives::Replay));
+        config = config.channel(Channel::new(name, AtLeastOnce, Supports::Replay));
     }
     let mut file = EXAMPLE
         .replace("env:NUNCIO_DATABASE_URL", config.database_url().as_str())

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::system::System;
 use super::{delivery, incidents};
-use crate::harness::{Channel, Gives, body};
+use crate::harness::{Channel, Supports, body};
 use crate::intake::dead_letters::dead;
 use crate::ops::harness::notification;
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -283,7 +283,7 @@ async fn fill_quarantine(system: &mut System) {
 
 /// Starts a worker that receives Postmark's receipts.
 async fn start_receipt_listener(system: &mut System) {
-    let mut mail = Channel::new("mail", AtMostOnce, Gives::Nothing);
+    let mut mail = Channel::new("mail", AtMostOnce, Supports::Nothing);
     mail.kind = "email";
     mail.more = "from = \"shop@example.com\"\n".to_owned();
     mail.service = Some(
@@ -293,8 +293,8 @@ async fn start_receipt_listener(system: &mut System) {
     let mut config = system.world.config().channel(mail);
     config.end =
         "[receipts]\nlisten = \"127.0.0.1:0\"\nurl = \"https://hooks.example.com\"\n".to_owned();
-    let mut worker = system.world.start_as(&config, "receipts").await;
-    let line = worker.says("listening for receipts address=").await;
+    let mut worker = system.world.start_with_roles(&config, "receipts").await;
+    let line = worker.wait_for_log("listening for receipts address=").await;
     let (_, address) = line
         .split_once("address=")
         .expect("the log has the address");

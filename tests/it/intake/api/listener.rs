@@ -12,7 +12,7 @@ async fn stalled_clients_stop_neither_sending_nor_probes() {
     let world = World::new().await;
     let config = config(&world);
     let limited = ["sh", "-c", "ulimit -n 128 && exec \"$0\" \"$@\""];
-    let mut worker = world.start_by(&limited, &config).await;
+    let mut worker = world.start_via(&limited, &config).await;
     let shop = Application::connect(&mut worker, "secret").await;
     let api = Url::parse(&shop.address)
         .unwrap()
@@ -36,7 +36,7 @@ async fn stalled_clients_stop_neither_sending_nor_probes() {
         .await
         .send("sms", "published")
         .await;
-    let rows = world.rest(2).await;
+    let rows = world.wait_until_terminal(2).await;
     assert!(
         rows.iter().all(|row| (row.phase, row.sends) == (Sent, 1)),
         "{rows:#?}"
@@ -50,7 +50,7 @@ async fn stalled_clients_stop_neither_sending_nor_probes() {
         let evicted = format!("{label},reason=\"limit\"");
         assert!(metrics.sum("nuncio_http_connections_closed_total", &evicted) > 0.0);
     }
-    assert_eq!(world.said("Too many open files"), 0);
+    assert_eq!(world.count_log_lines("Too many open files"), 0);
     drop(stalled);
     worker.stop().await;
 }
@@ -58,7 +58,7 @@ async fn stalled_clients_stop_neither_sending_nor_probes() {
 #[tokio::test]
 async fn a_plus_in_a_key_matches_the_only_spelling_in_the_ledger() {
     let world = World::new().await;
-    let mut worker = world.start_as(&config(&world), "intake").await;
+    let mut worker = world.start_with_roles(&config(&world), "intake").await;
     let shop = Application::connect(&mut worker, "secret").await;
     for key in ["a space", "a+plus", "in both", "in+both", "mixed +1"] {
         assert_eq!(shop.post(&body("sms", key)).await.status, 202);
@@ -104,7 +104,7 @@ async fn with_decode_ce_headers_an_event_has_one_key_in_both_modes() {
     ] {
         let mut config = config(&world);
         config.top += setting;
-        let mut worker = world.start_as(&config, "intake").await;
+        let mut worker = world.start_with_roles(&config, "intake").await;
         let shop = Application::connect(&mut worker, "secret").await;
         let post = || shop.request(Method::POST, "");
         let structured = post().header("Content-Type", "application/cloudevents+json");
@@ -124,7 +124,7 @@ async fn with_decode_ce_headers_an_event_has_one_key_in_both_modes() {
 #[tokio::test]
 async fn requests_are_counted_under_labels_that_clients_cannot_choose() {
     let world = World::new().await;
-    let mut worker = world.start_as(&config(&world), "intake").await;
+    let mut worker = world.start_with_roles(&config(&world), "intake").await;
     let shop = Application::connect(&mut worker, "secret").await;
     shop.post(&body("sms", "order-1")).await;
     let too_many = shop.post(&json!(vec![0; 501])).await;
@@ -163,20 +163,20 @@ async fn requests_are_counted_under_labels_that_clients_cannot_choose() {
 #[tokio::test]
 async fn a_request_whose_client_disconnects_is_counted_as_499() {
     let world = World::new().await;
-    let proxy = Proxy::before_postgres(&world.database.url).await;
-    let config = config(&world).database_through(proxy.address);
-    let mut worker = world.start_as(&config, "intake").await;
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    let config = config(&world).database_via(proxy.address);
+    let mut worker = world.start_with_roles(&config, "intake").await;
     let shop = Application::connect(&mut worker, "secret").await;
     proxy.hold_after_statement("insert into entry");
     let post = with_json(shop.request(Method::POST, ""), &body("sms", "order-1"));
     let waiting = tokio::spawn(post.send());
-    proxy.has_caught().await;
+    proxy.wait_for_trap().await;
     waiting.abort();
     wait_until("the request is counted", async || {
         let metrics = worker.metrics().await;
         (metrics.sum("nuncio_intake_requests_total", "status=\"499\"") == 1.0).then_some(())
     })
     .await;
-    proxy.let_go();
+    proxy.release();
     worker.stop().await;
 }

@@ -10,7 +10,7 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::harness::{Channel, Config, Cut, Flow, Gives, Proxy, Worker, World, body};
+use crate::harness::{Channel, Config, Cut, Flow, Proxy, Supports, Worker, World, body};
 
 struct Response {
     status: u16,
@@ -27,7 +27,7 @@ struct Application {
 
 impl Application {
     async fn connect(worker: &mut Worker, token: &'static str) -> Self {
-        let line = worker.says("listening for notifications").await;
+        let line = worker.wait_for_log("listening for notifications").await;
         let (_, address) = line
             .split_once("address=")
             .expect("the log has the address");
@@ -69,7 +69,7 @@ async fn send(request: RequestBuilder) -> Response {
 
 /// Two channels; the application `shop` may use one.
 fn config(world: &World) -> Config {
-    let channel = |name: &str| Channel::new(name, AtMostOnce, Gives::Nothing);
+    let channel = |name: &str| Channel::new(name, AtMostOnce, Supports::Nothing);
     let mut config = world
         .config()
         .channel(channel("sms"))
@@ -88,7 +88,7 @@ const ROLES: &str = "worker,resolver,intake";
 async fn a_repeated_post_is_sent_once_and_gets_the_same_response() {
     let world = World::new().await;
     let config = config(&world);
-    let mut worker = world.start_as(&config, ROLES).await;
+    let mut worker = world.start_with_roles(&config, ROLES).await;
     let shop = Application::connect(&mut worker, "secret").await;
 
     let first = shop.post(&body("sms", "order-1")).await;
@@ -118,7 +118,7 @@ async fn a_repeated_post_is_sent_once_and_gets_the_same_response() {
     );
     assert!(world.quarantine().await.is_empty());
 
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Sent, 1));
     let id = first.json["id"].as_str().expect("an id");
     let status = send(shop.request(Method::GET, &format!("/{id}"))).await;
@@ -135,7 +135,7 @@ async fn a_repeated_post_is_sent_once_and_gets_the_same_response() {
 async fn a_batch_is_one_commit_and_invalid_items_fail_individually() {
     let world = World::new().await;
     let config = config(&world);
-    let mut worker = world.start_as(&config, ROLES).await;
+    let mut worker = world.start_with_roles(&config, ROLES).await;
     let shop = Application::connect(&mut worker, "secret").await;
     shop.post(&body("sms", "order-0")).await;
     let mut messages: Vec<Value> = (0..10)
@@ -162,7 +162,7 @@ async fn a_batch_is_one_commit_and_invalid_items_fail_individually() {
         .map(|result| result["accepted_at"].to_string())
         .collect();
     assert_eq!(times.len(), 1, "{times:?}");
-    world.rest(8).await;
+    world.wait_until_terminal(8).await;
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -171,7 +171,7 @@ async fn a_batch_is_one_commit_and_invalid_items_fail_individually() {
 async fn malformed_and_unauthenticated_requests_are_rejected() {
     let world = World::new().await;
     let config = config(&world);
-    let mut worker = world.start_as(&config, ROLES).await;
+    let mut worker = world.start_with_roles(&config, ROLES).await;
     let shop = Application::connect(&mut worker, "secret").await;
     let mut keyless = body("sms", "order-1");
     keyless.as_object_mut().expect("an object").remove("key");
@@ -217,7 +217,7 @@ async fn malformed_and_unauthenticated_requests_are_rejected() {
             .status,
         401
     );
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!(rows[0].key, "order-1");
     worker.stop().await;
 }
@@ -225,14 +225,14 @@ async fn malformed_and_unauthenticated_requests_are_rejected() {
 #[tokio::test]
 async fn posted_messages_are_sent_while_the_broker_is_unreachable() {
     let world = World::new().await;
-    let proxy = Proxy::before_url(&world.broker.url).await;
-    proxy.flow(Flow::Refuse);
-    let config = config(&world).broker_through(proxy.address);
+    let proxy = Proxy::for_url(&world.broker.url).await;
+    proxy.set_flow(Flow::Refuse);
+    let config = config(&world).broker_via(proxy.address);
     let mut worker = world.spawn(&config, &["--role", ROLES]);
     let shop = Application::connect(&mut worker, "secret").await;
     assert_eq!(shop.post(&body("sms", "order-1")).await.status, 202);
     world
-        .row_when("sent without a broker", "sms", "order-1", |row| {
+        .wait_for_row("sent without a broker", "sms", "order-1", |row| {
             row.phase == Sent
         })
         .await;
@@ -242,22 +242,22 @@ async fn posted_messages_are_sent_while_the_broker_is_unreachable() {
 #[tokio::test]
 async fn a_post_gets_503_without_the_database_and_can_be_retried() {
     let world = World::new().await;
-    let proxy = Proxy::before_postgres(&world.database.url).await;
-    let config = config(&world).database_through(proxy.address);
-    let mut worker = world.start_as(&config, ROLES).await;
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    let config = config(&world).database_via(proxy.address);
+    let mut worker = world.start_with_roles(&config, ROLES).await;
     let shop = Application::connect(&mut worker, "secret").await;
-    proxy.flow(Flow::Refuse);
+    proxy.set_flow(Flow::Refuse);
     proxy.cut();
     let refused = shop.post(&body("sms", "order-1")).await;
     assert_eq!(refused.status, 503, "{}", refused.json);
     assert!(refused.headers.contains_key("retry-after"));
-    proxy.flow(Flow::Pass);
+    proxy.set_flow(Flow::Pass);
     let accepted = crate::harness::wait_until("the request is accepted", async || {
         let response = shop.post(&body("sms", "order-1")).await;
         (response.status == 202).then_some(response)
     });
     assert_eq!(accepted.await.json["key"], "order-1");
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Sent, 1));
     worker.stop().await;
     world.audit(&config).await;
@@ -266,21 +266,21 @@ async fn a_post_gets_503_without_the_database_and_can_be_retried() {
 #[tokio::test]
 async fn a_claim_is_sent_even_if_the_client_disconnects() {
     let world = World::new().await;
-    let proxy = Proxy::before_postgres(&world.database.url).await;
-    let config = config(&world).database_through(proxy.address);
-    let mut worker = world.start_as(&config, ROLES).await;
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    let config = config(&world).database_via(proxy.address);
+    let mut worker = world.start_with_roles(&config, ROLES).await;
     let shop = Application::connect(&mut worker, "secret").await;
     proxy.hold_after_statement("insert into entry");
     let post = with_json(shop.request(Method::POST, ""), &body("sms", "order-1"));
     let waiting = tokio::spawn(post.send());
-    proxy.has_caught().await;
+    proxy.wait_for_trap().await;
     waiting.abort();
     assert!(
         waiting.await.is_err(),
         "the response arrived before the disconnect"
     );
-    proxy.let_go();
-    let rows = world.rest(1).await;
+    proxy.release();
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!(
         (rows[0].phase, rows[0].sends, rows[0].attempt),
         (Sent, 1, 1)
@@ -292,9 +292,9 @@ async fn a_claim_is_sent_even_if_the_client_disconnects() {
 #[tokio::test]
 async fn rows_claimed_before_a_lost_database_connection_are_sent() {
     let world = World::new().await;
-    let proxy = Proxy::before_postgres(&world.database.url).await;
-    let config = config(&world).database_through(proxy.address);
-    let mut worker = world.start_as(&config, ROLES).await;
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    let config = config(&world).database_via(proxy.address);
+    let mut worker = world.start_with_roles(&config, ROLES).await;
     let shop = Application::connect(&mut worker, "secret").await;
     shop.post(&body("sms", "order-1")).await;
     // The second statement of a claim reads the rows that already existed.
@@ -306,7 +306,7 @@ async fn rows_claimed_before_a_lost_database_connection_are_sent() {
         "{}",
         posted.json
     );
-    let rows = world.rest(2).await;
+    let rows = world.wait_until_terminal(2).await;
     assert!(
         rows.iter().all(|row| (row.phase, row.sends) == (Sent, 1)),
         "{rows:#?}"
@@ -319,7 +319,7 @@ async fn rows_claimed_before_a_lost_database_connection_are_sent() {
 async fn a_batch_may_exceed_the_size_limit_of_one_message() {
     let world = World::new().await;
     let config = config(&world);
-    let mut worker = world.start_as(&config, ROLES).await;
+    let mut worker = world.start_with_roles(&config, ROLES).await;
     let shop = Application::connect(&mut worker, "secret").await;
     let messages = (0..250).map(|n| {
         let mut message = body("sms", &format!("order-{n}"));
@@ -334,7 +334,7 @@ async fn a_batch_may_exceed_the_size_limit_of_one_message() {
         "{}",
         posted.json
     );
-    world.rest(250).await;
+    world.wait_until_terminal(250).await;
     worker.stop().await;
 }
 
@@ -342,7 +342,7 @@ async fn a_batch_may_exceed_the_size_limit_of_one_message() {
 async fn a_key_cancelled_before_its_message_arrives_is_not_sent() {
     let world = World::new().await;
     let config = config(&world);
-    let mut worker = world.start_as(&config, ROLES).await;
+    let mut worker = world.start_with_roles(&config, ROLES).await;
     let shop = Application::connect(&mut worker, "secret").await;
     let cancel = |key: &str| {
         let query = format!("?channel=sms&key={key}");
@@ -363,14 +363,14 @@ async fn a_key_cancelled_before_its_message_arrives_is_not_sent() {
     assert_eq!(cancel("order-2").await.json["phase"], "cancelled");
     shop.post(&body("sms", "order-3")).await;
     world
-        .row_when("sent", "sms", "order-3", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "order-3", |row| row.phase == Sent)
         .await;
     let too_late = cancel("order-3").await;
     assert_eq!(
         (too_late.status, &too_late.json["phase"]),
         (409, &json!("sent"))
     );
-    let rows = world.rest(3).await;
+    let rows = world.wait_until_terminal(3).await;
     let cancelled = rows.iter().filter(|row| row.phase == Cancelled);
     assert_eq!(cancelled.count(), 2);
     assert!(world.quarantine().await.is_empty());
@@ -382,14 +382,14 @@ async fn a_key_cancelled_before_its_message_arrives_is_not_sent() {
 async fn an_intake_only_process_queues_notifications_for_a_worker() {
     let world = World::new().await;
     let config = config(&world);
-    let worker = world.start_as(&config, "worker,resolver").await;
-    let mut intake = world.start_as(&config, "intake").await;
+    let worker = world.start_with_roles(&config, "worker,resolver").await;
+    let mut intake = world.start_with_roles(&config, "intake").await;
     let shop = Application::connect(&mut intake, "secret").await;
     assert_eq!(
         shop.post(&body("sms", "order-1")).await.json["phase"],
         "queued"
     );
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Sent, 1));
     intake.stop().await;
     worker.stop().await;
@@ -400,7 +400,7 @@ async fn an_intake_only_process_queues_notifications_for_a_worker() {
 async fn the_api_conforms_to_its_openapi_description() {
     let world = World::new().await;
     let config = config(&world);
-    let mut worker = world.start_as(&config, ROLES).await;
+    let mut worker = world.start_with_roles(&config, ROLES).await;
     let shop = Application::connect(&mut worker, "secret").await;
     let address = shop.address.trim_end_matches("/v1/notifications");
     let served = send(shop.client.get(format!("{address}/v1/openapi.json")))

@@ -11,7 +11,7 @@ use crate::harness::{Worker, World, body, wait_until};
 const LARGE: usize = 300_000;
 
 async fn post(worker: &mut Worker, message: &Value) -> (u16, Value) {
-    let line = worker.says("listening for notifications").await;
+    let line = worker.wait_for_log("listening for notifications").await;
     let address = line.split_once("address=").unwrap().1.trim();
     let request = reqwest::Client::new().post(format!("http://{address}/v1/notifications"));
     let request = request.header(CONTENT_TYPE, "application/json");
@@ -31,7 +31,9 @@ async fn a_file_arrives_by_queue_http_and_outbox_and_is_stored_once() {
         .nuncio(&config, &["outbox", "install", "--apply", "shop"])
         .await;
     assert_eq!(installed.code, Some(0), "{installed:?}");
-    let mut worker = world.start_as(&config, "worker,intake,outbox").await;
+    let mut worker = world
+        .start_with_roles(&config, "worker,intake,outbox")
+        .await;
     let pdf = file(1, LARGE);
 
     let publisher = world.publisher(&config).await;
@@ -46,7 +48,7 @@ async fn a_file_arrives_by_queue_http_and_outbox_and_is_stored_once() {
 
     assert!(
         world
-            .rest(3)
+            .wait_until_terminal(3)
             .await
             .iter()
             .all(|row| row.phase == Sent && row.generation == 1)
@@ -61,7 +63,7 @@ async fn invalid_attachments_are_refused_with_their_cause_and_leave_no_file() {
     let (world, service) = (World::new().await, Service::serve().await);
     let mut config = config(&world, "100KB", &[("resend", &service.url)]);
     config.end += "[intake]\nlisten = \"127.0.0.1:0\"\n";
-    let mut worker = world.start_as(&config, "worker,intake").await;
+    let mut worker = world.start_with_roles(&config, "worker,intake").await;
     let pdf = file(1, 100_000);
     let with = |field: &str, value: Value| {
         let mut message = invoice("a", b"%PDF");
@@ -123,7 +125,7 @@ async fn invalid_attachments_are_refused_with_their_cause_and_leave_no_file() {
     for other in [invoice("a", &file(2, 100_000)), renamed] {
         assert_eq!(post(&mut worker, &other).await.1["reason"], "key_conflict");
     }
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     assert!(stored_files(&world).await == [pdf]);
     worker.stop().await;
 }
@@ -146,7 +148,7 @@ async fn a_quarantined_attachment_is_sent_after_the_limit_is_raised() {
         .nuncio(&high, &["quarantine", "release", &id, "--by", "ann"])
         .await;
     assert_eq!(released.code, Some(0), "{released:?}");
-    assert_eq!(world.rest(1).await[0].phase, Sent);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
     assert!(service.files() == [pdf]);
     worker.stop().await;
 }
@@ -166,8 +168,8 @@ async fn an_outbox_relays_codes_ahead_of_a_backlog_of_attachments() {
         sqlx::query("select nuncio.send('codes', 'a', $1)").bind(body("codes", "a").to_string());
     send.execute(&world.database.pool).await.unwrap();
 
-    let worker = world.start_as(&config, "worker,outbox").await;
-    world.rest(1).await;
+    let worker = world.start_with_roles(&config, "worker,outbox").await;
+    world.wait_until_terminal(1).await;
     let later = "select count(*) from nuncio.outbox, entry where set_aside_at > accepted_at";
     wait_until("most of the backlog is read after the code", async || {
         let later: i64 = sqlx::query_scalar(later)

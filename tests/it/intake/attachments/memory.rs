@@ -56,7 +56,7 @@ async fn large_emails_use_bounded_memory_and_do_not_block_other_channels() {
         let (key, began) = (format!("code-{}", latencies.len()), Instant::now());
         codes.send("codes", &key).await;
         world
-            .row_when("sent", "codes", &key, |row| row.phase == Sent)
+            .wait_for_row("sent", "codes", &key, |row| row.phase == Sent)
             .await;
         latencies.push(began.elapsed());
     };
@@ -136,7 +136,7 @@ async fn prefetch_and_claims_are_limited_by_the_size_of_the_files() {
     }
     world
         .database
-        .waiter("the worker waits to store a file")
+        .wait_for_blocked_session("the worker waits to store a file")
         .await;
     wait_until("six are prefetched", async || {
         (world.broker.ready(&config.queue("mail")).await.0 == 4).then_some(())
@@ -152,10 +152,16 @@ async fn prefetch_and_claims_are_limited_by_the_size_of_the_files() {
     .await;
     publisher.send("codes", "a").await;
     world
-        .row_when("sent", "codes", "a", |row| row.phase == Sent)
+        .wait_for_row("sent", "codes", "a", |row| row.phase == Sent)
         .await;
     assert_eq!(claimed(&world.rows().await), 2, "the code and one email");
     may_respond.cancel();
-    assert!(world.rest(11).await.iter().all(|row| row.phase == Sent));
+    assert!(
+        world
+            .wait_until_terminal(11)
+            .await
+            .iter()
+            .all(|row| row.phase == Sent)
+    );
     worker.stop().await;
 }

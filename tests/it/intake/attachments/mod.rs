@@ -18,7 +18,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use crate::harness::{Channel, Config, Gives, World};
+use crate::harness::{Channel, Config, Supports, World};
 
 /// A service that records requests, and responds as Resend and Brevo do.
 struct Service {
@@ -81,7 +81,7 @@ async fn serve(routes: axum::Router) -> String {
 /// The SMS channel `codes`, and the channel `mail` with providers of these kinds and URLs. The last table is that of
 /// the last provider.
 fn config(world: &World, max_attachments: &str, providers: &[(&str, &str)]) -> Config {
-    let codes = Channel::new("codes", AtMostOnce, Gives::Nothing);
+    let codes = Channel::new("codes", AtMostOnce, Supports::Nothing);
     let mut config = world.config().channel(codes).grace("3m");
     let names: Vec<&str> = providers.iter().map(|(kind, _)| *kind).collect();
     config.end = format!(

@@ -18,7 +18,7 @@ async fn a_replay_has_the_same_bytes_as_the_first_request() {
         .await
         .json("mail", &invoice("a", &pdf))
         .await;
-    let row = world.rest(1).await.remove(0);
+    let row = world.wait_until_terminal(1).await.remove(0);
     assert_eq!(
         (row.phase, row.settled_by.as_deref()),
         (Sent, Some("replay"))
@@ -50,7 +50,7 @@ async fn routing_and_failover_skip_a_provider_that_cannot_carry_the_file() {
     let mut inline = invoice("inline", b"logo");
     inline["attachments"][0]["content_id"] = "logo".into();
     publisher.json("mail", &inline).await;
-    let row = world.rest(1).await.remove(0);
+    let row = world.wait_until_terminal(1).await.remove(0);
     assert_eq!((row.phase, &*row.provider), (Sent, "resend"));
     assert_eq!(resend.files(), [b"logo"; 2]);
     assert!(brevo.state().requests.is_empty());
@@ -74,19 +74,19 @@ async fn a_missing_file_holds_its_notification_until_it_is_republished() {
     let mut message = invoice("a", b"%PDF");
     message["send_at"] = "2999-01-01T00:00:00Z".into();
     publisher.json("mail", &message).await;
-    world.row_when("scheduled", "mail", "a", |_| true).await;
+    world.wait_for_row("scheduled", "mail", "a", |_| true).await;
     execute(
         &world,
         "delete from attachment_file; update entry set due_at = now()",
     )
     .await;
     let is_retried = |row: &crate::harness::Row| row.attempt >= 2 && row.phase == Queued;
-    let row = world.row_when("held", "mail", "a", is_retried).await;
+    let row = world.wait_for_row("held", "mail", "a", is_retried).await;
     assert_eq!((row.sends, service.files().len()), (0, 0));
     insta::assert_snapshot!(row.last_text.unwrap(), @"an attachment is missing from the ledger: publish the same message again to restore it");
 
     publisher.json("mail", &message).await;
-    assert_eq!(world.rest(1).await[0].phase, Sent);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
     assert_eq!(service.files(), [b"%PDF"]);
     worker.stop().await;
 }

@@ -27,7 +27,7 @@ async fn forget_and_prune_delete_the_files_that_no_other_notification_uses() {
     ] {
         publisher.json("mail", &invoice(key, file.as_bytes())).await;
     }
-    world.rest(4).await;
+    world.wait_until_terminal(4).await;
     forget(&world, &config, "ann@example.org").await;
     forget(&world, &config, "bob@example.org").await;
     assert_eq!(stored_files(&world).await, [&b"terms"[..], b"recent"]);
@@ -69,7 +69,7 @@ async fn a_file_that_arrives_during_its_deletion_is_stored_again() {
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     publisher.json("mail", &invoice("ann", b"terms")).await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
 
     let mut eraser = world.database.session().await;
     execute(&world, "update entry set content = '{}'").await;
@@ -78,12 +78,12 @@ async fn a_file_that_arrives_during_its_deletion_is_stored_again() {
     publisher.json("mail", &invoice("bob", b"terms")).await;
     world
         .database
-        .waiter("the worker waits to store the file")
+        .wait_for_blocked_session("the worker waits to store the file")
         .await;
     sqlx::raw_sql("commit").execute(&mut eraser).await.unwrap();
 
     world
-        .row_when("sent", "mail", "bob", |row| row.phase == Sent)
+        .wait_for_row("sent", "mail", "bob", |row| row.phase == Sent)
         .await;
     assert_eq!(service.files(), [b"terms"; 2]);
     worker.stop().await;
@@ -96,12 +96,12 @@ async fn keep_content_also_erases_files_and_stored_responses() {
     let setting = "keep_content = \"1h\"\nmax_attachments";
     config.end = config.end.replace("max_attachments", setting);
     // A resolver would delete the responses of all final notifications.
-    let worker = world.start_as(&config, "worker").await;
+    let worker = world.start_with_roles(&config, "worker").await;
     let publisher = world.publisher(&config).await;
     for key in ["old", "recent"] {
         publisher.json("mail", &invoice(key, key.as_bytes())).await;
     }
-    world.rest(2).await;
+    world.wait_until_terminal(2).await;
     execute(
         &world,
         "insert into unread_answer (notification_id, provider, sends, repeated, older_doubt, status, headers, body)

@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 use url::Url;
 
 use super::sms;
-use crate::harness::{PATIENCE, World};
+use crate::harness::{WAIT_TIMEOUT, World};
 
 const BLOCKED_MESSAGE: &str = "the broker blocks publishing";
 
@@ -19,7 +19,7 @@ async fn commands_report_a_blocked_broker_and_lose_nothing() {
     let config = sms(&world);
     let blocking = config
         .clone()
-        .broker_through(blocking_proxy(&world.broker.url).await);
+        .broker_via(blocking_proxy(&world.broker.url).await);
     let publisher = world.publisher(&config).await;
     publisher.raw("sms", b"not JSON", None).await;
     let worker = world.start(&config).await;
@@ -44,7 +44,7 @@ async fn commands_report_a_blocked_broker_and_lose_nothing() {
     .await;
 
     let assert_blocked = async |line: &[&str], code| {
-        let ended = tokio::time::timeout(PATIENCE, world.nuncio(&blocking, line)).await;
+        let ended = tokio::time::timeout(WAIT_TIMEOUT, world.nuncio(&blocking, line)).await;
         let ended = ended.unwrap_or_else(|_| panic!("{line:?} does not exit"));
         let output = ended.stdout + &ended.stderr;
         assert!(output.contains(BLOCKED_MESSAGE), "{line:?}: {output}");

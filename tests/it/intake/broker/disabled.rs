@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::sms;
 use crate::harness::{
-    Channel, Config, Ended, Flow, Gives, Http, Proxy, Worker, World, body, wait_until,
+    Channel, Config, Exit, Flow, HttpClient, Proxy, Supports, Worker, World, body, wait_until,
 };
 
 const INTAKE: &str = "[intake]\nlisten = \"127.0.0.1:0\"\n";
@@ -22,7 +22,7 @@ fn without_broker(mut config: Config) -> Config {
     config
 }
 
-async fn run(world: &World, config: &Config, line: &str, code: i32) -> Ended {
+async fn run(world: &World, config: &Config, line: &str, code: i32) -> Exit {
     let arguments: Vec<&str> = line.split(' ').collect();
     let ended = world.nuncio(config, &arguments).await;
     assert_eq!(ended.code, Some(code), "{line}: {ended:?}");
@@ -42,7 +42,7 @@ async fn publish(world: &World, config: &Config, key: &str, fields: Value) -> Op
 async fn wait_for_probe(worker: &mut Worker, path: &str, status: u16) {
     let url = format!("http://{}{path}", worker.address().await);
     wait_until(&format!("{path} is {status}"), async || {
-        (Http::new().get(&url).await.status == status).then_some(())
+        (HttpClient::new().get(&url).await.status == status).then_some(())
     })
     .await;
 }
@@ -50,13 +50,15 @@ async fn wait_for_probe(worker: &mut Worker, path: &str, status: u16) {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_command_works_without_a_broker_or_says_that_it_needs_one() {
     let world = World::new().await;
-    let unused = Proxy::before_url(&world.broker.url).await;
-    let config = without_broker(sms(&world).broker_through(unused.address));
+    let unused = Proxy::for_url(&world.broker.url).await;
+    let config = without_broker(sms(&world).broker_via(unused.address));
     for line in ["migrate", "check", "list --stuck", "prune"] {
         run(&world, &config, line, 0).await;
     }
     run(&world, &config, "pause --channel sms --reason a --yes", 0).await;
-    let mut worker = world.start_as(&config, "worker,resolver,intake").await;
+    let mut worker = world
+        .start_with_roles(&config, "worker,resolver,intake")
+        .await;
     let mut is_paused = async || {
         let readiness = worker.readiness().await.json();
         (readiness["paused_by_hand"] == json!(["sms"])).then_some(())
@@ -81,7 +83,7 @@ async fn every_command_works_without_a_broker_or_says_that_it_needs_one() {
         assert!(refused.stderr.contains("no broker"), "{refused:?}");
     }
     run(&world, &config, "resume --channel sms", 0).await;
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Sent, 1));
     worker.stop().await;
     assert_eq!(unused.connections(), 0);
@@ -93,10 +95,12 @@ async fn the_console_shows_queues_only_with_a_broker() {
     let mut config = sms(&world);
     config.end += "[console]\nlisten = \"127.0.0.1:0\"\n";
     for (config, has_broker) in [(config.clone(), true), (without_broker(config), false)] {
-        let mut worker = world.start_as(&config, "console").await;
+        let mut worker = world.start_with_roles(&config, "console").await;
         let address = crate::console::address(&mut worker).await;
         for path in ["/", "/channels/sms"] {
-            let page = Http::new().get(&format!("http://{address}{path}")).await;
+            let page = HttpClient::new()
+                .get(&format!("http://{address}{path}"))
+                .await;
             assert_eq!(page.status, 200);
             assert_eq!(page.text.contains("In RabbitMQ"), has_broker, "{path}");
         }
@@ -107,9 +111,9 @@ async fn the_console_shows_queues_only_with_a_broker() {
 #[tokio::test(flavor = "multi_thread")]
 async fn scheduled_messages_and_gap_timeouts_do_not_wait_for_a_queue() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing)
-        .line("ordering = \"strict\"")
-        .line("gap_timeout = \"1s\"");
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing)
+        .setting("ordering = \"strict\"")
+        .setting("gap_timeout = \"1s\"");
     let config = without_broker(world.config().channel(channel));
     let worker = world.start(&config).await;
     let after_gap = json!({ "stream": "s", "seq": 3 });
@@ -117,14 +121,20 @@ async fn scheduled_messages_and_gap_timeouts_do_not_wait_for_a_queue() {
     for (key, fields) in [("scheduled", scheduled), ("after-gap", after_gap)] {
         assert_eq!(publish(&world, &config, key, fields).await, Some(0));
     }
-    assert!(world.rest(2).await.iter().all(|row| row.phase == Sent));
+    assert!(
+        world
+            .wait_until_terminal(2)
+            .await
+            .iter()
+            .all(|row| row.phase == Sent)
+    );
     worker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_stores_valid_messages_and_keeps_invalid_ones_held() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line("max_segments = 1");
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).setting("max_segments = 1");
     let before = world.config().channel(channel);
     let worker = world.start(&before).await;
     let publisher = world.publisher(&before).await;
@@ -157,7 +167,7 @@ async fn a_release_stores_valid_messages_and_keeps_invalid_ones_held() {
         [("bad_recipient", "held"), ("too_many_segments", "released")]
     );
     let worker = world.start(&config).await;
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!((&*rows[0].key, rows[0].phase), ("long", Sent));
     worker.stop().await;
 }
@@ -165,12 +175,12 @@ async fn a_release_stores_valid_messages_and_keeps_invalid_ones_held() {
 #[tokio::test(flavor = "multi_thread")]
 async fn listeners_are_ready_without_the_broker_but_not_without_the_database() {
     let world = World::new().await;
-    let broker = Proxy::before_url(&world.broker.url).await;
-    let database = Proxy::before_postgres(&world.database.url).await;
-    broker.flow(Flow::Refuse);
+    let broker = Proxy::for_url(&world.broker.url).await;
+    let database = Proxy::for_postgres(&world.database.url).await;
+    broker.set_flow(Flow::Refuse);
     let mut config = (sms(&world).receipts())
-        .broker_through(broker.address)
-        .database_through(database.address);
+        .broker_via(broker.address)
+        .database_via(database.address);
     config.end += INTAKE;
     let mut worker = world.spawn(&config, &[]);
     let paths = ["/readyz/intake", "/readyz/receipts", "/readyz/listeners"];
@@ -179,7 +189,7 @@ async fn listeners_are_ready_without_the_broker_but_not_without_the_database() {
     }
     assert_eq!(worker.readiness().await.status, 503);
     wait_for_probe(&mut worker, "/readyz/console", 404).await;
-    database.flow(Flow::Refuse);
+    database.set_flow(Flow::Refuse);
     database.cut();
     for path in paths {
         wait_for_probe(&mut worker, path, 503).await;

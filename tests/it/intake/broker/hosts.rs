@@ -10,15 +10,15 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 
 use super::sms;
-use crate::harness::{Config, Flow, PATIENCE, Proxy, World};
+use crate::harness::{Config, Flow, Proxy, WAIT_TIMEOUT, World};
 
 async fn two_hosts(world: &World) -> [Proxy; 2] {
     let url = &world.broker.url;
-    [Proxy::before_url(url).await, Proxy::before_url(url).await]
+    [Proxy::for_url(url).await, Proxy::for_url(url).await]
 }
 
 pub(crate) fn with_hosts(config: &Config, hosts: [SocketAddr; 2]) -> Config {
-    let mut config = config.clone().broker_through(hosts[0]);
+    let mut config = config.clone().broker_via(hosts[0]);
     let url = config.broker_url().to_string();
     let both = url.replace(&hosts[0].to_string(), &format!("{},{}", hosts[0], hosts[1]));
     config.whole = Some(config.toml().replace(&url, &both));
@@ -51,7 +51,7 @@ async fn connections_are_spread_over_the_hosts() {
 async fn a_silent_host_is_skipped_and_its_socket_is_closed() {
     let world = World::new().await;
     let silent = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let working = Proxy::before_url(&world.broker.url).await;
+    let working = Proxy::for_url(&world.broker.url).await;
     let hosts = [silent.local_addr().expect("bound"), working.address];
     let broker = broker_settings(&with_hosts(&sms(&world), hosts));
     let connecting = async {
@@ -65,7 +65,7 @@ async fn a_silent_host_is_skipped_and_its_socket_is_closed() {
     };
     tokio::select! {
         () = connecting => panic!("the socket to the silent host is still open"),
-        closed = tokio::time::timeout(PATIENCE, closed) => closed.expect("closed"),
+        closed = tokio::time::timeout(WAIT_TIMEOUT, closed) => closed.expect("closed"),
     }
 }
 
@@ -77,20 +77,26 @@ async fn a_worker_fails_over_when_its_host_dies_and_when_it_hangs() {
     let publisher = world.publisher(&plain).await;
     plain.broker_url().set_query(Some("heartbeat=2"));
     let config = with_hosts(&plain, [first.address, second.address]);
-    second.flow(Flow::Refuse);
+    second.set_flow(Flow::Refuse);
     let worker = world.start(&config).await;
 
-    second.flow(Flow::Pass);
-    first.flow(Flow::Refuse);
+    second.set_flow(Flow::Pass);
+    first.set_flow(Flow::Refuse);
     first.cut();
     publisher.send("sms", "after-death").await;
-    assert_eq!(world.rest(1).await[0].phase, Sent);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
 
     // A hung node's cluster would give its deliveries to another consumer. Here the server does, after its heartbeats.
-    first.flow(Flow::Pass);
-    second.flow(Flow::Hold);
+    first.set_flow(Flow::Pass);
+    second.set_flow(Flow::Hold);
     publisher.send("sms", "after-hang").await;
-    assert!(world.rest(2).await.iter().all(|row| row.phase == Sent));
+    assert!(
+        world
+            .wait_until_terminal(2)
+            .await
+            .iter()
+            .all(|row| row.phase == Sent)
+    );
     second.cut();
     worker.stop().await;
     world.audit(&plain).await;
@@ -100,7 +106,7 @@ async fn a_worker_fails_over_when_its_host_dies_and_when_it_hangs() {
 async fn commands_use_a_working_host_and_check_names_the_other() {
     let world = World::new().await;
     let [up, down] = two_hosts(&world).await;
-    down.flow(Flow::Refuse);
+    down.set_flow(Flow::Refuse);
     let config = with_hosts(&sms(&world), [down.address, up.address]);
     let publish = "publish --channel sms --key k --to +442079460018 --text a";
     let publish: Vec<&str> = publish.split(' ').collect();
@@ -115,7 +121,7 @@ async fn commands_use_a_working_host_and_check_names_the_other() {
     let failed: Vec<_> = failed.map(|test| test["what"].clone()).collect();
     assert_eq!(failed, [format!("the broker host {}", down.address)]);
 
-    up.flow(Flow::Refuse);
+    up.set_flow(Flow::Refuse);
     let failed = world.nuncio(&config, &publish).await;
     assert_eq!(failed.code, Some(1));
     for host in [up, down] {

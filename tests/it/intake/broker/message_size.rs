@@ -23,7 +23,7 @@ async fn check_recommends_lowering_an_excessive_max_message_size() {
     let config = sms(&world);
     let limited = config
         .clone()
-        .broker_through(size_limiting_proxy(&world.broker.url).await);
+        .broker_via(size_limiting_proxy(&world.broker.url).await);
     for (config, has_remedy) in [(config, true), (limited, false)] {
         let checked = world.nuncio(&config, &["check"]).await;
         assert_eq!(checked.code, Some(0), "{}", checked.stdout);

@@ -23,7 +23,8 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::Value;
 
 use crate::harness::{
-    Channel, Config, Depth, Flow, Gives, PATIENCE, Proxy, SLOTS_TO_SPARE, Worker, World, wait_until,
+    AMPLE_CONCURRENCY, Channel, Config, Depth, Flow, Proxy, Supports, WAIT_TIMEOUT, Worker, World,
+    wait_until,
 };
 
 /// A world with its own virtual host, so that disrupting it does not affect other tests.
@@ -92,7 +93,7 @@ pub async fn ctl(world: &World, arguments: &[&str]) -> String {
 }
 
 fn sms(world: &World) -> Config {
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     world.config().channel(channel)
 }
 
@@ -166,7 +167,7 @@ async fn a_refused_connection_is_logged_and_the_worker_stays_unready() {
     misconfigured.push((config, "vhost nowhere not found"));
     for (config, expected) in misconfigured {
         let mut worker = world.spawn(&config, &[]);
-        let line = worker.says("waiting for the broker").await;
+        let line = worker.wait_for_log("waiting for the broker").await;
         assert!(line.contains(expected), "{line}");
         let readiness = worker.readiness().await;
         assert_eq!(
@@ -182,21 +183,21 @@ async fn a_refused_connection_is_logged_and_the_worker_stays_unready() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_waits_for_an_unreachable_broker_at_startup_and_later() {
     let world = World::new().await;
-    let proxy = Proxy::before_url(&world.broker.url).await;
-    let config = sms(&world).broker_through(proxy.address);
+    let proxy = Proxy::for_url(&world.broker.url).await;
+    let config = sms(&world).broker_via(proxy.address);
     let publisher = world.publisher(&config).await;
     publisher.send("sms", "before").await;
-    proxy.flow(Flow::Refuse);
+    proxy.set_flow(Flow::Refuse);
     let mut worker = world.spawn(&config, &[]);
-    worker.says("waiting for the broker").await;
+    worker.wait_for_log("waiting for the broker").await;
     assert_eq!(worker.readiness().await.status, 503);
-    proxy.flow(Flow::Pass);
+    proxy.set_flow(Flow::Pass);
     worker.ready().await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
 
-    proxy.flow(Flow::Refuse);
+    proxy.set_flow(Flow::Refuse);
     proxy.cut();
-    worker.says("cannot read the queue").await;
+    worker.wait_for_log("cannot read the queue").await;
     assert_eq!(attached(&mut worker).await, false);
     assert_eq!(worker.readiness().await.status, 503);
     assert_eq!(
@@ -204,13 +205,13 @@ async fn a_worker_waits_for_an_unreachable_broker_at_startup_and_later() {
         0.0
     );
     publisher.send("sms", "meanwhile").await;
-    proxy.flow(Flow::Pass);
+    proxy.set_flow(Flow::Pass);
     worker.ready().await;
     assert_eq!(
         worker.metrics().await.sum("nuncio_consumer_attached", ""),
         1.0
     );
-    world.rest(2).await;
+    world.wait_until_terminal(2).await;
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -230,12 +231,12 @@ async fn the_consumer_recovers_from_a_lost_channel_queue_or_connection() {
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
     publisher.send("sms", "at first").await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
 
     rabbitmqctl(&["eval", &CLOSE_CHANNELS.replace("VHOST", &isolated.vhost)]).await;
     wait_for_reconnects(&mut worker, 1).await;
     publisher.send("sms", "after the channel was closed").await;
-    world.rest(2).await;
+    world.wait_until_terminal(2).await;
 
     let (_connection, amqp) = world.broker.channel().await;
     amqp.queue_delete(config.queue("sms").into(), QueueDeleteOptions::default())
@@ -243,7 +244,7 @@ async fn the_consumer_recovers_from_a_lost_channel_queue_or_connection() {
         .expect("deleted");
     wait_for_reconnects(&mut worker, 2).await;
     publisher.send("sms", "after the queue was deleted").await;
-    world.rest(3).await;
+    world.wait_until_terminal(3).await;
 
     rabbitmqctl(&[
         "close_all_connections",
@@ -257,7 +258,7 @@ async fn the_consumer_recovers_from_a_lost_channel_queue_or_connection() {
     publisher
         .send("sms", "after the connection was closed")
         .await;
-    let rows = world.rest(4).await;
+    let rows = world.wait_until_terminal(4).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     worker.stop().await;
     world.audit(&config).await;
@@ -267,7 +268,8 @@ async fn the_consumer_recovers_from_a_lost_channel_queue_or_connection() {
 async fn a_delivery_is_never_acked_on_a_later_connection() {
     let isolated = IsolatedWorld::new().await;
     let world = &isolated.world;
-    let mut channel = Channel::new("sms", AtMostOnce, Gives::Nothing).concurrency(SLOTS_TO_SPARE);
+    let mut channel =
+        Channel::new("sms", AtMostOnce, Supports::Nothing).concurrency(AMPLE_CONCURRENCY);
     // A classic queue reports its unacked count without delay.
     channel.queue_type = "classic";
     let config = world.config().channel(channel);
@@ -288,7 +290,7 @@ async fn a_delivery_is_never_acked_on_a_later_connection() {
             &world.publisher(&config).await
         };
         publisher.send_all(keys).await;
-        world.database.claims_wait(1).await;
+        world.database.wait_for_blocked_claims(1).await;
         rabbitmqctl(&[
             "close_all_connections",
             "--vhost",
@@ -298,7 +300,7 @@ async fn a_delivery_is_never_acked_on_a_later_connection() {
         .await;
         barrier.commit().await.expect("unlocked");
         wait_for_reconnects(&mut worker, round).await;
-        world.rest(10 * round).await;
+        world.wait_until_terminal(10 * round).await;
         barrier = world.database.pool.begin().await.expect("a session");
     }
     drop(barrier);
@@ -379,7 +381,7 @@ async fn publishing_fails_if_the_queue_is_full_or_missing() {
     let publisher = Publisher::new(amqp, &exchange).await.expect("confirms");
     let publish = async |channel: &str| {
         let publishing = publisher.publish(channel, b"{}", None);
-        tokio::time::timeout(PATIENCE, publishing)
+        tokio::time::timeout(WAIT_TIMEOUT, publishing)
             .await
             .expect("the broker responds")
     };

@@ -13,11 +13,11 @@ use crate::harness::World;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_passive_declare_is_explained_by_check_and_by_the_worker() {
     let world = World::new().await;
-    let config = sms(&world).broker_through(refusing_declares(&world.broker.url).await);
+    let config = sms(&world).broker_via(refusing_declares(&world.broker.url).await);
     let checked = world.nuncio(&config, &["check"]).await;
     assert_eq!(checked.code, Some(1), "{checked:?}");
     let mut worker = world.spawn(&config, &[]);
-    let logged = worker.says("the queue is not available").await;
+    let logged = worker.wait_for_log("the queue is not available").await;
     for output in [checked.stdout, logged] {
         for part in ["ACCESS_REFUSED", "4.2.6 and 4.3.0", "`configure`"] {
             assert!(output.contains(part), "{part}: {output}");

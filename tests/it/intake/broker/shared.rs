@@ -4,7 +4,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
 use super::{IsolatedWorld, rabbitmqctl};
-use crate::harness::{Channel, Gives, wait_until};
+use crate::harness::{Channel, Supports, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn channels_share_eight_connections_and_all_recover_after_a_disconnect() {
@@ -13,7 +13,7 @@ async fn channels_share_eight_connections_and_all_recover_after_a_disconnect() {
     let names: Vec<String> = (1..=12).map(|n| format!("sms-{n:02}")).collect();
     let mut config = world.config();
     for name in &names {
-        let mut channel = Channel::new(name, AtMostOnce, Gives::Nothing);
+        let mut channel = Channel::new(name, AtMostOnce, Supports::Nothing);
         channel.queue_type = "classic";
         config = config.channel(channel);
     }
@@ -34,7 +34,7 @@ async fn channels_share_eight_connections_and_all_recover_after_a_disconnect() {
     for name in &names {
         publisher.send(name, "before").await;
     }
-    world.rest(names.len()).await;
+    world.wait_until_terminal(names.len()).await;
     let close = [
         "close_all_connections",
         "--vhost",
@@ -46,7 +46,7 @@ async fn channels_share_eight_connections_and_all_recover_after_a_disconnect() {
     for name in &names {
         publisher.send(name, "behind").await;
     }
-    let rows = world.rest(2 * names.len()).await;
+    let rows = world.wait_until_terminal(2 * names.len()).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     worker.ready().await;
     worker.stop().await;

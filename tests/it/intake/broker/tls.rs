@@ -6,20 +6,20 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use url::Url;
 
-use crate::harness::tls::{Authority, Clients, before};
+use crate::harness::tls::{CertificateAuthority, Clients, before};
 use crate::harness::wording::lines_with;
-use crate::harness::{Channel, Config, Gives, World};
+use crate::harness::{Channel, Config, Supports, World};
 use crate::intake::broker::hosts::with_hosts;
 
 /// A configuration with the broker behind a TLS proxy that requires a client certificate from `authority`.
-async fn behind_tls(world: &World, authority: &Authority) -> Config {
+async fn behind_tls(world: &World, authority: &CertificateAuthority) -> Config {
     let server = Arc::new(Mutex::new(authority.server(2100, Clients::Certified)));
     let broker = world.broker.url.socket_addrs(|| Some(5672));
     let address = before(broker.expect("the host has an address")[0], server).await;
     let mut config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing))
-        .broker_through(address);
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing))
+        .broker_via(address);
     let url = config.broker_url().as_str().replacen("amqp:", "amqps:", 1);
     *config.broker_url() = Url::parse(&url).expect("a URL");
     config
@@ -28,7 +28,7 @@ async fn behind_tls(world: &World, authority: &Authority) -> Config {
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_uses_the_certificates_named_in_the_broker_url() {
     let world = World::new().await;
-    let authority = Authority::new();
+    let authority = CertificateAuthority::new();
     let mut config = behind_tls(&world, &authority).await;
     let folder = world.file(&config).with_extension("certificates");
     std::fs::create_dir(&folder).expect("a new folder");
@@ -55,7 +55,7 @@ async fn tls_uses_the_certificates_named_in_the_broker_url() {
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
     publisher.send("sms", "order-1").await;
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!(rows[0].phase, Phase::Sent, "{rows:#?}");
     worker.stop().await;
     world.audit(&config).await;
@@ -64,7 +64,7 @@ async fn tls_uses_the_certificates_named_in_the_broker_url() {
 #[tokio::test(flavor = "multi_thread")]
 async fn check_names_an_unreadable_certificate_file() {
     let world = World::new().await;
-    let mut config = behind_tls(&world, &Authority::new()).await;
+    let mut config = behind_tls(&world, &CertificateAuthority::new()).await;
     let mut pairs = config.broker_url().query_pairs_mut();
     pairs.append_pair("cacertfile", "/nowhere/ca.pem");
     drop(pairs);
@@ -76,7 +76,7 @@ async fn check_names_an_unreadable_certificate_file() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_host_is_reached_over_tls() {
     let world = World::new().await;
-    let authority = Authority::new();
+    let authority = CertificateAuthority::new();
     let mut config = behind_tls(&world, &authority).await;
     let mut other = behind_tls(&world, &authority).await;
     for (name, pem) in [

@@ -7,7 +7,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 
 use super::{IsolatedWorld, ctl, delete_user, rabbitmqctl, sms};
 use crate::harness::wording::lines_with;
-use crate::harness::{Channel, Config, Gives, Proxy, World};
+use crate::harness::{Channel, Config, Proxy, Supports, World};
 
 /// Declares the channel's queue with these arguments.
 async fn declare(world: &World, config: &Config, arguments: &[(&str, &str)]) {
@@ -39,7 +39,7 @@ async fn a_queue_from_the_first_release_is_consumed_and_passes_check() {
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     publisher.send("sms", "order-1").await;
-    assert_eq!(world.rest(1).await[0].phase, Phase::Sent);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Phase::Sent);
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -66,7 +66,7 @@ async fn check_explains_a_conflicting_queue_and_declares_nothing() {
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     publisher.send("sms", "order-1").await;
-    assert_eq!(world.rest(1).await[0].phase, Phase::Sent);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Phase::Sent);
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -76,11 +76,11 @@ async fn check_times_out_if_the_broker_stops_responding() {
     let world = World::new().await;
     let config = sms(&world);
     drop(world.publisher(&config).await); // declares the queue
-    let proxy = Proxy::before_url(&world.broker.url).await;
+    let proxy = Proxy::for_url(&world.broker.url).await;
     proxy.hold_after(&config.queue("sms"));
-    let proxied = config.clone().broker_through(proxy.address);
+    let proxied = config.clone().broker_via(proxy.address);
     let checked = world.nuncio(&proxied, &["check"]).await;
-    proxy.has_caught().await;
+    proxy.wait_for_trap().await;
     assert_eq!(checked.code, Some(1), "{}", checked.stdout);
     insta::assert_snapshot!(lines_with(&checked.stdout, "the broker"), @"failed the broker: it accepts connections, but did not respond within 15 s");
 }
@@ -98,15 +98,15 @@ async fn without_configure_permission_a_worker_waits_for_its_queue_to_exist() {
     url.set_username(&user).expect("a host");
     url.set_password(Some("reader")).expect("a host");
     let mut worker = world.spawn(&as_reader, &[]);
-    let line = worker.says("cannot declare what is missing").await;
+    let line = worker.wait_for_log("cannot declare what is missing").await;
     assert!(line.contains("ACCESS_REFUSED"), "{line}");
-    let line = worker.says("the queue is not available").await;
+    let line = worker.wait_for_log("the queue is not available").await;
     assert!(line.contains("NOT_FOUND"), "{line}");
     // An operator declares the queue.
     let publisher = world.publisher(&config).await;
     worker.ready().await;
     publisher.send("sms", "order-1").await;
-    assert_eq!(world.rest(1).await[0].phase, Phase::Sent);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Phase::Sent);
     worker.stop().await;
     delete_user(&user).await;
     world.audit(&config).await;
@@ -116,7 +116,7 @@ async fn without_configure_permission_a_worker_waits_for_its_queue_to_exist() {
 async fn an_unavailable_queue_does_not_block_the_others() {
     let world = World::new().await;
     let only = sms(&world);
-    let locked = Channel::new("another", AtMostOnce, Gives::Nothing);
+    let locked = Channel::new("another", AtMostOnce, Supports::Nothing);
     let mut both = only.clone();
     both.channels.insert(0, locked);
     // The queue is exclusive to this connection until it closes.
@@ -129,10 +129,10 @@ async fn an_unavailable_queue_does_not_block_the_others() {
     let declared = amqp.queue_declare(queue.into(), exclusive, FieldTable::default());
     declared.await.expect("declared");
     let mut worker = world.spawn(&both, &[]);
-    let line = worker.says("the queue is not available").await;
+    let line = worker.wait_for_log("the queue is not available").await;
     assert!(line.contains("another"), "{line}");
     world.publisher(&only).await.send("sms", "order-1").await;
-    assert_eq!(world.rest(1).await[0].phase, Phase::Sent);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Phase::Sent);
     connection.close(200, "done".into()).await.expect("closed");
     // The worker now declares and consumes it.
     worker.ready().await;

@@ -6,7 +6,7 @@ use sqlx::AssertSqlSafe;
 use super::relays::{behind_proxy, with_url};
 use super::{ROLES, set_up};
 use crate::harness::wording::stdout_json;
-use crate::harness::{Config, Flow, Http, World, wait_until};
+use crate::harness::{Config, Flow, HttpClient, World, wait_until};
 use crate::ops::health::findings;
 
 const SEND: &str =
@@ -47,7 +47,7 @@ async fn rows_hidden_by_row_level_security_are_reported_until_a_policy_allows_th
     assert_eq!(check().await["ok"], false);
 
     let mut worker = world.spawn(&config, &["--role", ROLES]);
-    worker.says("row-level security").await;
+    worker.wait_for_log("row-level security").await;
     let critical = ["critical outbox_unreadable - 0"];
     wait_for_findings(&world, &config, &critical, "create policy").await;
     let readiness = worker.readiness().await;
@@ -58,7 +58,7 @@ async fn rows_hidden_by_row_level_security_are_reported_until_a_policy_allows_th
 
     let partial = "create policy sms on shop.outbox using (channel = 'sms')";
     execute(&world, partial).await;
-    assert_eq!(world.rest(1).await[0].phase, Sent);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
     worker.ready().await;
     wait_for_findings(&world, &config, &["warning outbox_unreadable - 0"], "").await;
     let report = check().await;
@@ -81,11 +81,11 @@ async fn an_unreachable_outbox_is_reported_and_leaves_the_http_api_ready() {
     let critical = ["critical outbox_unreadable - 0"];
     wait_for_findings(&world, &config, &critical, "No process").await;
     let mut worker = world
-        .start_as(&config, "worker,intake,outbox,console")
+        .start_with_roles(&config, "worker,intake,outbox,console")
         .await;
     wait_for_findings(&world, &config, &[], "").await;
 
-    proxy.flow(Flow::Refuse);
+    proxy.set_flow(Flow::Refuse);
     proxy.cut();
     wait_for_findings(&world, &config, &critical, "cannot be read").await;
     let readiness = wait_until("readiness reports the outbox", async || {
@@ -93,17 +93,17 @@ async fn an_unreachable_outbox_is_reported_and_leaves_the_http_api_ready() {
         (readiness.json()["outboxes"]["shop"] == false).then_some(readiness)
     });
     assert_eq!(readiness.await.status, 200);
-    let line = worker.says("console listening").await;
+    let line = worker.wait_for_log("console listening").await;
     let console = format!("http://{}/", line.split_once("address=").unwrap().1.trim());
     wait_until("the console reports the outbox", async || {
-        let page = Http::new().get(&console).await.text;
+        let page = HttpClient::new().get(&console).await.text;
         page.contains("Outbox shop cannot be read").then_some(())
     })
     .await;
 
     execute(&world, SEND).await;
-    proxy.flow(Flow::Pass);
-    assert_eq!(world.rest(1).await[0].phase, Sent);
+    proxy.set_flow(Flow::Pass);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
     wait_for_findings(&world, &config, &[], "").await;
     worker.stop().await;
 }
@@ -119,11 +119,11 @@ async fn delayed_outbox_rows_are_reported_with_their_count_and_age() {
          {SEND}; update shop.outbox set at = at - interval '10 min'"
     );
     execute(&world, &undeletable).await;
-    let relay = world.start_as(&config, "outbox").await;
+    let relay = world.start_with_roles(&config, "outbox").await;
     wait_for_findings(&world, &config, &["critical outbox_delayed - 1"], "").await;
 
     // Every process reports the gauges, from its start.
-    let mut resolver = world.start_as(&config, "resolver").await;
+    let mut resolver = world.start_with_roles(&config, "resolver").await;
     let metrics = wait_until("the backlog is in the metrics", async || {
         let metrics = resolver.metrics().await;
         (metrics.has("nuncio_outbox_oldest_row_seconds")).then_some(metrics)

@@ -8,7 +8,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection};
 
 use crate::harness::wording::lines_with;
-use crate::harness::{Channel, Config, Gives, World, body, wait_until};
+use crate::harness::{Channel, Config, Supports, World, body, wait_until};
 
 const ROLES: &str = "worker,resolver,outbox";
 
@@ -16,7 +16,7 @@ const ROLES: &str = "worker,resolver,outbox";
 async fn set_up(world: &World) -> Config {
     let mut config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let url = &world.database.url;
     config.end = format!("[outbox.shop]\nurl = \"{url}\"\nschema = \"shop\"\nevery = \"20ms\"\n");
     let missing = world.nuncio(&config, &["check"]).await;
@@ -62,8 +62,8 @@ async fn only_committed_rows_become_notifications_and_each_only_once() {
     let config = set_up(&world).await;
     let mut session = world.database.session().await;
     let mut workers = [
-        world.start_as(&config, ROLES).await,
-        world.start_as(&config, ROLES).await,
+        world.start_with_roles(&config, ROLES).await,
+        world.start_with_roles(&config, ROLES).await,
     ];
     for n in 0..60 {
         let key = format!("order-{n}");
@@ -79,7 +79,7 @@ async fn only_committed_rows_become_notifications_and_each_only_once() {
         if n % 20 == 10 {
             // The kill may land anywhere between reading, claiming and deleting rows.
             workers[0].kill().await;
-            workers[0] = world.start_as(&config, ROLES).await;
+            workers[0] = world.start_with_roles(&config, ROLES).await;
         }
     }
     wait_until("the outbox is empty", async || {
@@ -118,8 +118,8 @@ async fn an_invalid_row_is_set_aside_with_its_reason_and_blocks_nothing() {
             .expect("a row");
     }
     assert!(send(&mut session, "sms", "", "{}").await.is_err());
-    let worker = world.start_as(&config, ROLES).await;
-    let rows = world.rest(1).await;
+    let worker = world.start_with_roles(&config, ROLES).await;
+    let rows = world.wait_until_terminal(1).await;
     assert_eq!((&*rows[0].key, rows[0].phase), ("order-1", Sent));
     let set_aside = wait_until("all others are set aside", async || {
         let set_aside = sqlx::query_as(
@@ -186,8 +186,14 @@ async fn an_application_needs_only_the_privilege_to_call_send() {
     assert!(sent_as_json.is_ok(), "{sent_as_json:?}");
     assert!(without_privilege.is_err(), "any role could send");
     assert!(read.is_err(), "it could read the outbox");
-    let worker = world.start_as(&config, ROLES).await;
-    assert!(world.rest(2).await.iter().all(|row| row.phase == Sent));
+    let worker = world.start_with_roles(&config, ROLES).await;
+    assert!(
+        world
+            .wait_until_terminal(2)
+            .await
+            .iter()
+            .all(|row| row.phase == Sent)
+    );
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -212,7 +218,7 @@ async fn a_reschedule_behind_an_outbox_backlog_overrides_the_old_time() {
     let world = World::new().await;
     let config = set_up(&world).await;
     let mut session = world.database.session().await;
-    let worker = world.start_as(&config, ROLES).await;
+    let worker = world.start_with_roles(&config, ROLES).await;
     let scheduled = |key: &str, send_at: &str, reschedule: bool| {
         let mut message = body("sms", key);
         (message["send_at"], message["reschedule"]) = (send_at.into(), reschedule.into());
@@ -229,7 +235,7 @@ async fn a_reschedule_behind_an_outbox_backlog_overrides_the_old_time() {
     .await
     .expect("a row");
     world
-        .row_when("sent", "sms", "first", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "first", |row| row.phase == Sent)
         .await;
 
     let later = "2126-02-01T09:00:00Z";
@@ -253,7 +259,7 @@ async fn a_reschedule_behind_an_outbox_backlog_overrides_the_old_time() {
     backlog.commit().await.expect("committed");
 
     world
-        .row_when("sent", "sms", "unmoved", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "unmoved", |row| row.phase == Sent)
         .await;
     let moved = world.row("sms", "moved").await;
     assert_eq!((moved.phase, moved.due_at), (Queued, later.parse().ok()));
@@ -279,8 +285,10 @@ async fn without_a_broker_a_reschedule_in_the_outbox_wins_at_startup() {
     for key in keys.iter().map(String::as_str).chain(["unmoved"]) {
         schedule(key, "2125-02-01T09:00:00Z").await;
     }
-    let worker = world.start_as(&config, ROLES).await;
-    world.row_when("stored", "sms", "unmoved", |_| true).await;
+    let worker = world.start_with_roles(&config, ROLES).await;
+    world
+        .wait_for_row("stored", "sms", "unmoved", |_| true)
+        .await;
     worker.stop().await;
 
     // They become due while no worker runs, but the outbox already holds their reschedules.
@@ -289,9 +297,9 @@ async fn without_a_broker_a_reschedule_in_the_outbox_wins_at_startup() {
     for key in &keys {
         schedule(key, later).await;
     }
-    let worker = world.start_as(&config, ROLES).await;
+    let worker = world.start_with_roles(&config, ROLES).await;
     world
-        .row_when("sent", "sms", "unmoved", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "unmoved", |row| row.phase == Sent)
         .await;
     worker.stop().await;
     for key in &keys {

@@ -19,15 +19,15 @@ pub(super) fn with_url(world: &World, config: &Config, url: &Url) -> Config {
 
 /// The configuration with a proxy in front of the outbox.
 pub(super) async fn behind_proxy(world: &World, config: &Config) -> (Config, Proxy) {
-    let proxy = Proxy::before_url(&world.database.url).await;
+    let proxy = Proxy::for_url(&world.database.url).await;
     let mut url = world.database.url.clone();
     url.set_port(Some(proxy.address.port())).unwrap();
     (with_url(world, config, &url), proxy)
 }
 
 async fn start_reader(world: &World, config: &Config) -> Worker {
-    let mut relay = world.start_as(config, "outbox").await;
-    relay.says(READING).await;
+    let mut relay = world.start_with_roles(config, "outbox").await;
+    relay.wait_for_log(READING).await;
     relay
 }
 
@@ -78,8 +78,8 @@ async fn a_frozen_reader_is_replaced() {
     let config = set_up(&world).await;
     let mut session = world.database.session().await;
     let mut reader = start_reader(&world, &config).await;
-    let standby = world.start_as(&config, "outbox").await;
-    reader.stand_still();
+    let standby = world.start_with_roles(&config, "outbox").await;
+    reader.suspend();
     let message = body("sms", "order-1").to_string();
     send(&mut session, "sms", "order-1", &message)
         .await
@@ -87,8 +87,10 @@ async fn a_frozen_reader_is_replaced() {
     wait_until_empty(&world).await;
     assert_eq!(world.rows().await.len(), 1);
 
-    reader.go_on();
-    reader.says("another process relays the outbox").await;
+    reader.resume();
+    reader
+        .wait_for_log("another process relays the outbox")
+        .await;
     reader.stop().await;
     standby.stop().await;
 }
@@ -111,11 +113,11 @@ async fn a_standby_holds_scheduled_rows_until_it_replaces_a_hung_reader() {
     schedule("unmoved", &due).await;
     wait_until_empty(&world).await;
 
-    proxy.flow(Flow::Hold);
+    proxy.set_flow(Flow::Hold);
     schedule("moved", later).await;
-    let worker = world.start_as(&config, ROLES).await;
+    let worker = world.start_with_roles(&config, ROLES).await;
     world
-        .row_when("sent", "sms", "unmoved", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "unmoved", |row| row.phase == Sent)
         .await;
     let moved = world.row("sms", "moved").await;
     assert_eq!((moved.phase, moved.due_at), (Queued, later.parse().ok()));
@@ -137,7 +139,7 @@ async fn relays_with_different_channels_both_read() {
     for channel in ["sms", "codes"] {
         let message = body(channel, "a").to_string();
         send(&mut session, channel, "a", &message).await.unwrap();
-        world.row_when("stored", channel, "a", |_| true).await;
+        world.wait_for_row("stored", channel, "a", |_| true).await;
     }
     for relay in relays {
         relay.stop().await;

@@ -9,22 +9,22 @@ use nuncio::ledger::Ledger;
 use nuncio::ledger::quarantine::{BodyDigest, Quarantined, StoredMessage};
 use serde_json::{Value, json};
 
-use crate::harness::wording::{last_line, lines_with, stable, stdout_json};
-use crate::harness::{Channel, Config, Cut, Ended, Gives, Proxy, World, body, wait_until};
+use crate::harness::wording::{last_line, lines_with, normalize, stdout_json};
+use crate::harness::{Channel, Config, Cut, Exit, Proxy, Supports, World, body, wait_until};
 use crate::ops::audit::audit_entries;
 
 fn sms(world: &World) -> Config {
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     world.config().channel(channel)
 }
 
-async fn quarantine(world: &World, config: &Config, line: &[&str]) -> Ended {
+async fn quarantine(world: &World, config: &Config, line: &[&str]) -> Exit {
     world
         .nuncio(config, &[&["quarantine"], line].concat())
         .await
 }
 
-async fn release(world: &World, config: &Config, line: &[&str]) -> Ended {
+async fn release(world: &World, config: &Config, line: &[&str]) -> Exit {
     quarantine(
         world,
         config,
@@ -135,7 +135,7 @@ async fn a_released_message_is_sent_once_however_often_it_is_released() {
     );
     let again = release(&world, &config, &["1", "99"]).await;
     assert_eq!(again.code, Some(1));
-    insta::assert_snapshot!(stable(&again.stdout), @r"
+    insta::assert_snapshot!(normalize(&again.stdout), @r"
     1 was not released: it is already released.
     There is no quarantined message 99.
     Released 0 messages.
@@ -146,7 +146,7 @@ async fn a_released_message_is_sent_once_however_often_it_is_released() {
     assert_eq!(rest["released"], 4);
 
     let worker = world.start(&config).await;
-    let rows = world.rest(5).await;
+    let rows = world.wait_until_terminal(5).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     let keys: Vec<_> = rows.iter().map(|row| &*row.key).collect();
     assert_eq!(keys, ["/orders 42", "/orders 43", "m-1", "m-2", "order-1"]);
@@ -161,12 +161,12 @@ async fn an_interrupted_release_leaves_the_message_held_and_sends_it_once() {
     let world = World::new().await;
     let config = sms(&world);
     insert_held(&world, &config, vec![valid("order-1")]).await;
-    let proxy = Proxy::before_postgres(&world.database.url).await;
-    let proxied = config.clone().database_through(proxy.address);
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    let proxied = config.clone().database_via(proxy.address);
     // The broker confirms the publish, but the ledger is not updated.
     proxy.cut_around(Cut::Before, "state = 'released'");
     let cut = release(&world, &proxied, &["1", "--json"]).await;
-    assert_eq!(proxy.caught(), 1);
+    assert_eq!(proxy.traps_fired(), 1);
     assert_eq!(cut.code, Some(2), "{} {}", cut.stdout, cut.stderr);
     let cut = stdout_json(&cut);
     assert_eq!(
@@ -178,11 +178,11 @@ async fn an_interrupted_release_leaves_the_message_held_and_sends_it_once() {
     assert_eq!(world.broker.ready(&config.queue("sms")).await.0, 1);
 
     // Killed before it receives the confirm.
-    let proxy = Proxy::before_url(&world.broker.url).await;
-    let proxied = config.clone().broker_through(proxy.address);
+    let proxy = Proxy::for_url(&world.broker.url).await;
+    let proxied = config.clone().broker_via(proxy.address);
     proxy.hold_after("content of order-1");
-    let mut killed = world.begin(&proxied, &["quarantine", "release", "1", "--by", "anna"]);
-    proxy.has_caught().await;
+    let mut killed = world.spawn_command(&proxied, &["quarantine", "release", "1", "--by", "anna"]);
+    proxy.wait_for_trap().await;
     wait_until("the queue has it", async || {
         (world.broker.ready(&config.queue("sms")).await.0 == 2).then_some(())
     })
@@ -193,7 +193,7 @@ async fn an_interrupted_release_leaves_the_message_held_and_sends_it_once() {
     let done = release(&world, &config, &["1"]).await;
     assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
     let mut worker = world.start(&config).await;
-    assert_eq!(world.rest(1).await[0].phase, Phase::Sent);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Phase::Sent);
     wait_until("the others are duplicates", async || {
         let metrics = worker.metrics().await;
         (metrics.sum("nuncio_duplicates_dropped_total", "") == 2.0).then_some(())
@@ -202,7 +202,7 @@ async fn an_interrupted_release_leaves_the_message_held_and_sends_it_once() {
     worker.stop().await;
     let sent = world
         .sandbox
-        .so_far(World::reference("sms", "order-1"))
+        .requests_for(World::reference("sms", "order-1"))
         .await;
     assert_eq!(sent.accepted, 1);
     world.audit(&config).await;
@@ -216,7 +216,7 @@ async fn an_unroutable_release_stays_held_with_its_body() {
     world.broker.delete_queue(&config.queue("sms")).await;
     let done = release(&world, &config, &["--all", "--yes"]).await;
     assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
-    insta::assert_snapshot!(stable(&done.stdout), @r#"
+    insta::assert_snapshot!(normalize(&done.stdout), @r#"
     Released 0 messages.
     2 messages not released yet: there is no queue for channel "sms": start a worker with this channel first. Run this again.
     "#);
@@ -226,7 +226,7 @@ async fn an_unroutable_release_stays_held_with_its_body() {
     let worker = world.start(&config).await; // declares the queue
     let done = release(&world, &config, &["--all", "--yes"]).await;
     assert_eq!(done.code, Some(0), "{} {}", done.stdout, done.stderr);
-    world.rest(2).await;
+    world.wait_until_terminal(2).await;
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -244,16 +244,17 @@ async fn a_released_message_that_is_still_invalid_is_held_again() {
     let held = |seen| (1, "held".to_owned(), seen, true);
 
     // The worker wins the race: it quarantines the message again before the confirm arrives.
-    let proxy = Proxy::before_url(&world.broker.url).await;
-    let proxied = config.clone().broker_through(proxy.address);
+    let proxy = Proxy::for_url(&world.broker.url).await;
+    let proxied = config.clone().broker_via(proxy.address);
     proxy.hold_after("content of order-1");
-    let mut released = world.begin(&proxied, &["quarantine", "release", "1", "--by", "anna"]);
-    proxy.has_caught().await;
+    let mut released =
+        world.spawn_command(&proxied, &["quarantine", "release", "1", "--by", "anna"]);
+    proxy.wait_for_trap().await;
     wait_until("it is quarantined again", async || {
         (states(&world).await == [held(2)]).then_some(())
     })
     .await;
-    proxy.let_go();
+    proxy.release();
     assert_eq!(released.ended().await.code, Some(3));
     assert_eq!(
         states(&world).await,
@@ -287,13 +288,13 @@ async fn a_message_without_a_stored_body_cannot_be_released() {
     insert_held(&world, &config, vec![large]).await;
     let one = release(&world, &config, &["1"]).await;
     assert_eq!(one.code, Some(3), "{} {}", one.stdout, one.stderr);
-    insta::assert_snapshot!(stable(&one.stdout), @r"
+    insta::assert_snapshot!(normalize(&one.stdout), @r"
     1 was not released: its body was not stored, because it exceeded the size limit or the quota. Its producer must publish it again.
     Released 0 messages.
     ");
     let all = release(&world, &config, &["--all", "--yes"]).await;
     assert_eq!(all.code, Some(0), "{} {}", all.stdout, all.stderr);
-    insta::assert_snapshot!(stable(&all.stdout), @r"
+    insta::assert_snapshot!(normalize(&all.stdout), @r"
     Released 0 messages.
     1 message cannot be released: body not stored. See `nuncio quarantine list`.
     ");
@@ -340,7 +341,7 @@ async fn a_drop_is_audited_and_a_repeat_is_held_again() {
     );
     let late = release(&world, &config, &["1"]).await;
     assert_eq!(late.code, Some(3));
-    insta::assert_snapshot!(stable(&late.stdout), @r"
+    insta::assert_snapshot!(normalize(&late.stdout), @r"
     1 was not released: it is already dropped.
     Released 0 messages.
     ");
@@ -391,7 +392,7 @@ async fn the_list_is_newest_first_and_showing_a_body_is_audited() {
     );
     assert_eq!(ids(&["--until", "1h"]).await.0, [0; 0]);
     let table = quarantine(&world, &config, &["list"]).await.stdout;
-    insta::assert_snapshot!(stable(table.rsplit("\n\n").next().expect("a footer")), @r"
+    insta::assert_snapshot!(normalize(table.rsplit("\n\n").next().expect("a footer")), @r"
     3 messages.
     For details: nuncio quarantine show ID
     ");

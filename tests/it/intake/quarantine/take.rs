@@ -3,10 +3,8 @@
 use lapin::options::{BasicAckOptions, BasicGetOptions};
 use serde_json::json;
 
-use super::{
-    Config, Ended, Phase, Proxy, Value, World, body, quarantine, release, sms, wait_until,
-};
-use crate::harness::wording::{lines_with, stable};
+use super::{Config, Exit, Phase, Proxy, Value, World, body, quarantine, release, sms, wait_until};
+use crate::harness::wording::{lines_with, normalize};
 use crate::ops::audit::audit_entries;
 
 /// A message with an optional campaign in its metadata.
@@ -18,7 +16,7 @@ fn message(key: &str, campaign: Option<&str>) -> Value {
     message
 }
 
-async fn take(world: &World, config: &Config, more: &[&str]) -> Ended {
+async fn take(world: &World, config: &Config, more: &[&str]) -> Exit {
     let line = ["take", "--channel", "sms", "--by", "anna"];
     quarantine(world, config, &[&line, more].concat()).await
 }
@@ -67,7 +65,7 @@ async fn take_removes_a_campaign_and_keeps_the_order_of_the_rest() {
     let spring = 400 - others.len();
     let line = ["--metadata", "campaign=spring"];
     let dry = take(&world, &config, &[&line[..], &["--dry-run"]].concat()).await;
-    insta::assert_snapshot!(stable(dry.stdout.lines().next().expect("a summary")), @"275 of the 400 messages in WORLD.nuncio.sms match. For example:");
+    insta::assert_snapshot!(normalize(dry.stdout.lines().next().expect("a summary")), @"275 of the 400 messages in WORLD.nuncio.sms match. For example:");
     wait_for_depth(&world, &config, 400).await;
     let mismatch = take(
         &world,
@@ -107,7 +105,7 @@ async fn take_removes_a_campaign_and_keeps_the_order_of_the_rest() {
         ]
     );
     let worker = world.start(&config).await;
-    let rows = world.rest(7).await;
+    let rows = world.wait_until_terminal(7).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     worker.stop().await;
 }
@@ -120,8 +118,8 @@ async fn a_take_killed_before_its_ack_leaves_messages_in_both_places() {
     for key in ["a", "b", "c"] {
         publisher.json("sms", &message(key, Some("spring"))).await;
     }
-    let proxy = Proxy::before_url(&world.database.url).await;
-    let proxied = config.clone().database_through(proxy.address);
+    let proxy = Proxy::for_url(&world.database.url).await;
+    let proxied = config.clone().database_via(proxy.address);
     // The proxy holds the response to the commit, so the ack is never sent.
     proxy.hold_after("content of c");
     let line = [
@@ -133,8 +131,8 @@ async fn a_take_killed_before_its_ack_leaves_messages_in_both_places() {
         "campaign=spring",
     ];
     let line = [&line[..], &["--by", "anna", "--yes"]].concat();
-    let mut killed = world.begin(&proxied, &line);
-    proxy.has_caught().await;
+    let mut killed = world.spawn_command(&proxied, &line);
+    proxy.wait_for_trap().await;
     wait_until("they are in quarantine", async || {
         (world.quarantine().await.len() == 3).then_some(())
     })
@@ -151,7 +149,7 @@ async fn a_take_killed_before_its_ack_leaves_messages_in_both_places() {
     let released = release(&world, &config, &["--all", "--yes"]).await;
     assert_eq!(released.stdout, "Released 3 messages.\n", "{released:?}");
     let worker = world.start(&config).await;
-    world.rest(3).await;
+    world.wait_until_terminal(3).await;
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -183,7 +181,7 @@ async fn inspections_are_refused_before_they_exhaust_the_delivery_limit() {
 
     // The count starts again once the workers have drained the queue.
     let worker = world.start(&config).await;
-    world.rest(2).await;
+    world.wait_until_terminal(2).await;
     worker.stop().await;
     publisher.send("sms", "d").await;
     run(&["--dry-run"], 0, 1).await;

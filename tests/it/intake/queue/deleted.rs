@@ -12,26 +12,26 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
-use crate::harness::{Channel, Gives, World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silently_deleted_queue_is_redeclared_and_consumed() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let silent = cancel_proxy(&world.broker.url, CancelMode::Swallow).await;
     let worker = world
-        .start(&config.clone().broker_through(silent.address))
+        .start(&config.clone().broker_via(silent.address))
         .await;
     publisher.send("sms", "before").await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     wait_until("the idle consumer resubscribes", async || {
         (silent.subscribed.load(Ordering::Relaxed) == 2).then_some(())
     })
     .await;
     publisher.send("sms", "between").await;
-    world.rest(2).await;
+    world.wait_until_terminal(2).await;
 
     let queue = config.queue("sms");
     world.broker.delete_queue(&queue).await;
@@ -41,9 +41,12 @@ async fn a_silently_deleted_queue_is_redeclared_and_consumed() {
     })
     .await;
     publisher.send("sms", "behind").await;
-    let rows = world.rest(3).await;
+    let rows = world.wait_until_terminal(3).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
-    assert_eq!(world.said("the subscription ended; subscribing again"), 1);
+    assert_eq!(
+        world.count_log_lines("the subscription ended; subscribing again"),
+        1
+    );
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -51,7 +54,7 @@ async fn a_silently_deleted_queue_is_redeclared_and_consumed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_deleted_while_deliveries_wait_for_a_slot_is_redeclared() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).concurrency(1);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).concurrency(1);
     let config = world.config().channel(channel);
     let proxy = cancel_proxy(&world.broker.url, CancelMode::Pass).await;
     let first = World::reference("sms", "order-1");
@@ -59,11 +62,9 @@ async fn a_queue_deleted_while_deliveries_wait_for_a_slot_is_redeclared() {
     let publisher = world.publisher(&config).await;
     let keys = (1..=3).map(|n| ("sms".to_owned(), format!("order-{n}")));
     publisher.send_all(keys).await;
-    let worker = world
-        .start(&config.clone().broker_through(proxy.address))
-        .await;
+    let worker = world.start(&config.clone().broker_via(proxy.address)).await;
     // The first holds the slot. The cancellation arrives behind the two deliveries that wait for it.
-    world.sandbox.sent(first, 1).await;
+    world.sandbox.wait_for_sends(first, 1).await;
     let queue = config.queue("sms");
     world.broker.delete_queue(&queue).await;
     wait_until("the worker receives the cancellation", async || {
@@ -71,15 +72,18 @@ async fn a_queue_deleted_while_deliveries_wait_for_a_slot_is_redeclared() {
     })
     .await;
     world.sandbox.release().await;
-    world.rest(3).await;
+    world.wait_until_terminal(3).await;
     wait_until("the queue exists again and has a consumer", async || {
         let queues = world.broker.queues().await;
         (queues.get(&queue)?.1 == 1).then_some(())
     })
     .await;
-    assert_eq!(world.said("the subscription ended; subscribing again"), 1);
     assert_eq!(
-        world.said("cannot subscribe to the queue again"),
+        world.count_log_lines("the subscription ended; subscribing again"),
+        1
+    );
+    assert_eq!(
+        world.count_log_lines("cannot subscribe to the queue again"),
         0,
         "the broker had reported the deletion"
     );
@@ -90,13 +94,11 @@ async fn a_queue_deleted_while_deliveries_wait_for_a_slot_is_redeclared() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_delivered_during_resubscription_is_sent() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let proxy = cancel_proxy(&world.broker.url, CancelMode::Hold).await;
-    let worker = world
-        .start(&config.clone().broker_through(proxy.address))
-        .await;
+    let worker = world.start(&config.clone().broker_via(proxy.address)).await;
     let wait_for_count = async |what: &str, counter: &AtomicU32, times: u32| {
         wait_until(what, async || {
             (counter.load(Ordering::Relaxed) >= times).then_some(())
@@ -107,7 +109,7 @@ async fn a_message_delivered_during_resubscription_is_sent() {
     publisher.send("sms", "between").await;
     wait_for_count("the message is delivered", &proxy.delivered, 1).await;
     proxy.may_unsubscribe.cancel();
-    let rows = world.rest(1).await;
+    let rows = world.wait_until_terminal(1).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     worker.stop().await;
     world.audit(&config).await;

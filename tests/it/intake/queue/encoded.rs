@@ -41,7 +41,7 @@ async fn compressed_messages_are_sent_or_quarantined_decompressed() {
     publish("deflate", deflate(&national.to_string())).await;
 
     let worker = world.start(&config).await;
-    let rows = world.rest(3).await;
+    let rows = world.wait_until_terminal(3).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     let quarantined = wait_until("the invalid message is quarantined", async || {
         world.quarantine().await.pop()
@@ -52,7 +52,7 @@ async fn compressed_messages_are_sent_or_quarantined_decompressed() {
     worker.stop().await;
 
     let mut config = sms(&world);
-    let british = config.channels.remove(0).line("default_region = \"GB\"");
+    let british = config.channels.remove(0).setting("default_region = \"GB\"");
     config.channels.push(british);
     let worker = world.start(&config).await;
     let id = quarantined.id.to_string();
@@ -60,7 +60,7 @@ async fn compressed_messages_are_sent_or_quarantined_decompressed() {
     let released = world.nuncio(&config, &line).await;
     assert_eq!(released.code, Some(0), "{released:?}");
     let row = world
-        .row_when("is sent", "sms", "national", |r| r.phase == Phase::Sent)
+        .wait_for_row("is sent", "sms", "national", |r| r.phase == Phase::Sent)
         .await;
     assert_eq!(row.recipient, "+442079460018");
     worker.stop().await;

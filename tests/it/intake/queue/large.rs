@@ -4,7 +4,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use sha2::{Digest, Sha256};
 
-use crate::harness::{Channel, Gives, World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
 
 const MIB: usize = 1 << 20;
 const MAX_BODY_BYTES: usize = 8 * MIB;
@@ -12,7 +12,7 @@ const MAX_BODY_BYTES: usize = 8 * MIB;
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_bodies_are_quarantined_as_size_and_hash_in_bounded_memory() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     // After freeing a large block, glibc retains later ones. A fixed threshold prevents that, so the test measures only
@@ -21,7 +21,7 @@ async fn oversized_bodies_are_quarantined_as_size_and_hash_in_bounded_memory() {
     let mut worker = world.spawn_with(&config, &["--role", "worker,resolver"], &[threshold]);
     worker.ready().await;
     publisher.send("sms", "before").await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     let before = worker.peak_kib();
 
     // The first is valid apart from its size.
@@ -50,7 +50,7 @@ async fn oversized_bodies_are_quarantined_as_size_and_hash_in_bounded_memory() {
         assert_eq!(found.body_size, body.len() as i64);
         assert!(found.body.is_empty(), "the body was stored");
     }
-    let rows = world.rest(1 + large.len()).await;
+    let rows = world.wait_until_terminal(1 + large.len()).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     // The AMQP library holds two copies of a body while assembling it, plus half of the next one. All the bodies may be
     // in flight at once.

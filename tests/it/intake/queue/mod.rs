@@ -18,12 +18,12 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use crate::harness::{
-    Channel, Config, Depth, Flow, Gives, Proxy, SLOTS_TO_SPARE, World, body, wait_until,
+    AMPLE_CONCURRENCY, Channel, Config, Depth, Flow, Proxy, Supports, World, body, wait_until,
 };
 
 /// One channel with a classic queue, which reports its unacked count without delay.
 fn sms(world: &World) -> Config {
-    let mut channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let mut channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     channel.queue_type = "classic";
     world.config().channel(channel)
 }
@@ -91,7 +91,7 @@ async fn every_invalid_message_is_quarantined_once_and_blocks_nothing() {
         publisher.send("sms", &format!("good {i:02}")).await;
     }
     let mut worker = world.start(&config).await;
-    let rows = world.rest(invalid.len()).await;
+    let rows = world.wait_until_terminal(invalid.len()).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
 
     let published = (2 * invalid.len() + duplicates) as f64;
@@ -234,7 +234,7 @@ async fn malformed_headers_are_ignored_and_cloudevents_supply_a_key() {
     publish(&config, &amqp, structured, &event).await;
 
     let worker = world.start(&config).await;
-    let rows = world.rest(odd.len() + 5).await;
+    let rows = world.wait_until_terminal(odd.len() + 5).await;
     let sent = |key: &str| rows.iter().any(|r| r.key == key && r.phase == Phase::Sent);
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     assert!(sent(&id) && sent("/orders 42") && sent("/orders 43"));
@@ -268,7 +268,7 @@ async fn a_known_key_with_other_content_is_quarantined_once_with_both_hashes() {
     };
     publisher.send("sms", "order-1").await;
     let mut worker = world.start(&config).await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     // Each conflicting content is quarantined once, however often it arrives.
     for _ in 0..3 {
         publisher
@@ -323,7 +323,7 @@ async fn of_two_conflicting_messages_one_is_sent_and_one_quarantined() {
     }
     let worker = world.start(&config).await;
     // Two claims run at once, and either message may be in the one that commits first.
-    let rows = world.rest(keys.len()).await;
+    let rows = world.wait_until_terminal(keys.len()).await;
     assert!(
         rows.iter()
             .all(|row| (row.phase, row.sends) == (Phase::Sent, 1))
@@ -348,7 +348,7 @@ async fn twenty_publishes_of_one_key_to_four_workers_are_one_send() {
     let world = World::new().await;
     let mut config = sms(&world);
     config.prefetch = 5;
-    config.channels[0].concurrency = SLOTS_TO_SPARE;
+    config.channels[0].concurrency = AMPLE_CONCURRENCY;
     let publisher = world.publisher(&config).await;
     let mut workers = Vec::new();
     for _ in 0..4 {
@@ -378,7 +378,7 @@ async fn twenty_publishes_of_one_key_to_four_workers_are_one_send() {
         })
         .await;
     }
-    world.database.claims_wait(4).await;
+    world.database.wait_for_blocked_claims(4).await;
     execute(&mut barrier, "commit").await;
     let mut dropped = 0.0;
     wait_until("nineteen are dropped as duplicates", async || {
@@ -392,9 +392,12 @@ async fn twenty_publishes_of_one_key_to_four_workers_are_one_send() {
         (dropped == 19.0).then_some(())
     })
     .await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     let reference = World::reference("sms", "order-1");
-    assert_eq!(world.sandbox.so_far(reference).await.requests.len(), 1);
+    assert_eq!(
+        world.sandbox.requests_for(reference).await.requests.len(),
+        1
+    );
     for worker in workers {
         worker.stop().await;
     }
@@ -404,11 +407,11 @@ async fn twenty_publishes_of_one_key_to_four_workers_are_one_send() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_acked_before_its_row_is_committed() {
     let world = World::new().await;
-    let proxy = Proxy::before_url(&world.database.url).await;
-    let config = sms(&world).database_through(proxy.address);
+    let proxy = Proxy::for_url(&world.database.url).await;
+    let config = sms(&world).database_via(proxy.address);
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
-    proxy.flow(Flow::Hold);
+    proxy.set_flow(Flow::Hold);
     for i in 0..20 {
         publisher.send("sms", &format!("order-{i}")).await;
     }
@@ -432,9 +435,9 @@ async fn nothing_is_acked_before_its_row_is_committed() {
     .await;
     assert!(world.rows().await.is_empty());
     proxy.cut();
-    proxy.flow(Flow::Pass);
+    proxy.set_flow(Flow::Pass);
     let worker = world.start(&config).await;
-    world.rest(20).await;
+    world.wait_until_terminal(20).await;
     worker.stop().await;
     let counts = world.sandbox.counts().await;
     assert!(
@@ -447,17 +450,17 @@ async fn nothing_is_acked_before_its_row_is_committed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_recognizes_its_own_claim_after_an_unconfirmed_commit() {
     let world = World::new().await;
-    let proxy = Proxy::before_url(&world.database.url).await;
-    let config = sms(&world).database_through(proxy.address);
+    let proxy = Proxy::for_url(&world.database.url).await;
+    let config = sms(&world).database_via(proxy.address);
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
     // The key is a parameter of the INSERT, so the row is committed when the server responds.
     proxy.cut_after("order-lost-commit");
     publisher.send("sms", "order-lost-commit").await;
-    proxy.has_caught().await;
+    proxy.wait_for_trap().await;
     let row = world.find("sms", "order-lost-commit").await;
     assert!(row.is_some(), "the cut came before the commit");
-    let row = &world.rest(1).await[0];
+    let row = &world.wait_until_terminal(1).await[0];
     assert_eq!((row.phase, row.attempt, row.sends), (Phase::Sent, 1, 1));
     assert_eq!(
         row.settled_by.as_deref(),
@@ -469,7 +472,10 @@ async fn a_worker_recognizes_its_own_claim_after_an_unconfirmed_commit() {
     assert_eq!(metrics.sum("nuncio_duplicates_dropped_total", ""), 0.0);
     worker.stop().await;
     let reference = World::reference("sms", "order-lost-commit");
-    assert_eq!(world.sandbox.so_far(reference).await.requests.len(), 1);
+    assert_eq!(
+        world.sandbox.requests_for(reference).await.requests.len(),
+        1
+    );
     world.audit(&config).await;
 }
 
@@ -477,7 +483,7 @@ async fn a_worker_recognizes_its_own_claim_after_an_unconfirmed_commit() {
 async fn a_batch_with_data_that_postgres_refuses_sends_the_rest_once() {
     let world = World::new().await;
     let mut config = sms(&world);
-    config.channels[0].concurrency = SLOTS_TO_SPARE;
+    config.channels[0].concurrency = AMPLE_CONCURRENCY;
     let publisher = world.publisher(&config).await;
     let mut barrier = world.database.session().await;
     let worker = world.start(&config).await;
@@ -485,7 +491,7 @@ async fn a_batch_with_data_that_postgres_refuses_sends_the_rest_once() {
     // A worker runs at most two claims at once, and reads no further until the first has finished.
     for claims in 1..=2 {
         publisher.send("sms", &format!("plug {claims}")).await;
-        world.database.claims_wait(claims).await;
+        world.database.wait_for_blocked_claims(claims).await;
     }
     // These therefore form one batch. It is retried in halves, and "twice" is in both.
     let mut poison = body("sms", "poison");
@@ -499,7 +505,7 @@ async fn a_batch_with_data_that_postgres_refuses_sends_the_rest_once() {
     })
     .await;
     execute(&mut barrier, "commit").await;
-    world.rest(4).await;
+    world.wait_until_terminal(4).await;
     let quarantined = wait_until("the unstorable message is quarantined", async || {
         world.quarantine().await.pop()
     })

@@ -40,7 +40,7 @@ async fn a_reminder_moves_only_with_reschedule_and_other_repeats_are_counted() {
     let is_queued = |row: &Row| row.phase == Phase::Queued;
     let is_sent = |row: &Row| row.phase == Phase::Sent;
     publisher.json("sms", &at("visit", late)).await;
-    world.row_when("waits", "sms", "visit", is_queued).await;
+    world.wait_for_row("waits", "sms", "visit", is_queued).await;
 
     publisher.json("sms", &at("visit", soon)).await;
     wait_until("the changed time is counted", async || {
@@ -52,7 +52,7 @@ async fn a_reminder_moves_only_with_reschedule_and_other_repeats_are_counted() {
     let mut rescheduled = at("visit", soon);
     rescheduled["reschedule"] = json!(true);
     publisher.json("sms", &rescheduled).await;
-    let row = world.row_when("is sent", "sms", "visit", is_sent).await;
+    let row = world.wait_for_row("is sent", "sms", "visit", is_sent).await;
     // One request, under the first send key.
     assert_eq!((row.sends, row.generation), (1, 1));
     assert_eq!(changed(&mut worker, "moved").await, 1.0);
@@ -70,7 +70,7 @@ async fn a_reminder_moves_only_with_reschedule_and_other_repeats_are_counted() {
     TIME attempt 1 worker repeat: received again with send_at TIME: not moved, because it was no longer waiting to be sent
     "#);
     worker.stop().await;
-    assert_eq!(world.sandbox.so_far(row.id).await.accepted, 1);
+    assert_eq!(world.sandbox.requests_for(row.id).await.accepted, 1);
     world.audit(&config).await;
 }
 

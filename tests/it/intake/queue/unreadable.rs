@@ -6,12 +6,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use url::Url;
 
-use crate::harness::{Channel, Gives, World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unparsable_message_is_dead_lettered_and_the_others_are_sent() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line("delivery_limit = 3");
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).setting("delivery_limit = 3");
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     publisher.send("sms", "before").await;
@@ -28,7 +28,7 @@ async fn an_unparsable_message_is_dead_lettered_and_the_others_are_sent() {
         publisher.send("sms", &format!("behind {i}")).await;
     }
     let mut worker = world.start(&config).await;
-    let rows = world.rest(21).await;
+    let rows = world.wait_until_terminal(21).await;
     assert!(rows.iter().all(|row| row.phase == Phase::Sent), "{rows:#?}");
     let queue = config.queue("sms");
     let dead = format!("{queue}.dead");

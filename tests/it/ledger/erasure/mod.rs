@@ -20,7 +20,7 @@ use sqlx::{AssertSqlSafe, Connection as _};
 use tokio::net::TcpListener;
 
 use self::search::Dump;
-use crate::harness::{Channel, Config, Gives, Worker, World, wait_until};
+use crate::harness::{Channel, Config, Supports, Worker, World, wait_until};
 use crate::ledger::execute;
 use crate::release::{SECOND, THIRD};
 
@@ -121,16 +121,18 @@ impl Scenario {
     async fn run(provider: SocketAddr, secret: &str) -> Self {
         let world = World::new().await;
         let channel = |name| {
-            let channel = Channel::new(name, AtMostOnce, Gives::Nothing).through(provider);
-            channel.max_sends(2).line("same_text_within = \"1d\"")
+            let channel = Channel::new(name, AtMostOnce, Supports::Nothing).provider_at(provider);
+            channel.max_sends(2).setting("same_text_within = \"1d\"")
         };
         let mut mail = channel("mail")
-            .line("from = \"shop@example.org\"\nmax_attachments = \"1MB\"")
+            .setting("from = \"shop@example.org\"\nmax_attachments = \"1MB\"")
             .field("attachments", "{{ attachments }}");
         mail.kind = "email";
         let mut config = world.config().channel(channel("sms")).channel(mail);
         config.end = SETTINGS.replace("ADDRESS", &provider.to_string());
-        let worker = world.start_as(&config, "worker,resolver,events").await;
+        let worker = world
+            .start_with_roles(&config, "worker,resolver,events")
+            .await;
         let publisher = world.publisher(&config).await;
         for (case, phase) in [
             ("sent", Sent),
@@ -141,7 +143,7 @@ impl Scenario {
         ] {
             publisher.json("sms", &sms(case, case, secret)).await;
             world
-                .row_when("ended", "sms", case, |row| row.phase == phase)
+                .wait_for_row("ended", "sms", case, |row| row.phase == phase)
                 .await;
         }
         let file = json!({ "filename": "code.txt", "content": BASE64_STANDARD.encode(secret) });
@@ -152,7 +154,7 @@ impl Scenario {
         let mut conflict = sms("sent", "conflict", "public");
         conflict["to"] = "+442079460019".into();
         publisher.json("sms", &conflict).await;
-        world.rest(6).await;
+        world.wait_until_terminal(6).await;
         wait_for(&world, "exists (select from quarantine)").await;
 
         let scenario = Self {
@@ -191,7 +193,7 @@ impl Scenario {
                 for channel in &mut config.channels {
                     channel.more += "keep_content = \"0s\"\n";
                 }
-                let eraser = self.world.start_as(&config, "worker").await;
+                let eraser = self.world.start_with_roles(&config, "worker").await;
                 wait_for(&self.world, "bool_and(is_erased(content)) from entry").await;
                 eraser.stop().await;
             }
@@ -202,8 +204,8 @@ impl Scenario {
             }
             Erasure::ByEarlierRelease => {
                 // After the scan for earlier erasures, as during a rolling upgrade.
-                let is_over = "position = 'infinity' from content_cursor where channel = ''";
-                wait_for(&self.world, &format!("(select {is_over})")).await;
+                let has_expired = "position = 'infinity' from content_cursor where channel = ''";
+                wait_for(&self.world, &format!("(select {has_expired})")).await;
                 execute(&self.world, ERASE_AS_RELEASED).await;
                 wait_until_scrubbed(&self.world).await;
             }
@@ -276,7 +278,7 @@ async fn assert_leaves_no_trace(erasure: Erasure) {
     let publisher = world.publisher(config).await;
     for (key, secret, phase) in [("same", SECRET, Suppressed), ("other", OTHER_SECRET, Sent)] {
         publisher.json("sms", &sms(key, "sent", secret)).await;
-        let row = world.row_when("final", "sms", key, |row| row.phase.is_final());
+        let row = world.wait_for_row("final", "sms", key, |row| row.phase.is_final());
         assert_eq!(row.await.phase, phase, "{key}");
     }
     for scenario in scenarios {
@@ -304,7 +306,9 @@ async fn rows_that_were_erased_before_the_upgrade_are_scrubbed() {
     for (release, erased) in [(SECOND, 1), (THIRD, 11)] {
         let world = World::new().await;
         release.restore(&world).await;
-        let worker = world.start_as(&release.config(&world), "worker").await;
+        let worker = world
+            .start_with_roles(&release.config(&world), "worker")
+            .await;
         let scrubbed = "request_hash = 'erased' and last_text is null";
         let count = format!("count(*) = {erased} from entry where {scrubbed}");
         wait_for(&world, &count).await;

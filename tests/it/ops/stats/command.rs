@@ -4,20 +4,20 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
 use super::execute;
-use crate::harness::{Channel, Config, Gives, World, body, wait_until};
+use crate::harness::{Channel, Config, Supports, World, body, wait_until};
 use crate::providers::fake::{Fake, Reply};
 
 /// A fake Twilio that responds to a numeric text with that error code.
 async fn twilio() -> Fake {
-    Fake::serve(|book, seen| {
-        let form = seen.form().into_iter();
+    Fake::serve(|state, request| {
+        let form = request.form().into_iter();
         let text = form
             .filter(|(name, _)| name == "Body")
             .map(|(_, text)| text)
             .collect::<String>();
         match text.parse::<u32>() {
             Ok(code) => Reply::json(400, json!({ "code": code, "message": "No" })),
-            Err(_) => Reply::json(201, json!({ "sid": book.take("", "", text.into()) })),
+            Err(_) => Reply::json(201, json!({ "sid": state.accept("", "", text.into()) })),
         }
     })
     .await
@@ -25,7 +25,7 @@ async fn twilio() -> Fake {
 
 fn config(world: &World, twilio: &Fake) -> Config {
     let mut channel =
-        Channel::new("sms", AtMostOnce, Gives::Nothing).line("from = \"+442079460000\"");
+        Channel::new("sms", AtMostOnce, Supports::Nothing).setting("from = \"+442079460000\"");
     channel.service = Some(format!(
         "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"secret\"\ntest_url = \"{}\"\nrequest_timeout = \"{}\"",
         twilio.url, channel.request_timeout
@@ -51,8 +51,8 @@ async fn workers_without_a_console_count_by_country_and_error() {
     );
 
     let workers = [
-        world.start_as(&config, "worker").await,
-        world.start_as(&config, "worker").await,
+        world.start_with_roles(&config, "worker").await,
+        world.start_with_roles(&config, "worker").await,
     ];
     let publisher = world.publisher(&config).await;
     let long = "é".repeat(100) + "ç";
@@ -66,7 +66,7 @@ async fn workers_without_a_console_count_by_country_and_error() {
         (message["to"], message["text"]) = (to.into(), text.into());
         publisher.json("sms", &message).await;
     }
-    world.rest(4).await;
+    world.wait_until_terminal(4).await;
     wait_until("all are counted", async || {
         let total = super::report(&crate::ledger::open(&world, 1), 1, &[])
             .await

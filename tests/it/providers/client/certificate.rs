@@ -5,17 +5,17 @@ use std::sync::{Arc, Mutex};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 
-use crate::harness::tls::{Authority, Clients, before};
-use crate::harness::{Channel, Gives, Row, World};
+use crate::harness::tls::{CertificateAuthority, Clients, before};
+use crate::harness::{Channel, Row, Supports, World};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_certificate_blocks_sends_until_it_is_renewed() {
     let world = World::new().await;
-    let authority = Authority::new();
+    let authority = CertificateAuthority::new();
     let certificate = Arc::new(Mutex::new(authority.server(2021, Clients::All)));
     let address = before(world.sandbox.address, certificate.clone()).await;
     let channel = |name, policy| {
-        let mut channel = Channel::new(name, policy, Gives::Nothing).through(address);
+        let mut channel = Channel::new(name, policy, Supports::Nothing).provider_at(address);
         channel.scheme = "https";
         channel
     };
@@ -36,7 +36,7 @@ async fn an_expired_certificate_blocks_sends_until_it_is_renewed() {
     for name in ["once", "again"] {
         let tried = |row: &Row| row.phase == Phase::Queued && row.attempt >= 2;
         let row = world
-            .row_when("was tried twice", name, "order-1", tried)
+            .wait_for_row("was tried twice", name, "order-1", tried)
             .await;
         assert_eq!(row.doubt_since, None, "{row:#?}");
         let error = row.last_text.expect("an error text");
@@ -46,14 +46,14 @@ async fn an_expired_certificate_blocks_sends_until_it_is_renewed() {
     assert_eq!(summary["requests"], 0, "no request reached the provider");
 
     *certificate.lock().expect("the lock is not poisoned") = authority.server(2100, Clients::All);
-    let rows = world.rest(2).await;
+    let rows = world.wait_until_terminal(2).await;
     assert!(
         rows.iter()
             .all(|row| row.phase == Phase::Sent && row.possible_duplicates == 0),
         "{rows:#?}"
     );
     for row in &rows {
-        assert_eq!(world.sandbox.so_far(row.id).await.requests.len(), 1);
+        assert_eq!(world.sandbox.requests_for(row.id).await.requests.len(), 1);
     }
     worker.stop().await;
     world.audit(&config).await;

@@ -11,13 +11,13 @@ use nuncio::provider::client::{Client, RequestFailure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::harness::wording::stable;
-use crate::harness::{Channel, Gives, World, wait_until};
+use crate::harness::wording::normalize;
+use crate::harness::{Channel, Supports, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn loopback_requests_never_use_a_proxy() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let proxy = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = proxy.local_addr().expect("bound").to_string();
@@ -31,7 +31,7 @@ async fn loopback_requests_never_use_a_proxy() {
     worker.ready().await;
     world.publisher(&config).await.send("sms", "order-1").await;
     let rows = tokio::select! {
-        rows = world.rest(1) => rows,
+        rows = world.wait_until_terminal(1) => rows,
         _ = proxy.accept() => panic!("the credentials were sent to the proxy"),
     };
     assert_eq!(rows[0].phase, Phase::Sent);
@@ -41,7 +41,7 @@ async fn loopback_requests_never_use_a_proxy() {
 #[tokio::test]
 async fn startup_without_ca_certificates_reports_what_is_missing() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let none = [
         ("SSL_CERT_FILE", "/dev/null".to_owned()),
@@ -50,7 +50,7 @@ async fn startup_without_ca_certificates_reports_what_is_missing() {
     let ended = world.spawn_with(&config, &[], &none).ended().await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     let error = ended.stderr.lines().last().unwrap_or_default();
-    insta::assert_snapshot!(stable(error), @"nuncio: TLS cannot be set up (unexpected error: No CA certificates were loaded from the system): install CA certificates (the package ca-certificates), or set SSL_CERT_FILE to a CA bundle");
+    insta::assert_snapshot!(normalize(error), @"nuncio: TLS cannot be set up (unexpected error: No CA certificates were loaded from the system): install CA certificates (the package ca-certificates), or set SSL_CERT_FILE to a CA bundle");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,7 +59,7 @@ async fn a_refused_connection_is_certainly_not_sent_and_is_retried() {
     let free = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = free.local_addr().expect("bound");
     drop(free);
-    let channel = |name, policy| Channel::new(name, policy, Gives::Nothing).through(address);
+    let channel = |name, policy| Channel::new(name, policy, Supports::Nothing).provider_at(address);
     let config = world
         .config()
         .channel(channel("once", AtMostOnce))
@@ -74,7 +74,7 @@ async fn a_refused_connection_is_certainly_not_sent_and_is_retried() {
             row.phase == Phase::Queued && row.attempt >= 2 && row.last_text.is_some()
         };
         let row = world
-            .row_when("was tried twice", name, "order-1", tried)
+            .wait_for_row("was tried twice", name, "order-1", tried)
             .await;
         assert_eq!(row.doubt_since, None, "{row:#?}");
         let error = row.last_text.expect("an error text");
@@ -91,7 +91,7 @@ async fn a_refused_connection_is_certainly_not_sent_and_is_retried() {
             tokio::spawn(async move { copy_bidirectional(&mut client, &mut server).await });
         }
     });
-    let rows = world.rest(2).await;
+    let rows = world.wait_until_terminal(2).await;
     assert!(
         rows.iter()
             .all(|row| row.phase == Phase::Sent && row.generation == 1),
@@ -222,7 +222,7 @@ async fn closed_idle_connections_cause_no_loss_or_duplicates() {
         }
     })
     .await;
-    let channel = Channel::new("again", AtLeastOnce, Gives::Replay).through(closing);
+    let channel = Channel::new("again", AtLeastOnce, Supports::Replay).provider_at(closing);
     let config = world.config().channel(channel.concurrency(1));
     let publisher = world.publisher(&config).await;
     let keys = (0..300).map(|i| ("again".to_owned(), format!("order-{i}")));

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 
-use crate::harness::{Channel, Config, Gives, Http, Proxy, World, wait_until};
+use crate::harness::{Channel, Config, HttpClient, Proxy, Supports, World, wait_until};
 use crate::providers::fake::{Fake, Reply};
 
 const NUMBER: &str = "15550001234";
@@ -88,19 +88,19 @@ async fn address(log: &std::path::Path) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
     let world = World::new().await;
-    let database = Proxy::before_url(&world.database.url).await;
+    let database = Proxy::for_url(&world.database.url).await;
     let nowhere = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let closed = nowhere.local_addr().expect("bound");
     drop(nowhere);
     let user = world.broker.prefix.replace('.', "");
     crate::intake::broker::add_user(&world, &user, "AMQPMARK").await;
     let channel = |name, address: SocketAddr| {
-        let mut channel = Channel::new(name, AtMostOnce, Gives::LookUp).through(address);
-        channel.more_of_provider = "auth = { bearer = \"BEARERMARK\" }\n".into();
+        let mut channel = Channel::new(name, AtMostOnce, Supports::Lookup).provider_at(address);
+        channel.provider_extra = "auth = { bearer = \"BEARERMARK\" }\n".into();
         channel
     };
     let mut query = channel("query", closed);
-    query.more_of_provider = "auth = { query = { token = \"TOKENMARK\" } }\n".into();
+    query.provider_extra = "auth = { query = { token = \"TOKENMARK\" } }\n".into();
     // One token endpoint issues a token. The other echoes the request in an error.
     let granting = json!({ "access_token": "GRANTMARK", "expires_in": 3600 });
     let granting = Fake::serve(move |_, _| Reply::json(200, granting.clone())).await;
@@ -112,7 +112,7 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
     .await;
     let with_token = |name, source: &Fake| {
         let mut channel = channel(name, world.sandbox.address);
-        channel.more_of_provider = format!(
+        channel.provider_extra = format!(
             "auth = {{ oauth = {{ token_url = \"{}\", client_id = \"a\", client_secret = \"CLIENTMARK +&/\", client_auth = \"body\" }} }}\n",
             source.url
         );
@@ -125,7 +125,7 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
         .channel(channel("parrot", serve_echoing_provider().await))
         .channel(channel("sandbox", world.sandbox.address))
         .channel(query)
-        .database_through(database.address);
+        .database_via(database.address);
     config
         .database_url()
         .set_password(Some("DBPWMARK"))
@@ -166,10 +166,12 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
     ] {
         publisher.json(name, &message("t")).await;
         let key = format!("{KEY} t\r\nX-Evil: 1");
-        world.row_when("has an outcome", name, &key, becomes).await;
+        world
+            .wait_for_row("has an outcome", name, &key, becomes)
+            .await;
     }
     world
-        .row_when(
+        .wait_for_row(
             "was refused",
             "parrot",
             &format!("{KEY} a\r\nX-Evil: 1"),
@@ -177,7 +179,7 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
         )
         .await;
     world
-        .row_when(
+        .wait_for_row(
             "was tried",
             "query",
             &format!("{KEY} a\r\nX-Evil: 1"),
@@ -192,7 +194,7 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
         (world.quarantine().await.len() == 16).then_some(())
     })
     .await;
-    database.flow(crate::harness::Flow::Refuse);
+    database.set_flow(crate::harness::Flow::Refuse);
     database.cut();
     publisher.json("sandbox", &message("d")).await;
     wait_until("the failed claim is logged", async || {
@@ -200,13 +202,13 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
         text.contains("claim failed, retrying").then_some(())
     })
     .await;
-    database.flow(crate::harness::Flow::Pass);
+    database.set_flow(crate::harness::Flow::Pass);
     world
-        .row_when("is sent", "sandbox", &format!("{KEY} d\r\nX-Evil: 1"), sent)
+        .wait_for_row("is sent", "sandbox", &format!("{KEY} d\r\nX-Evil: 1"), sent)
         .await;
 
     let metrics = format!("http://{}/metrics", address(&log).await);
-    let mut outputs = vec![Http::new().get(&metrics).await.text];
+    let mut outputs = vec![HttpClient::new().get(&metrics).await.text];
     child.kill().await.expect("killed");
     let log = std::fs::read_to_string(&log).expect("a log");
     // At these levels, libraries log payloads as text or as bytes.

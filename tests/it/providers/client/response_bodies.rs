@@ -4,7 +4,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::simulation::sandbox::Fault;
 
-use crate::harness::{Channel, Gives, World};
+use crate::harness::{Channel, Supports, World};
 
 /// The memory, in KiB, that about a hundred such responses may add to a worker.
 const MAX_GROWTH_KIB: u64 = 20 * 1024;
@@ -15,13 +15,13 @@ async fn endless_responses_use_bounded_memory_and_cause_no_resend() {
     let config = world
         .config()
         .channel(
-            Channel::new("logged", AtMostOnce, Gives::LookUp)
-                .times("8s", "20s")
+            Channel::new("logged", AtMostOnce, Supports::Lookup)
+                .timeouts("8s", "20s")
                 .concurrency(50),
         )
         .channel(
-            Channel::new("blind", AtMostOnce, Gives::Nothing)
-                .times("8s", "20s")
+            Channel::new("blind", AtMostOnce, Supports::Nothing)
+                .timeouts("8s", "20s")
                 .concurrency(50),
         );
     let publisher = world.publisher(&config).await;
@@ -31,7 +31,7 @@ async fn endless_responses_use_bounded_memory_and_cause_no_resend() {
         let warm = (0..50).map(|n| (channel.to_owned(), format!("warm-{n}")));
         publisher.send_all(warm).await;
     }
-    world.rest(100).await;
+    world.wait_until_terminal(100).await;
     let before = worker.peak_kib();
 
     let faults = [Fault::Flood, Fault::Endless, Fault::WrongLength];
@@ -52,7 +52,7 @@ async fn endless_responses_use_bounded_memory_and_cause_no_resend() {
             .send_all(keys().map(|key| (channel.to_owned(), key)))
             .await;
     }
-    let rows = world.rest(196).await;
+    let rows = world.wait_until_terminal(196).await;
     let grown = worker.peak_kib() - before;
     assert!(grown < MAX_GROWTH_KIB, "{grown} KiB more");
     for row in rows.iter().filter(|row| row.key.starts_with("order")) {

@@ -7,7 +7,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 
-use crate::harness::{Channel, Gives, World, recipient, wait_until};
+use crate::harness::{Channel, Supports, World, recipient, wait_until};
 
 /// The expected state before any resolver runs.
 #[derive(Clone, Copy)]
@@ -58,7 +58,10 @@ fn key(fault: Fault) -> String {
 }
 
 async fn request_times(world: &World, channel: &str, key: &str) -> Vec<DateTime<Utc>> {
-    let arrived = world.sandbox.so_far(World::reference(channel, key)).await;
+    let arrived = world
+        .sandbox
+        .requests_for(World::reference(channel, key))
+        .await;
     let at = |request: &serde_json::Value| serde_json::from_value(request["at"].clone());
     arrived
         .requests
@@ -70,12 +73,12 @@ async fn request_times(world: &World, channel: &str, key: &str) -> Vec<DateTime<
 #[tokio::test(flavor = "multi_thread")]
 async fn each_fault_is_classified_by_what_it_proves() {
     let world = World::new().await;
-    let channel = Channel::new("once", AtMostOnce, Gives::Nothing).times("8s", "60s");
+    let channel = Channel::new("once", AtMostOnce, Supports::Nothing).timeouts("8s", "60s");
     let config = world.config().channel(channel.concurrency(40));
     let publisher = world.publisher(&config).await;
     let script = TABLE.map(|(fault, ..)| (recipient(&key(fault)), vec![fault]));
     world.sandbox.script(script).await;
-    let mut worker = world.start_as(&config, "worker").await;
+    let mut worker = world.start_with_roles(&config, "worker").await;
     let baseline = memory(worker.id(), "VmRSS");
     for (fault, ..) in TABLE {
         publisher.send("once", &key(fault)).await;
@@ -93,9 +96,12 @@ async fn each_fault_is_classified_by_what_it_proves() {
         let settled =
             |row: &crate::harness::Row| row.phase == Phase::Sent || row.doubt_cause.is_some();
         let row = world
-            .row_when("has an outcome", "once", &key, settled)
+            .wait_for_row("has an outcome", "once", &key, settled)
             .await;
-        let arrived = world.sandbox.so_far(World::reference("once", &key)).await;
+        let arrived = world
+            .sandbox
+            .requests_for(World::reference("once", &key))
+            .await;
         match state {
             Sent(requests) => {
                 assert_eq!(row.phase, Phase::Sent, "{row:#?}");
@@ -123,7 +129,7 @@ async fn each_fault_is_classified_by_what_it_proves() {
         ("opted out", Phase::Suppressed),
     ] {
         let row = world
-            .row_when("refused", "once", key, |r| r.phase == phase)
+            .wait_for_row("refused", "once", key, |r| r.phase == phase)
             .await;
         assert_eq!(row.sends, 1, "{row:#?}");
         assert!(
@@ -148,7 +154,7 @@ async fn each_fault_is_classified_by_what_it_proves() {
     // There is no evidence, so at-most-once parks every row in doubt and sends nothing more.
     worker.kill().await;
     world.sandbox.release().await;
-    world.let_pass(DAY).await;
+    world.advance_time(DAY).await;
     let ended = world.reconcile(&config, &[]).await;
     assert_eq!(ended.code, Some(1), "{}", ended.stdout);
     for (fault, state, _) in TABLE {
@@ -165,7 +171,8 @@ async fn each_fault_is_classified_by_what_it_proves() {
 #[tokio::test(flavor = "multi_thread")]
 async fn with_replay_and_a_log_every_fault_ends_as_one_send() {
     let world = World::new().await;
-    let channel = Channel::new("again", AtLeastOnce, Gives::ReplayAndLookUp).times("8s", "60s");
+    let channel =
+        Channel::new("again", AtLeastOnce, Supports::ReplayAndLookup).timeouts("8s", "60s");
     let config = world.config().channel(channel.concurrency(40));
     let publisher = world.publisher(&config).await;
     // An error inside a 200 is stored under its key, and replayed for the whole deduplication window.
@@ -183,7 +190,7 @@ async fn with_replay_and_a_log_every_fault_ends_as_one_send() {
     for fault in faults() {
         publisher.send("again", &key(fault)).await;
     }
-    let rows = world.rest(TABLE.len() - 1).await;
+    let rows = world.wait_until_terminal(TABLE.len() - 1).await;
     for row in &rows {
         assert_eq!(
             (row.phase, row.possible_duplicates),
@@ -202,19 +209,19 @@ async fn with_replay_and_a_log_every_fault_ends_as_one_send() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_acceptance_is_final_even_if_the_provider_loses_the_message() {
     let world = World::new().await;
-    let channel = Channel::new("once", AtMostOnce, Gives::LookUp);
+    let channel = Channel::new("once", AtMostOnce, Supports::Lookup);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     world.sandbox.script([("*", vec![Fault::Lying2xx])]).await;
     let worker = world.start(&config).await;
     publisher.send("once", "order-1").await;
-    let row = &world.rest(1).await[0];
+    let row = &world.wait_until_terminal(1).await[0];
     assert_eq!(row.phase, Phase::Sent);
     assert!(row.provider_id.is_some());
     worker.stop().await;
     let reference = World::reference("once", "order-1");
     wait_until("one request and no other", async || {
-        (world.sandbox.so_far(reference).await.requests.len() == 1).then_some(())
+        (world.sandbox.requests_for(reference).await.requests.len() == 1).then_some(())
     })
     .await;
 }

@@ -10,9 +10,9 @@ use nuncio::provider::client::{Client, RequestFailure};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use crate::harness::wording::stable;
+use crate::harness::wording::normalize;
 use crate::providers::account::{Account, accepted, json_fault};
-use crate::providers::fake::{Book, Fake, Fault, Reply, Seen, Taken};
+use crate::providers::fake::{AcceptedMessage, Fake, FakeRequest, Fault, Reply, ServiceState};
 
 const SETTINGS: &str = r#"
 kind = "http"
@@ -34,51 +34,56 @@ retention = "1d"
 /// The recipient under which the fake records issued tokens. Only the latest is valid, unless revoked.
 const TOKEN: &str = "a token";
 
-fn tokens(book: &Book) -> usize {
-    book.taken.iter().filter(|taken| taken.to == TOKEN).count()
+fn tokens(state: &ServiceState) -> usize {
+    state
+        .accepted
+        .iter()
+        .filter(|taken| taken.to == TOKEN)
+        .count()
 }
 
-fn sent(book: &Book) -> usize {
-    book.taken.len() - tokens(book)
+fn sent(state: &ServiceState) -> usize {
+    state.accepted.len() - tokens(state)
 }
 
-fn gateway(book: &mut Book, seen: &Seen) -> Reply {
-    if seen.path == "/token" {
+fn gateway(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    if request.path == "/token" {
         let pair = STANDARD.encode("ann%3A1:sms_secret");
-        let in_body = seen
+        let in_body = request
             .form()
             .iter()
             .any(|(name, value)| name == "client_secret" && value == "sms_secret");
-        if seen.header("authorization") != format!("Basic {pair}") && !in_body {
+        if request.header("authorization") != format!("Basic {pair}") && !in_body {
             return Reply::json(401, json!({ "error": "invalid_client" }));
         }
-        let token = book.take("", TOKEN, json!(seen.form()));
+        let token = state.accept("", TOKEN, json!(request.form()));
         return Reply::json(200, json!({ "access_token": token, "expires_in": "3600" }));
     }
-    let last = book.taken.iter().rfind(|taken| taken.to == TOKEN);
+    let last = state.accepted.iter().rfind(|taken| taken.to == TOKEN);
     let is_valid = last.is_some_and(|token| {
-        token.reference.is_empty() && seen.header("authorization") == format!("Bearer {}", token.id)
+        token.reference.is_empty()
+            && request.header("authorization") == format!("Bearer {}", token.id)
     });
     if !is_valid {
         return Reply::text(401, "who are you?");
     }
-    if seen.path == "/log" {
-        let ours = |taken: &&Taken| taken.reference == seen.asked("ref");
-        let record = |taken: &Taken| json!({ "ref": taken.reference, "id": taken.id });
-        let found: Vec<_> = book.taken.iter().filter(ours).map(record).collect();
+    if request.path == "/log" {
+        let ours = |taken: &&AcceptedMessage| taken.reference == request.query_param("ref");
+        let record = |taken: &AcceptedMessage| json!({ "ref": taken.reference, "id": taken.id });
+        let found: Vec<_> = state.accepted.iter().filter(ours).map(record).collect();
         return Reply::json(200, json!({ "found": found }));
     }
-    let message = &seen.json()["messages"][0];
+    let message = &request.json()["messages"][0];
     let text = |name: &str| message[name].as_str().expect("a string").to_owned();
     Reply::json(
         200,
-        json!({ "id": book.take(&text("ref"), &text("to"), json!({})) }),
+        json!({ "id": state.accept(&text("ref"), &text("to"), json!({})) }),
     )
 }
 
 /// Revokes every token issued so far.
 fn revoke_tokens(account: &Account) {
-    for taken in &mut account.fake.book().taken {
+    for taken in &mut account.fake.state().accepted {
         if taken.to == TOKEN {
             taken.reference = "revoked".into();
         }
@@ -96,10 +101,10 @@ async fn concurrent_sends_and_lookups_share_one_token() {
     let account = Account::open(gateway, SETTINGS).await;
     send_concurrently(&account, 32).await;
     {
-        let book = account.fake.book();
-        assert_eq!((tokens(&book), sent(&book)), (1, 32));
+        let state = account.fake.state();
+        assert_eq!((tokens(&state), sent(&state)), (1, 32));
         assert_eq!(
-            book.taken[0].request,
+            state.accepted[0].request,
             json!([
                 ["grant_type", "client_credentials"],
                 ["scope", "sms send"],
@@ -112,7 +117,7 @@ async fn concurrent_sends_and_lookups_share_one_token() {
         panic!("the lookup should find the messages");
     };
     assert_eq!(ids.len(), 32);
-    assert_eq!(tokens(&account.fake.book()), 1);
+    assert_eq!(tokens(&account.fake.state()), 1);
     assert_eq!(account.credentials().await, Ok(()));
 }
 
@@ -123,24 +128,24 @@ async fn a_revoked_token_is_renewed_once_without_duplicate_sends() {
     revoke_tokens(&account);
     send_concurrently(&account, 32).await;
     {
-        let book = account.fake.book();
-        assert_eq!((tokens(&book), sent(&book)), (2, 33));
+        let state = account.fake.state();
+        assert_eq!((tokens(&state), sent(&state)), (2, 33));
     }
     revoke_tokens(&account);
     assert!(matches!(account.look_up().await, LookupResult::Found(_)));
-    assert_eq!(tokens(&account.fake.book()), 3);
+    assert_eq!(tokens(&account.fake.state()), 3);
 }
 
 #[tokio::test]
 async fn a_rejected_fresh_token_is_not_retried() {
     let account = Account::open(gateway, SETTINGS).await;
-    account.fake.next(Fault::AnswerInstead(granted("one")));
-    account.fake.next(json_fault(401, json!({})));
-    account.fake.next(Fault::AnswerInstead(granted("two")));
-    account.fake.next(json_fault(401, json!({})));
+    account.fake.inject(Fault::ReplaceResponse(granted("one")));
+    account.fake.inject(json_fault(401, json!({})));
+    account.fake.inject(Fault::ReplaceResponse(granted("two")));
+    account.fake.inject(json_fault(401, json!({})));
     assert_eq!(label(&account.send().await), "account_refused");
-    let book = account.fake.book();
-    assert_eq!((tokens(&book), sent(&book)), (2, 0));
+    let state = account.fake.state();
+    assert_eq!((tokens(&state), sent(&state)), (2, 0));
 }
 
 #[tokio::test]
@@ -154,8 +159,8 @@ async fn a_401_classified_as_unknown_is_not_retried() {
     revoke_tokens(&account);
     assert_eq!(label(&account.send().await), "server_error");
     {
-        let book = account.fake.book();
-        assert_eq!((tokens(&book), sent(&book)), (1, 1));
+        let state = account.fake.state();
+        assert_eq!((tokens(&state), sent(&state)), (1, 1));
     }
     // The next send fetches a valid token.
     assert_eq!(label(&account.send().await), "accepted");
@@ -189,12 +194,12 @@ async fn a_failed_token_fetch_sends_nothing_and_reports_the_cause() {
         (json_fault(429, json!({})), "throttled", "HTTP 429"),
         (json_fault(503, json!({})), "unreachable", "HTTP 503"),
         (
-            Fault::LoseAnswer,
+            Fault::LoseResponse,
             "unreachable",
             "no token could be fetched",
         ),
     ] {
-        account.fake.next(fault);
+        account.fake.inject(fault);
         let outcome = account.send().await;
         let Outcome::NotSent { text, .. } = &outcome else {
             panic!("{expected}: {outcome:?}");
@@ -204,7 +209,7 @@ async fn a_failed_token_fetch_sends_nothing_and_reports_the_cause() {
             text.contains(expected_text) && !text.contains("hush"),
             "{text}"
         );
-        assert_eq!(sent(&account.fake.book()), 0);
+        assert_eq!(sent(&account.fake.state()), 0);
     }
     let wrong = SETTINGS.replace("env:SMS_SECRET", "env:OTHER");
     let wrong_account = Account::new(&account.fake, &wrong);
@@ -220,8 +225,8 @@ async fn client_credentials_can_be_sent_in_the_request_body() {
     let in_body = SETTINGS.replace("scope = ", "client_auth = \"body\", scope = ");
     let account = Account::open(gateway, &in_body).await;
     send_concurrently(&account, 1).await;
-    let book = account.fake.book();
-    let form = &book.taken[0].request;
+    let state = account.fake.state();
+    let form = &state.accepted[0].request;
     assert_eq!(form[1], json!(["client_id", "ann:1"]));
     assert_eq!(form[2], json!(["client_secret", "sms_secret"]));
 }
@@ -239,5 +244,5 @@ async fn a_token_fetch_gets_half_of_the_request_timeout() {
     let Err(RequestFailure::NoToken { text, .. }) = failure else {
         panic!("the token fetch should fail");
     };
-    insta::assert_snapshot!(stable(&text), @"no token could be fetched: no complete response within 0.3 s");
+    insta::assert_snapshot!(normalize(&text), @"no token could be fetched: no complete response within 0.3 s");
 }

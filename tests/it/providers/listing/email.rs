@@ -5,12 +5,15 @@ use serde_json::{Value, json};
 
 use super::{REFERENCE, hour, list, summary, time};
 use crate::providers::account::Account;
-use crate::providers::fake::{Book, Reply, Seen};
+use crate::providers::fake::{FakeRequest, Reply, ServiceState};
 
 #[tokio::test]
 async fn resend_lists_the_whole_period_and_a_bounce_suppresses_nobody() {
-    let resend = |_: &mut Book, seen: &Seen| {
-        assert_eq!((&*seen.path, seen.asked("limit")), ("/emails", "100"));
+    let resend = |_: &mut ServiceState, request: &FakeRequest| {
+        assert_eq!(
+            (&*request.path, request.query_param("limit")),
+            ("/emails", "100")
+        );
         let email = |event: &str, at: &str| {
             json!({
                 "id": format!("id-{event}"), "to": ["Ann <ann@example.org>"], "from": "Shop <shop@example.com>",
@@ -19,7 +22,7 @@ async fn resend_lists_the_whole_period_and_a_bounce_suppresses_nobody() {
         };
         let events = "bounced canceled clicked complained delivered delivery_delayed failed opened queued \
                       scheduled suppressed";
-        let data: Vec<Value> = match seen.asked("after") {
+        let data: Vec<Value> = match request.query_param("after") {
             "" => events
                 .split(' ')
                 .map(|event| email(event, "09:10:00"))
@@ -54,15 +57,21 @@ async fn resend_lists_the_whole_period_and_a_bounce_suppresses_nobody() {
 
 #[tokio::test]
 async fn mailgun_lists_outbound_events_until_an_empty_page() {
-    let mailgun = |_: &mut Book, seen: &Seen| {
+    let mailgun = |_: &mut ServiceState, request: &FakeRequest| {
         // "api:log_key"
-        assert_eq!(seen.header("authorization"), "Basic YXBpOmxvZ19rZXk=");
+        assert_eq!(request.header("authorization"), "Basic YXBpOmxvZ19rZXk=");
         let paging = json!({ "next": "/v3/mg.example.com/events/2" });
-        if seen.path.ends_with("/2") {
+        if request.path.ends_with("/2") {
             return Reply::json(200, json!({ "items": [], "paging": paging }));
         }
-        assert_eq!(seen.asked("begin"), hour().start.timestamp().to_string());
-        assert_eq!(seen.asked("end"), hour().end.timestamp().to_string());
+        assert_eq!(
+            request.query_param("begin"),
+            hour().start.timestamp().to_string()
+        );
+        assert_eq!(
+            request.query_param("end"),
+            hour().end.timestamp().to_string()
+        );
         let event = |id: &str, event: &str, variables: Value, flags: Value| {
             json!({
                 "event": event, "timestamp": 1_797_498_600.5, "recipient": "ann@example.org", "flags": flags,
@@ -103,13 +112,13 @@ async fn mailgun_lists_outbound_events_until_an_empty_page() {
 
 #[tokio::test]
 async fn brevo_lists_events_by_offset_back_to_the_start_of_the_period() {
-    let brevo = |_: &mut Book, seen: &Seen| {
-        assert_eq!(seen.asked("sort"), "desc");
+    let brevo = |_: &mut ServiceState, request: &FakeRequest| {
+        assert_eq!(request.query_param("sort"), "desc");
         let event = |event: &str, date: &str| json!({ "messageId": event, "event": event, "date": date, "email": "ann@example.org", "tag": REFERENCE });
         let names = "bounces hardBounces softBounces delivered spam opened clicks invalid deferred blocked \
                      unsubscribed error loadedByProxy";
         let date = "2026-12-17T10:10:00.123+01:00";
-        let events: Vec<Value> = match seen.asked("offset") {
+        let events: Vec<Value> = match request.query_param("offset") {
             "0" => names.split(' ').map(|name| event(name, date)).collect(),
             "13" => vec![event("requests", "2026-12-17T08:00:00Z")],
             _ => return Reply::json(200, json!({})),

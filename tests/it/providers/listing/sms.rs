@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{REFERENCE, cost, hour, list, summary, time};
 use crate::providers::account::{Account, json_fault};
-use crate::providers::fake::{Book, Reply, Seen};
+use crate::providers::fake::{FakeRequest, Reply, ServiceState};
 
 const TWILIO: &str = "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"env:TOKEN\"";
 
@@ -23,15 +23,15 @@ fn twilio_message(sid: &str, status: &str, code: Option<u32>) -> Value {
 
 #[tokio::test]
 async fn twilio_lists_pages_of_a_thousand_outbound_messages() {
-    let twilio = |_: &mut Book, seen: &Seen| {
-        assert_eq!(seen.path, "/2010-04-01/Accounts/AC0123/Messages.json");
-        assert!(seen.header("authorization").starts_with("Basic "));
-        if seen.asked("PageToken").is_empty() {
-            assert_eq!(seen.asked("DateSent>"), "2026-12-17T09:00:00Z");
-            assert_eq!(seen.asked("DateSent<"), "2026-12-18T00:00:00Z");
-            assert_eq!(seen.asked("PageSize"), "1000");
+    let twilio = |_: &mut ServiceState, request: &FakeRequest| {
+        assert_eq!(request.path, "/2010-04-01/Accounts/AC0123/Messages.json");
+        assert!(request.header("authorization").starts_with("Basic "));
+        if request.query_param("PageToken").is_empty() {
+            assert_eq!(request.query_param("DateSent>"), "2026-12-17T09:00:00Z");
+            assert_eq!(request.query_param("DateSent<"), "2026-12-18T00:00:00Z");
+            assert_eq!(request.query_param("PageSize"), "1000");
             let messages = vec![twilio_message("SM0", "delivered", None); 1000];
-            let next = format!("{}?Page=1&PageToken=PA1", seen.path);
+            let next = format!("{}?Page=1&PageToken=PA1", request.path);
             return Reply::json(200, json!({ "messages": messages, "next_page_uri": next }));
         }
         let mut inbound = twilio_message("SM1", "received", None);
@@ -98,17 +98,23 @@ async fn an_invalid_page_fails_the_listing_without_being_quoted() {
     assert!(!error.contains("2079460018"), "{error}");
     account
         .fake
-        .next(json_fault(503, json!({ "messages": [] })));
+        .inject(json_fault(503, json!({ "messages": [] })));
     assert!(list(&account, &hour()).await.unwrap_err().contains("503"));
 }
 
 #[tokio::test]
 async fn infobip_lists_by_cursor_and_a_rejection_proves_nothing() {
-    let infobip = |_: &mut Book, seen: &Seen| {
-        assert_eq!(seen.path, "/sms/3/logs");
-        assert_eq!(seen.asked("sentSince"), "2026-12-17T09:00:00.000+0000");
-        assert_eq!(seen.asked("sentUntil"), "2026-12-17T10:00:00.000+0000");
-        assert_eq!(seen.asked("useCursor"), "true");
+    let infobip = |_: &mut ServiceState, request: &FakeRequest| {
+        assert_eq!(request.path, "/sms/3/logs");
+        assert_eq!(
+            request.query_param("sentSince"),
+            "2026-12-17T09:00:00.000+0000"
+        );
+        assert_eq!(
+            request.query_param("sentUntil"),
+            "2026-12-17T10:00:00.000+0000"
+        );
+        assert_eq!(request.query_param("useCursor"), "true");
         let message = |group: u32, id: u32, name: &str, error: &str| {
             json!({
                 "messageId": REFERENCE, "sender": "ACME", "destination": "442079460018", "messageCount": 2,
@@ -116,7 +122,7 @@ async fn infobip_lists_by_cursor_and_a_rejection_proves_nothing() {
                 "status": { "groupId": group, "id": id, "name": name }, "error": { "name": error }
             })
         };
-        let page = match seen.asked("cursor") {
+        let page = match request.query_param("cursor") {
             "" => json!({
                 "results": [message(2, 9, "UNDELIVERABLE_NOT_DELIVERED", "EC_ABSENT_SUBSCRIBER")],
                 "cursor": { "limit": 1000, "nextCursor": "a+b=" }
@@ -146,21 +152,24 @@ async fn infobip_lists_by_cursor_and_a_rejection_proves_nothing() {
     assert!(!log.truncated);
 
     let full = json!({ "results": vec![json!({}); 1000] });
-    account.fake.next(json_fault(200, full));
+    account.fake.inject(json_fault(200, full));
     assert!(list(&account, &hour()).await.unwrap().0.truncated);
 }
 
 #[tokio::test]
 async fn bird_lists_outbound_messages_by_cursor() {
-    let bird = |_: &mut Book, seen: &Seen| {
-        assert_eq!(seen.asked("created_after"), "2026-12-17T09:00:00Z");
-        assert_eq!(seen.asked("created_before"), "2026-12-17T10:00:00Z");
+    let bird = |_: &mut ServiceState, request: &FakeRequest| {
+        assert_eq!(request.query_param("created_after"), "2026-12-17T09:00:00Z");
+        assert_eq!(
+            request.query_param("created_before"),
+            "2026-12-17T10:00:00Z"
+        );
         let mut message = json!({
             "id": "sms_1", "direction": "outbound", "status": "delivered", "to": "+442079460018",
             "created_at": "2026-12-17T09:10:00Z", "segments": { "count": 3 }, "metadata": { "ref": REFERENCE },
             "cost": { "amount": "0.12", "currency_code": "EUR" }, "last_error": null
         });
-        if seen.asked("starting_after").is_empty() {
+        if request.query_param("starting_after").is_empty() {
             return Reply::json(200, json!({ "data": [message], "next_cursor": "c1" }));
         }
         message["direction"] = json!("inbound");
@@ -188,10 +197,13 @@ async fn bird_lists_outbound_messages_by_cursor() {
 
 #[tokio::test]
 async fn vonage_lists_a_day_at_a_time_and_merges_segments() {
-    let vonage = |_: &mut Book, seen: &Seen| {
-        assert_eq!(seen.path, "/v2/reports/records");
-        assert_eq!(seen.asked("account_id"), "abcd1234");
-        let (start, end) = (time(seen.asked("date_start")), time(seen.asked("date_end")));
+    let vonage = |_: &mut ServiceState, request: &FakeRequest| {
+        assert_eq!(request.path, "/v2/reports/records");
+        assert_eq!(request.query_param("account_id"), "abcd1234");
+        let (start, end) = (
+            time(request.query_param("date_start")),
+            time(request.query_param("date_end")),
+        );
         assert!(end - start <= TimeDelta::days(1));
         let segment = |id: &str, reference: &str, status: &str, code: &str| {
             json!({
@@ -202,8 +214,8 @@ async fn vonage_lists_a_day_at_a_time_and_merges_segments() {
         let next = "https://api.nexmo.com/v2/reports/records?account_id=abcd1234&cursor=a%2Fb&iv=1";
         let report = match (
             start == hour().start,
-            seen.asked("cursor"),
-            seen.asked("iv"),
+            request.query_param("cursor"),
+            request.query_param("iv"),
         ) {
             (true, "", "") => json!({
                 "records": [segment("1", REFERENCE, "delivered", "0"), segment("2", REFERENCE, "failed", "6")],

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{REFERENCE, hour, list, summary, time};
 use crate::providers::account::{Account, json_fault};
-use crate::providers::fake::{Book, Reply, Seen};
+use crate::providers::fake::{FakeRequest, Reply, ServiceState};
 
 /// `count` times, evenly spread over `period`.
 fn spread(period: &Range<DateTime<Utc>>, count: i32) -> Vec<DateTime<Utc>> {
@@ -34,7 +34,7 @@ fn sendgrid_email(id: &str, at: DateTime<Utc>, status: &str, reason: &str) -> Va
 }
 
 async fn sendgrid(times: Vec<DateTime<Utc>>) -> Account {
-    let sendgrid = move |_: &mut Book, seen: &Seen| {
+    let sendgrid = move |_: &mut ServiceState, seen: &FakeRequest| {
         let request = seen.json();
         assert_eq!((&*seen.path, &request["limit"]), ("/v3/logs", &json!(1000)));
         let query: Vec<&str> = request["query"].as_str().unwrap().split('"').collect();
@@ -88,7 +88,7 @@ async fn sendgrids_listed_statuses_are_read_like_its_events() {
         emails.map(|(status, reason)| sendgrid_email(status, hour().start, status, reason));
     account
         .fake
-        .next(json_fault(200, json!({ "messages": emails })));
+        .inject(json_fault(200, json!({ "messages": emails })));
     insta::assert_snapshot!(summary(&list(&account, &hour()).await.unwrap().0), @r"
     processed accepted
     deferred forwarded
@@ -101,14 +101,14 @@ async fn sendgrids_listed_statuses_are_read_like_its_events() {
 
 /// Postmark with emails at these times. It takes a repeated local time to be the later one.
 async fn postmark(times: Vec<DateTime<Utc>>) -> Account {
-    let postmark = move |_: &mut Book, seen: &Seen| {
-        assert_eq!(seen.asked("messagestream"), "billing");
-        let number = |name| seen.asked(name).parse::<usize>().unwrap();
+    let postmark = move |_: &mut ServiceState, request: &FakeRequest| {
+        assert_eq!(request.query_param("messagestream"), "billing");
+        let number = |name| request.query_param(name).parse::<usize>().unwrap();
         let (count, offset) = (number("count"), number("offset"));
         assert!(count <= 500 && count + offset <= 10_000);
         let eastern = TimeZone::named("America/New_York").unwrap();
         let bound = |name| {
-            let local: NaiveDateTime = seen.asked(name).parse().unwrap();
+            let local: NaiveDateTime = request.query_param(name).parse().unwrap();
             wall_clock::occurrences(local, eastern).latest().unwrap()
         };
         let span = bound("fromdate")..=bound("todate");

@@ -4,11 +4,11 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
 use super::{count, execute, fail_log, logged, lookups, seed, seed_sent, wait_for_rows};
-use crate::harness::{Channel, Config, Gives, World};
+use crate::harness::{Channel, Config, Supports, World};
 
 fn config(world: &World, resolve_within: &str) -> Config {
-    let channel = Channel::new("sms", AtMostOnce, Gives::LookUp)
-        .line(&format!("resolve_within = {resolve_within:?}"));
+    let channel = Channel::new("sms", AtMostOnce, Supports::Lookup)
+        .setting(&format!("resolve_within = {resolve_within:?}"));
     world.config().channel(logged(channel))
 }
 
@@ -44,7 +44,9 @@ async fn a_log_that_only_throttles_leaves_the_rows_to_the_policy() {
     let world = World::new().await;
     fail_log(&world.sandbox, json!({ "fail": "429" })).await;
     seed(&world, "sms", 300).await;
-    let resolver = world.start_as(&config(&world, "2s"), "resolver").await;
+    let resolver = world
+        .start_with_roles(&config(&world, "2s"), "resolver")
+        .await;
     wait_for_rows(&world, "phase = 'parked'", 300).await;
     resolver.stop().await;
 }
@@ -61,8 +63,10 @@ async fn an_earlier_outage_does_not_count_against_a_new_backlog_or_recovered_log
             .execute(&world.database.pool)
             .await
             .unwrap();
-        let resolver = world.start_as(&config(&world, "1h"), "resolver").await;
-        world.rest(20).await;
+        let resolver = world
+            .start_with_roles(&config(&world, "1h"), "resolver")
+            .await;
+        world.wait_until_terminal(20).await;
         resolver.stop().await;
         assert_eq!(count(&world, "phase = 'sent'").await, 20);
     }
@@ -88,9 +92,9 @@ async fn a_row_whose_lookup_always_fails_is_parked_without_affecting_others() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut config = config(&world, "2s");
     config.channels[0].provider = listener.local_addr().ok();
-    config.channels[0].more_of_provider = "lookup_rate = \"10/s\"".into();
+    config.channels[0].provider_extra = "lookup_rate = \"10/s\"".into();
     tokio::spawn(axum::serve(listener, log).into_future());
-    let resolver = world.start_as(&config, "resolver").await;
+    let resolver = world.start_with_roles(&config, "resolver").await;
     wait_for_rows(&world, "key = '1' and phase = 'parked'", 1).await;
     resolver.stop().await;
     assert_eq!(count(&world, "phase = 'parked'").await, 1);

@@ -4,7 +4,7 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use serde_json::{Value, json};
 
 use super::{count, execute, lookups, seed, seed_sent, wait_for_rows};
-use crate::harness::{Channel, Gives, World};
+use crate::harness::{Channel, Supports, World};
 
 /// Moves the requests of all rows to the present, where the sandbox's records are.
 async fn make_recent(world: &World) {
@@ -20,7 +20,7 @@ async fn listings(world: &World) -> u64 {
 }
 
 fn channel() -> Channel {
-    let mut channel = Channel::new("sms", AtMostOnce, Gives::LookUp);
+    let mut channel = Channel::new("sms", AtMostOnce, Supports::Lookup);
     channel.retention = "24h".into();
     channel
 }
@@ -56,8 +56,8 @@ async fn absence_from_a_listing_causes_neither_a_resend_nor_another_listing() {
     config.whole = Some(config.toml().replace("/log?reference", "/log?unknown"));
     seed(&world, "sms", 200).await;
     let (first, second) = tokio::join!(
-        world.start_as(&config, "resolver"),
-        world.start_as(&config, "resolver")
+        world.start_with_roles(&config, "resolver"),
+        world.start_with_roles(&config, "resolver")
     );
     wait_for_rows(&world, "checks > 0", 6).await;
     first.stop().await;
@@ -77,8 +77,11 @@ async fn paid_or_expensive_listings_are_skipped_and_underestimated_ones_abandone
     ] {
         let world = World::new().await;
         let mut channel = channel();
-        (channel.more_of_listing, channel.page_size) = (more.into(), page_size);
-        world.sandbox.foreign(json!({"count": foreign})).await;
+        (channel.listing_extra, channel.page_size) = (more.into(), page_size);
+        world
+            .sandbox
+            .add_foreign_records(json!({"count": foreign}))
+            .await;
         seed_sent(&world, "sms", 40).await;
         make_recent(&world).await;
         let ended = world.reconcile(&world.config().channel(channel), &[]).await;

@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 use uuid::Uuid;
 
-use crate::harness::{Channel, Gives, Http, Sandbox, World, wait_until};
+use crate::harness::{Channel, HttpClient, Sandbox, Supports, World, wait_until};
 
 /// A channel whose provider keeps its log for a day, and can only be searched row by row.
 fn logged(mut channel: Channel) -> Channel {
     channel.retention = "24h".into();
-    channel.unlisted()
+    channel.without_listing()
 }
 
 /// Adds rows with the keys 1 to `rows` that have been in doubt for two hours.
@@ -42,13 +42,13 @@ pub async fn seed(world: &World, channel: &str, rows: usize) -> Vec<Uuid> {
 /// As [`seed`], for messages that the provider has accepted.
 async fn seed_sent(world: &World, channel: &str, rows: usize) {
     let (http, url) = (
-        Http::new(),
+        HttpClient::new(),
         format!("http://{}/send", world.sandbox.address),
     );
     for id in seed(world, channel, rows).await {
         let body = json!({ "to": "+447900100000", "text": "hello", "reference": id });
         let response = http
-            .ask(reqwest::Method::POST, &url, body.to_string())
+            .request(reqwest::Method::POST, &url, body.to_string())
             .await;
         assert!(response.status < 300, "{}", response.text);
     }
@@ -98,7 +98,7 @@ async fn one_run_proves_an_old_backlog_sent_through_a_throttling_log() {
     .await;
     let config = world
         .config()
-        .channel(logged(Channel::new("sms", AtLeastOnce, Gives::LookUp)));
+        .channel(logged(Channel::new("sms", AtLeastOnce, Supports::Lookup)));
     seed_sent(&world, "sms", 60).await;
     let ended = world.reconcile(&config, &[]).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
@@ -112,16 +112,17 @@ async fn one_run_proves_an_old_backlog_sent_through_a_throttling_log() {
 #[tokio::test]
 async fn resends_stay_within_max_resends_and_follow_two_lookups_each() {
     let world = World::new().await;
-    let mut config =
-        world
-            .config()
-            .channel(logged(Channel::new("sms", AtLeastOnce, Gives::FuzzyLookUp)));
+    let mut config = world.config().channel(logged(Channel::new(
+        "sms",
+        AtLeastOnce,
+        Supports::FuzzyLookup,
+    )));
     let toml = config
         .toml()
         .replace("[resolver]", "[resolver]\nmax_resends = 5");
     config.whole = Some(toml.replace("every = \"200ms\"", "every = \"1h\""));
     seed(&world, "sms", 40).await;
-    let mut job = world.begin(&config, &["reconcile", "--every", "200ms"]);
+    let mut job = world.spawn_command(&config, &["reconcile", "--every", "200ms"]);
     wait_for_rows(&world, "empty_reads = 2 or phase = 'queued'", 40).await;
     job.kill().await;
     assert_eq!(count(&world, "phase = 'queued'").await, 5);
@@ -138,19 +139,19 @@ async fn resends_stay_within_max_resends_and_follow_two_lookups_each() {
 #[tokio::test]
 async fn a_killed_workers_claim_overtakes_a_backlog_at_the_same_provider() {
     let world = World::new().await;
-    let mut channel = logged(Channel::new("sms", AtMostOnce, Gives::LookUp));
-    channel.more_of_provider = "lookup_rate = \"2/s\"".into();
+    let mut channel = logged(Channel::new("sms", AtMostOnce, Supports::Lookup));
+    channel.provider_extra = "lookup_rate = \"2/s\"".into();
     let config = world.config().channel(channel);
     world.sandbox.script([("*", vec![Fault::Hang])]).await;
-    let mut worker = world.start_as(&config, "worker").await;
+    let mut worker = world.start_with_roles(&config, "worker").await;
     world.publisher(&config).await.send("sms", "fresh").await;
     world
         .sandbox
-        .sent(World::reference("sms", "fresh"), 1)
+        .wait_for_sends(World::reference("sms", "fresh"), 1)
         .await;
     worker.kill().await;
     seed(&world, "sms", 2000).await;
-    let resolver = world.start_as(&config, "resolver").await;
+    let resolver = world.start_with_roles(&config, "resolver").await;
     wait_for_rows(&world, "phase = 'queued'", 1).await;
 
     execute(
@@ -193,10 +194,10 @@ async fn a_hanging_log_delays_neither_another_provider_nor_its_own_replays() {
     let slow = Sandbox::serve(Settings::default()).await;
     let plan = json!({ "log": { "fail": "hang" }, "script": { "*": [Fault::CutAfterAccept] } });
     slow.plan(serde_json::from_value(plan).unwrap()).await;
-    let hanging = Channel::new("slow", AtMostOnce, Gives::ReplayAndLookUp)
-        .through(slow.address)
-        .times("5m", "6m");
-    let quick = Channel::new("quick", AtMostOnce, Gives::LookUp);
+    let hanging = Channel::new("slow", AtMostOnce, Supports::ReplayAndLookup)
+        .provider_at(slow.address)
+        .timeouts("5m", "6m");
+    let quick = Channel::new("quick", AtMostOnce, Supports::Lookup);
     let config = world
         .config()
         .pool(1)
@@ -213,7 +214,7 @@ async fn a_hanging_log_delays_neither_another_provider_nor_its_own_replays() {
     world.publisher(&config).await.send("slow", "fresh").await;
     wait_for_rows(&world, "channel = 'quick' and phase = 'sent'", 20).await;
     let row = world
-        .row_when("sent", "slow", "fresh", |row| row.phase == Phase::Sent)
+        .wait_for_row("sent", "slow", "fresh", |row| row.phase == Phase::Sent)
         .await;
     assert_eq!(row.settled_by.as_deref(), Some("replay"));
     worker.kill().await;

@@ -7,7 +7,7 @@ use nuncio::simulation::sandbox::{Fault, FaultPlan};
 use serde_json::{Value, json};
 
 use super::{FULL, age_requests, count, counts, limitations, reconcile, send, sms};
-use crate::harness::{Channel, Gives, PgBouncer, World, recipient};
+use crate::harness::{Channel, PgBouncer, Supports, World, recipient};
 
 async fn script(world: &World, faults: &[(&str, Fault)]) {
     let scripts = faults.iter();
@@ -34,7 +34,7 @@ async fn every_kind_of_finding_is_reported_and_nothing_is_sent() {
         .execute(&world.database.pool)
         .await
         .unwrap();
-    world.sandbox.foreign(json!({"count": 3})).await;
+    world.sandbox.add_foreign_records(json!({"count": 3})).await;
     age_requests(&world).await;
     let (before, requests) = (world.snapshot().await, world.sandbox.counts().await);
 
@@ -110,7 +110,7 @@ async fn every_kind_of_finding_is_reported_and_nothing_is_sent() {
 #[tokio::test]
 async fn a_counted_resend_is_no_discrepancy_even_behind_pgbouncer() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing);
     let direct = world.config().channel(channel).pool(1);
     script(&world, &[("a", Fault::CutAfterAccept), ("b", Fault::Drop)]).await;
     send(&world, &direct, "worker,resolver", &["a", "b"]).await;
@@ -134,7 +134,7 @@ async fn a_log_without_references_settles_by_recipient_and_time() {
         &["a", "b"],
     )
     .await;
-    let fuzzy = Channel::new("sms", AtMostOnce, Gives::FuzzyLookUp);
+    let fuzzy = Channel::new("sms", AtMostOnce, Supports::FuzzyLookup);
     let (code, report) = reconcile(&world, &world.config().channel(fuzzy), &[]).await;
     assert_eq!((code, &report["counts"]["matched"]), (0, &json!(2)));
     let row = world.row("sms", "a").await;
@@ -148,7 +148,10 @@ async fn another_applications_message_settles_nothing_in_a_log_with_references()
     let config = world.config().channel(sms());
     script(&world, &[("a", Fault::Drop)]).await;
     send(&world, &config, "worker,resolver", &["a"]).await;
-    world.sandbox.foreign(json!({ "to": recipient("a") })).await;
+    world
+        .sandbox
+        .add_foreign_records(json!({ "to": recipient("a") }))
+        .await;
     let (code, report) = reconcile(&world, &config, &[]).await;
     assert_eq!(world.row("sms", "a").await.phase, Parked, "{report}");
     assert_eq!((code, limitations(&report)), (2, vec!["ambiguous"]));
@@ -196,7 +199,7 @@ async fn an_incomplete_comparison_never_exits_with_zero() {
     for (channel, expected) in [
         (slow, "settle_time"),
         (brief, "log_retention"),
-        (sms().unlisted(), "no_listing"),
+        (sms().without_listing(), "no_listing"),
     ] {
         let (code, report) = reconcile(&world, &world.config().channel(channel), &[]).await;
         assert_eq!((code, &report["status"]), (2, &json!("incomplete")));

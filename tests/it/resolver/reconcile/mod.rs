@@ -9,13 +9,13 @@ use std::time::Duration;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::Value;
 
-use crate::harness::{Channel, Config, Gives, Row, World};
+use crate::harness::{Channel, Config, Row, Supports, World};
 
 const FULL: [&str; 5] = ["reconcile", "--full", "--since", "30m", "--json"];
 
 /// A channel whose resolver has no lookups, and so parks whatever is in doubt. Its listing has references.
 fn sms() -> Channel {
-    Channel::new("sms", AtMostOnce, Gives::Nothing)
+    Channel::new("sms", AtMostOnce, Supports::Nothing)
 }
 
 /// The exit code and the first provider's report.
@@ -27,10 +27,10 @@ async fn reconcile(world: &World, config: &Config, more: &[&str]) -> (i32, Value
 
 /// Sends notifications through a worker, until each is final or parked.
 async fn send(world: &World, config: &Config, roles: &str, keys: &[&str]) -> Vec<Row> {
-    let worker = world.start_as(config, roles).await;
+    let worker = world.start_with_roles(config, roles).await;
     let messages = keys.iter().map(|key| ("sms".into(), (*key).to_owned()));
     world.publisher(config).await.send_all(messages).await;
-    let rows = world.rest(keys.len()).await;
+    let rows = world.wait_until_terminal(keys.len()).await;
     assert_eq!(worker.stop().await.code, Some(0));
     rows
 }

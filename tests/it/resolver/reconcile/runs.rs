@@ -38,9 +38,12 @@ async fn a_killed_run_resumes_at_its_page_and_forget_erases_its_records() {
     let config = world.config().channel(channel);
     send(&world, &config, "worker", &["a"]).await;
     let to = "+33612345678";
-    world.sandbox.foreign(json!({"count": 199, "to": to})).await;
+    world
+        .sandbox
+        .add_foreign_records(json!({"count": 199, "to": to}))
+        .await;
     plan(&world, json!({"log_latency": "300ms"})).await;
-    let mut killed = world.begin(&config, &FULL);
+    let mut killed = world.spawn_command(&config, &FULL);
     let staged = async || (count(&world, "reconcile_record").await >= 20).then_some(());
     wait_until("four pages are staged", staged).await;
     killed.kill().await;
@@ -74,7 +77,7 @@ async fn a_log_of_many_pages_is_counted_exactly() {
     for to in ["+336123#####", "+4915112345678"] {
         world
             .sandbox
-            .foreign(json!({"count": 5100, "to": to}))
+            .add_foreign_records(json!({"count": 5100, "to": to}))
             .await;
     }
     let (_, report) = reconcile(&world, &config, &[]).await;
@@ -86,14 +89,14 @@ async fn a_log_of_many_pages_is_counted_exactly() {
 async fn continuous_runs_record_delivery_states_without_receipts() {
     let world = World::new().await;
     let mut channel = sms();
-    channel.more_of_provider = "reconcile_every = \"200ms\"".into();
+    channel.provider_extra = "reconcile_every = \"200ms\"".into();
     let config = world.config().channel(channel).pool(1);
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     for key in ["a", "b"] {
         publisher.send("sms", key).await;
         world
-            .row_when("delivered", "sms", key, |row| {
+            .wait_for_row("delivered", "sms", key, |row| {
                 row.delivery == Some(Delivery::Delivered)
             })
             .await;

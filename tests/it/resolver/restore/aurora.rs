@@ -36,7 +36,10 @@ async fn a_ledger_works_without_wal_positions_and_check_warns_about_it() {
         assert!(warns().await);
         let worker = world.start(&config).await;
         world.publisher(&config).await.send("amo", "one").await;
-        world.sandbox.sent(World::reference("amo", "one"), 1).await;
+        world
+            .sandbox
+            .wait_for_sends(World::reference("amo", "one"), 1)
+            .await;
         let released = <sha2::Sha384 as sha2::Digest>::digest(include_str!(
             "../../../../migrations/0013_restored.sql"
         ));

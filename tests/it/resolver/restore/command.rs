@@ -21,7 +21,9 @@ async fn an_operator_can_preview_and_declare_a_gap_that_the_ledger_cannot_detect
     later["send_at"] = json!(chrono::Utc::now() + chrono::TimeDelta::hours(1));
     publisher.json("amo", &later).await;
     let is_queued = |row: &Row| row.phase == Queued;
-    world.row_when("waiting", "amo", "later", is_queued).await;
+    world
+        .wait_for_row("waiting", "amo", "later", is_queued)
+        .await;
     worker.stop().await;
 
     let output = world.nuncio(&config, &["restored"]).await;
@@ -63,7 +65,7 @@ async fn an_operator_can_preview_and_declare_a_gap_that_the_ledger_cannot_detect
 
     let worker = world.start(&config).await;
     let parked = |row: &Row| row.phase == Parked;
-    world.row_when("parked", "amo", "later", parked).await;
+    world.wait_for_row("parked", "amo", "later", parked).await;
     assert_eq!(sends(&world, "amo", "later").await, 0);
     worker.stop().await;
 }
@@ -79,7 +81,9 @@ async fn rows_due_after_the_last_worker_stopped_are_not_in_doubt() {
         later["send_at"] = json!(chrono::Utc::now() + chrono::TimeDelta::hours(1));
         publisher.json(channel, &later).await;
         let is_queued = |row: &Row| row.phase == Queued;
-        world.row_when("waiting", channel, "later", is_queued).await;
+        world
+            .wait_for_row("waiting", channel, "later", is_queued)
+            .await;
     }
     worker.stop().await;
     // For example, a server upgrade by dump and restore.
@@ -99,7 +103,7 @@ async fn rows_due_after_the_last_worker_stopped_are_not_in_doubt() {
     insta::assert_snapshot!(lines_with(&output.stdout, "0 notifications"), @"Marked 0 notifications as in doubt. `nuncio run` will resolve them.");
 
     let worker = world.start(&config).await;
-    for row in world.rest(CHANNELS.len()).await {
+    for row in world.wait_until_terminal(CHANNELS.len()).await {
         assert_eq!(row.settled_by.as_deref(), Some("answer"), "{row:?}");
     }
     worker.stop().await;

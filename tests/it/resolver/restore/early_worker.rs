@@ -4,14 +4,14 @@ use nuncio::domain::phase::Phase::{Sent, Suppressed};
 use nuncio::domain::policy::Policy::AtMostOnce;
 
 use super::{dated, execute, sends, wait_for_gap};
-use crate::harness::{Backup, Channel, Config, Gives, Row, World, recipient, wait_until};
+use crate::harness::{Backup, Channel, Config, Row, Supports, World, recipient, wait_until};
 
 const DATA_ONLY: [&str; 3] = ["--data-only", "--single-transaction", "--exit-on-error"];
 
 fn config(world: &World) -> Config {
     world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing))
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing))
 }
 
 /// A backup in which the recipient of `stop` has opted out, and `known` was sent.
@@ -21,7 +21,7 @@ async fn backup() -> Backup {
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     publisher.json("sms", &dated("sms", "known")).await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     let stop = recipient("stop");
     let add = [
         "suppress", "add", &stop, "--reason", "ticket 7", "--by", "ann",
@@ -46,7 +46,7 @@ async fn a_backup_can_be_restored_into_a_newly_migrated_ledger() {
     for key in ["stop", "known", "new"] {
         publisher.json("sms", &dated("sms", key)).await;
     }
-    for row in world.rest(3).await {
+    for row in world.wait_until_terminal(3).await {
         let phase = if row.key == "stop" { Suppressed } else { Sent };
         assert_eq!(row.phase, phase, "{row:?}");
         let sends = sends(&world, "sms", &row.key).await;
@@ -66,10 +66,10 @@ async fn a_mismatched_suppression_key_stops_sending_until_the_key_is_restored() 
     let publisher = world.publisher(&config).await;
     // Claiming it needs a key.
     publisher.json("sms", &dated("sms", "early")).await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     let restored = world.database.restore_with(&backup, &["--data-only"]).await;
     assert!(!restored.status.success(), "the ledger already has a key");
-    worker.says("does not match its key").await;
+    worker.wait_for_log("does not match its key").await;
     wait_until("it is not ready", async || {
         (worker.readiness().await.status == 503).then_some(())
     })
@@ -77,7 +77,7 @@ async fn a_mismatched_suppression_key_stops_sending_until_the_key_is_restored() 
     publisher.json("sms", &dated("sms", "stop")).await;
     publisher.json("sms", &dated("sms", "new")).await;
     let mut newcomer = world.spawn(&config, &[]);
-    newcomer.says("does not match its key").await;
+    newcomer.wait_for_log("does not match its key").await;
 
     execute(&world, "truncate suppression_key").await;
     let only_the_key = [
@@ -92,10 +92,10 @@ async fn a_mismatched_suppression_key_stops_sending_until_the_key_is_restored() 
     newcomer.ready().await;
     let suppressed = |row: &Row| row.phase == Suppressed;
     world
-        .row_when("suppressed", "sms", "stop", suppressed)
+        .wait_for_row("suppressed", "sms", "stop", suppressed)
         .await;
     let sent = |row: &Row| row.phase == Sent;
-    world.row_when("sent", "sms", "new", sent).await;
+    world.wait_for_row("sent", "sms", "new", sent).await;
     assert_eq!(sends(&world, "sms", "stop").await, 0);
     for worker in [worker, newcomer] {
         worker.stop().await;

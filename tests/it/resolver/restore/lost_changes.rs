@@ -9,7 +9,9 @@ use nuncio::simulation::sandbox::{Fault, Settings};
 use serde_json::json;
 
 use super::{dated, make_due, schedule};
-use crate::harness::{Backup, Channel, Config, Gives, Http, Sandbox, World, recipient, wait_until};
+use crate::harness::{
+    Backup, Channel, Config, HttpClient, Sandbox, Supports, World, recipient, wait_until,
+};
 
 /// Messages sent, under any send key.
 async fn copies(sandbox: &Sandbox) -> u64 {
@@ -22,7 +24,7 @@ async fn expect_parked(world: &World, config: &Config, backup: &Backup) {
     let worker = world.start(config).await;
     make_due(world).await;
     let row = wait_until("the row is parked or final", async || {
-        world.let_pass(Duration::from_secs(5)).await;
+        world.advance_time(Duration::from_secs(5)).await;
         world
             .rows()
             .await
@@ -38,8 +40,8 @@ async fn expect_parked(world: &World, config: &Config, backup: &Backup) {
 async fn a_restored_claim_is_not_replayed_because_it_may_have_failed_over() {
     let world = World::new().await;
     let second = Sandbox::serve(Settings::default()).await;
-    let channel =
-        Channel::new("sms", AtMostOnce, Gives::ReplayAndLookUp).then("second", second.address);
+    let channel = Channel::new("sms", AtMostOnce, Supports::ReplayAndLookup)
+        .fallback("second", second.address);
     let config = world.config().channel(channel);
     world
         .sandbox
@@ -47,7 +49,10 @@ async fn a_restored_claim_is_not_replayed_because_it_may_have_failed_over() {
         .await;
     let mut worker = world.start(&config).await;
     world.publisher(&config).await.send("sms", "one").await;
-    world.sandbox.asked(World::reference("sms", "one"), 1).await;
+    world
+        .sandbox
+        .wait_for_requests(World::reference("sms", "one"), 1)
+        .await;
     let backup = world.database.dump().await;
     worker.kill().await;
     expect_parked(&world, &config, &backup).await;
@@ -58,9 +63,9 @@ async fn a_restored_claim_is_not_replayed_because_it_may_have_failed_over() {
 async fn a_notification_sent_with_another_sender_is_not_sent_again() {
     let world = World::new().await;
     let [before, after] = ["old", "new"].map(|sender| {
-        world
-            .config()
-            .channel(Channel::new("sms", AtMostOnce, Gives::ReplayAndLookUp).field("from", sender))
+        world.config().channel(
+            Channel::new("sms", AtMostOnce, Supports::ReplayAndLookup).field("from", sender),
+        )
     });
     let worker = world.start(&before).await;
     schedule(&world, &before, "sms", ["one"]).await;
@@ -68,7 +73,7 @@ async fn a_notification_sent_with_another_sender_is_not_sent_again() {
     make_due(&world).await;
     let backup = world.database.dump().await;
     let worker = world.start(&after).await;
-    assert_eq!(world.rest(1).await[0].generation, 2);
+    assert_eq!(world.wait_until_terminal(1).await[0].generation, 2);
     worker.stop().await;
     expect_parked(&world, &after, &backup).await;
     assert_eq!(copies(&world.sandbox).await, 1);
@@ -79,37 +84,37 @@ async fn a_message_rescheduled_and_sent_in_the_gap_is_not_sent_again() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     let without_row = world.database.dump().await;
     let mut original = dated("sms", "one");
     original["send_at"] = json!(Utc::now() + TimeDelta::hours(1));
     publisher.json("sms", &original).await;
-    world.row_when("waiting", "sms", "one", |_| true).await;
+    world.wait_for_row("waiting", "sms", "one", |_| true).await;
     let with_row = world.database.dump().await;
     let mut moved = dated("sms", "one");
     moved["send_at"] = json!(Utc::now());
     moved["reschedule"] = json!(true);
     publisher.json("sms", &moved).await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     worker.stop().await;
     expect_parked(&world, &config, &with_row).await;
 
     world.database.restore(&without_row).await;
     let _worker = world.start(&config).await;
     publisher.json("sms", &original).await;
-    world.row_when("waiting", "sms", "one", |_| true).await;
+    world.wait_for_row("waiting", "sms", "one", |_| true).await;
     publisher.json("sms", &moved).await;
-    assert_eq!(world.rest(1).await[0].phase, Parked);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Parked);
     assert_eq!(copies(&world.sandbox).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn latest_does_not_send_a_state_that_a_lost_one_may_have_superseded() {
     let world = World::new().await;
-    let channel =
-        Channel::new("sms", AtLeastOnce, Gives::ReplayAndLookUp).line("ordering = \"latest\"");
+    let channel = Channel::new("sms", AtLeastOnce, Supports::ReplayAndLookup)
+        .setting("ordering = \"latest\"");
     let config = world.config().channel(channel);
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
@@ -121,10 +126,13 @@ async fn latest_does_not_send_a_state_that_a_lost_one_may_have_superseded() {
     });
     old["send_at"] = json!(Utc::now() + TimeDelta::hours(1));
     publisher.json("sms", &old).await;
-    world.row_when("waiting", "sms", "old", |_| true).await;
+    world.wait_for_row("waiting", "sms", "old", |_| true).await;
     let backup = world.database.dump().await;
     publisher.json("sms", &new).await;
-    world.sandbox.sent(World::reference("sms", "new"), 1).await;
+    world
+        .sandbox
+        .wait_for_sends(World::reference("sms", "new"), 1)
+        .await;
     worker.stop().await;
     expect_parked(&world, &config, &backup).await;
     assert_eq!(copies(&world.sandbox).await, 1);
@@ -135,7 +143,7 @@ async fn a_cancellation_after_a_restore_ends_as_unconfirmed() {
     let world = World::new().await;
     let mut config = world
         .config()
-        .channel(Channel::new("sms", AtLeastOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtLeastOnce, Supports::Nothing));
     config.end = "[intake]\nlisten = \"127.0.0.1:0\"\n".into();
     let worker = world.start(&config).await;
     schedule(&world, &config, "sms", ["scheduled"]).await;
@@ -157,16 +165,18 @@ async fn a_cancellation_after_a_restore_ends_as_unconfirmed() {
         .await;
     assert_eq!(early.code, Some(64), "{early:?}");
 
-    let mut worker = world.start_as(&config, "worker,resolver,intake").await;
-    let line = worker.says("listening for notifications").await;
+    let mut worker = world
+        .start_with_roles(&config, "worker,resolver,intake")
+        .await;
+    let line = worker.wait_for_log("listening for notifications").await;
     let (_, address) = line.split_once("address=").expect("an address");
     for key in ["scheduled", "lost"] {
         let url = format!(
             "http://{}/v1/notifications?channel=sms&key={key}",
             address.trim()
         );
-        let response = Http::new()
-            .ask(reqwest::Method::DELETE, &url, String::new())
+        let response = HttpClient::new()
+            .request(reqwest::Method::DELETE, &url, String::new())
             .await;
         assert_eq!(
             (response.status, &response.json()["phase"]),

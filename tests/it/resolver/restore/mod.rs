@@ -14,7 +14,7 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
-use crate::harness::{Channel, Config, Gives, Row, Worker, World, body, wait_until};
+use crate::harness::{Channel, Config, Row, Supports, Worker, World, body, wait_until};
 
 /// One channel for each source of evidence: none, a log, and replays.
 const CHANNELS: [&str; 4] = ["amo", "amo-log", "alo-log", "alo-replay"];
@@ -22,10 +22,10 @@ const CHANNELS: [&str; 4] = ["amo", "amo-log", "alo-log", "alo-replay"];
 fn config(world: &World) -> Config {
     world
         .config()
-        .channel(Channel::new("amo", AtMostOnce, Gives::Nothing))
-        .channel(Channel::new("amo-log", AtMostOnce, Gives::LookUp))
-        .channel(Channel::new("alo-log", AtLeastOnce, Gives::LookUp))
-        .channel(Channel::new("alo-replay", AtLeastOnce, Gives::Replay))
+        .channel(Channel::new("amo", AtMostOnce, Supports::Nothing))
+        .channel(Channel::new("amo-log", AtMostOnce, Supports::Lookup))
+        .channel(Channel::new("alo-log", AtLeastOnce, Supports::Lookup))
+        .channel(Channel::new("alo-replay", AtLeastOnce, Supports::Replay))
 }
 
 /// A message with `occurred_at`, which stays the same when it is published again.
@@ -56,7 +56,7 @@ async fn schedule(
     }
     for key in &keys {
         world
-            .row_when("waiting", channel, key.as_ref(), |row| row.phase == Queued)
+            .wait_for_row("waiting", channel, key.as_ref(), |row| row.phase == Queued)
             .await;
     }
 }
@@ -85,7 +85,7 @@ async fn wait_for_gap(world: &World) {
 /// How often the provider has sent a message.
 async fn sends(world: &World, channel: &str, key: &str) -> u64 {
     let reference = World::reference(channel, key);
-    world.sandbox.so_far(reference).await.accepted
+    world.sandbox.requests_for(reference).await.accepted
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,17 +99,19 @@ async fn rows_that_came_due_since_the_backup_are_resolved_and_not_resent() {
         later["send_at"] = json!(Utc::now() + chrono::TimeDelta::hours(1));
         publisher.json(channel, &later).await;
         let is_queued = |row: &Row| row.phase == Queued;
-        world.row_when("waiting", channel, "later", is_queued).await;
+        world
+            .wait_for_row("waiting", channel, "later", is_queued)
+            .await;
     }
     let backup = world.database.dump().await;
     make_due(&world).await;
-    world.rest(CHANNELS.len()).await;
+    world.wait_until_terminal(CHANNELS.len()).await;
     worker.stop().await;
 
     world.database.restore(&backup).await;
     make_due(&world).await;
     let worker = world.start(&config).await;
-    for row in world.rest(CHANNELS.len()).await {
+    for row in world.wait_until_terminal(CHANNELS.len()).await {
         let parked = row.channel == "amo";
         assert_eq!(row.phase, if parked { Parked } else { Sent }, "{row:?}");
         assert_eq!(sends(&world, &row.channel, "later").await, 1, "{row:?}");
@@ -132,7 +134,7 @@ async fn after_a_restore_republished_messages_are_resolved_and_new_ones_sent_dir
     for (channel, message) in &messages {
         publisher.json(channel, message).await;
     }
-    world.rest(CHANNELS.len()).await;
+    world.wait_until_terminal(CHANNELS.len()).await;
     worker.stop().await;
 
     world.database.restore(&backup).await;
@@ -141,7 +143,7 @@ async fn after_a_restore_republished_messages_are_resolved_and_new_ones_sent_dir
         publisher.json(channel, message).await;
         publisher.json(channel, &dated(channel, "new")).await;
     }
-    for row in world.rest(2 * CHANNELS.len()).await {
+    for row in world.wait_until_terminal(2 * CHANNELS.len()).await {
         let (channel, key) = (&*row.channel, &*row.key);
         let parked = (channel, key) == ("amo", "lost");
         assert_eq!(row.phase, if parked { Parked } else { Sent }, "{row:?}");
@@ -164,18 +166,20 @@ async fn running_workers_detect_a_restore_and_send_nothing_twice() {
         later["send_at"] = json!(Utc::now() + chrono::TimeDelta::hours(1));
         publisher.json(channel, &later).await;
         let is_queued = |row: &Row| row.phase == Queued;
-        world.row_when("waiting", channel, "later", is_queued).await;
+        world
+            .wait_for_row("waiting", channel, "later", is_queued)
+            .await;
     }
     // The restored rows must be due immediately, before any worker has detected the restore.
-    [&one, &other].into_iter().for_each(Worker::stand_still);
+    [&one, &other].into_iter().for_each(Worker::suspend);
     make_due(&world).await;
     let backup = world.database.dump().await;
-    [&one, &other].into_iter().for_each(Worker::go_on);
+    [&one, &other].into_iter().for_each(Worker::resume);
     let messages = CHANNELS.map(|channel| (channel, dated(channel, "lost")));
     for (channel, message) in &messages {
         publisher.json(channel, message).await;
     }
-    world.rest(2 * CHANNELS.len()).await;
+    world.wait_until_terminal(2 * CHANNELS.len()).await;
 
     world.database.restore(&backup).await;
     let latest_end = Utc::now() + nuncio::domain::gap::HEARTBEAT_SLACK;
@@ -190,7 +194,7 @@ async fn running_workers_detect_a_restore_and_send_nothing_twice() {
         publisher.json(channel, message).await;
         publisher.json(channel, &dated(channel, "new")).await;
     }
-    for row in world.rest(3 * CHANNELS.len()).await {
+    for row in world.wait_until_terminal(3 * CHANNELS.len()).await {
         let (channel, key) = (&*row.channel, &*row.key);
         assert_eq!(sends(&world, channel, key).await, 1, "{row:?}");
         let parked = channel == "amo" && key != "new";
@@ -215,7 +219,7 @@ async fn a_worker_is_unready_and_sends_nothing_while_its_tables_are_missing() {
     })
     .await;
     publisher.send("amo", "meanwhile").await;
-    worker.says("claim failed, retrying").await;
+    worker.wait_for_log("claim failed, retrying").await;
     assert_eq!(sends(&world, "amo", "meanwhile").await, 0);
 
     let flags = ["--exit-on-error"];
@@ -224,7 +228,7 @@ async fn a_worker_is_unready_and_sends_nothing_while_its_tables_are_missing() {
     worker.ready().await;
     world
         .sandbox
-        .sent(World::reference("amo", "meanwhile"), 1)
+        .wait_for_sends(World::reference("amo", "meanwhile"), 1)
         .await;
     worker.stop().await;
 }

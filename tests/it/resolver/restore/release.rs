@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{config, dated, execute, make_due, schedule, sends};
 use crate::harness::wording::transcript;
-use crate::harness::{Channel, Config, Gives, Worker, World, recipient, wait_until};
+use crate::harness::{Channel, Config, Supports, Worker, World, recipient, wait_until};
 use crate::ops::audit::audit_entries;
 
 const GAP: [&str; 2] = ["--since", "1s"];
@@ -43,14 +43,17 @@ async fn nothing_lost_releases_only_rows_that_were_neither_claimed_nor_in_doubt(
         .sandbox
         .script(faults.map(|(key, fault)| (recipient(key), vec![fault])))
         .await;
-    let mut worker = world.start_as(&config, "worker").await;
+    let mut worker = world.start_with_roles(&config, "worker").await;
     let publisher = world.publisher(&config).await;
     for key in ["claimed", "in-doubt"] {
         publisher.send("amo", key).await;
-        world.sandbox.sent(World::reference("amo", key), 1).await;
+        world
+            .sandbox
+            .wait_for_sends(World::reference("amo", key), 1)
+            .await;
     }
     let before = world
-        .row_when("in doubt", "amo", "in-doubt", |row| {
+        .wait_for_row("in doubt", "amo", "in-doubt", |row| {
             row.doubt_cause.is_some()
         })
         .await;
@@ -70,7 +73,13 @@ async fn nothing_lost_releases_only_rows_that_were_neither_claimed_nor_in_doubt(
 
     make_due(&world).await;
     let mut worker = world.start(&config).await;
-    assert!(world.rest(5).await.iter().all(|row| row.phase == Parked));
+    assert!(
+        world
+            .wait_until_terminal(5)
+            .await
+            .iter()
+            .all(|row| row.phase == Parked)
+    );
     expect_gauge(&mut worker, 1.0).await;
     for flags in [&["--nothing-lost", "--dry-run"][..], &["--nothing-lost"]] {
         assert_eq!(restored(&world, &config, flags).await, json!({ "amo": 3 }));
@@ -81,7 +90,7 @@ async fn nothing_lost_releases_only_rows_that_were_neither_claimed_nor_in_doubt(
         entries.map(|entry| &entry[2]).collect::<Vec<_>>(),
         [&json!(3)]
     );
-    for row in world.rest(5).await {
+    for row in world.wait_until_terminal(5).await {
         let stays = ["claimed", "in-doubt"].contains(&&*row.key);
         assert_eq!(row.phase, if stays { Parked } else { Sent }, "{row:?}");
         assert_eq!(
@@ -136,8 +145,11 @@ async fn a_row_is_released_only_when_every_gap_that_affected_it_is() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_strict_stream_is_sent_in_full() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line("ordering = \"strict\"");
-    let config = world.config().channel(channel.line("gap_timeout = \"1h\""));
+    let channel =
+        Channel::new("sms", AtMostOnce, Supports::Nothing).setting("ordering = \"strict\"");
+    let config = world
+        .config()
+        .channel(channel.setting("gap_timeout = \"1h\""));
     let publisher = world.publisher(&config).await;
     for seq in 1..=3 {
         let mut message = dated("sms", &seq.to_string());
@@ -148,14 +160,14 @@ async fn a_released_strict_stream_is_sent_in_full() {
     restored(&world, &config, &GAP).await;
     let _worker = world.start(&config).await;
     world
-        .row_when("parked", "sms", "1", |row| row.phase == Parked)
+        .wait_for_row("parked", "sms", "1", |row| row.phase == Parked)
         .await;
-    world.row_when("waiting", "sms", "3", |_| true).await;
+    world.wait_for_row("waiting", "sms", "3", |_| true).await;
     assert_eq!(
         restored(&world, &config, &["--nothing-lost"]).await,
         json!({ "sms": 3 })
     );
-    for row in world.rest(3).await {
+    for row in world.wait_until_terminal(3).await {
         assert_eq!(row.phase, Sent, "{row:?}");
     }
 }
@@ -163,8 +175,11 @@ async fn a_released_strict_stream_is_sent_in_full() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_that_its_strict_stream_has_passed_stays_parked() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing).line("ordering = \"strict\"");
-    let config = world.config().channel(channel.line("gap_timeout = \"1s\""));
+    let channel =
+        Channel::new("sms", AtMostOnce, Supports::Nothing).setting("ordering = \"strict\"");
+    let config = world
+        .config()
+        .channel(channel.setting("gap_timeout = \"1s\""));
     let publisher = world.publisher(&config).await;
     for seq in 1..=2 {
         let mut message = dated("sms", &seq.to_string());
@@ -175,14 +190,14 @@ async fn a_row_that_its_strict_stream_has_passed_stays_parked() {
     restored(&world, &config, &GAP).await;
     let _worker = world.start(&config).await;
     world
-        .row_when("parked", "sms", "2", |row| row.phase == Parked)
+        .wait_for_row("parked", "sms", "2", |row| row.phase == Parked)
         .await;
     assert_eq!(
         restored(&world, &config, &["--nothing-lost"]).await,
         json!({ "sms": 1 })
     );
     world
-        .row_when("sent", "sms", "2", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "2", |row| row.phase == Sent)
         .await;
     assert_eq!(world.row("sms", "1").await.phase, Parked);
 }
@@ -236,11 +251,11 @@ async fn a_waiting_reschedule_moves_a_row_that_came_due_in_a_gap() {
     restored(&world, &config, &GAP).await;
     let _worker = world.start(&config).await;
     world
-        .row_when("parked", "amo", "due", |row| row.phase == Parked)
+        .wait_for_row("parked", "amo", "due", |row| row.phase == Parked)
         .await;
     restored(&world, &config, &["--nothing-lost"]).await;
     world
-        .row_when("sent", "amo", "due", |row| row.phase == Sent)
+        .wait_for_row("sent", "amo", "due", |row| row.phase == Sent)
         .await;
     let row = world.row("amo", "moved").await;
     assert_eq!((row.attempt, row.doubt_since), (0, None), "{row:?}");

@@ -8,16 +8,16 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::{dated, sends};
-use crate::harness::{Channel, Gives, Row, World, recipient, wait_until};
+use crate::harness::{Channel, Row, Supports, World, recipient, wait_until};
 
 const KEYS: [&str; 5] = ["first", "second", "third", "fourth", "fifth"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_strict_stream_is_sent_once_and_in_order() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtLeastOnce, Gives::LookUp)
-        .line("ordering = \"strict\"")
-        .line("gap_timeout = \"2400h\"");
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Lookup)
+        .setting("ordering = \"strict\"")
+        .setting("gap_timeout = \"2400h\"");
     let config = world.config().channel(channel);
     // The backup is taken during the first request, and the worker is killed during the third.
     let slow = ["first", "third"].map(|key| (recipient(key), vec![Fault::Hang]));
@@ -31,16 +31,18 @@ async fn a_restored_strict_stream_is_sent_once_and_in_order() {
         publisher.json("sms", &message).await;
     }
     let is_queued = |row: &Row| row.phase == Queued;
-    world.row_when("waiting", "sms", "fifth", is_queued).await;
+    world
+        .wait_for_row("waiting", "sms", "fifth", is_queued)
+        .await;
     world
         .sandbox
-        .sent(World::reference("sms", "first"), 1)
+        .wait_for_sends(World::reference("sms", "first"), 1)
         .await;
     let backup = world.database.dump().await;
     world.sandbox.release().await;
     world
         .sandbox
-        .sent(World::reference("sms", "third"), 1)
+        .wait_for_sends(World::reference("sms", "third"), 1)
         .await;
     worker.kill().await;
     world.sandbox.release().await;
@@ -49,7 +51,7 @@ async fn a_restored_strict_stream_is_sent_once_and_in_order() {
     let worker = world.start(&config).await;
     wait_until("all are sent", async || {
         // Absence from the log proves nothing before the settle time.
-        world.let_pass(Duration::from_secs(30)).await;
+        world.advance_time(Duration::from_secs(30)).await;
         let rows = world.rows().await;
         let sent = rows.iter().filter(|row| row.phase == Sent);
         (sent.count() == KEYS.len()).then_some(())
@@ -63,7 +65,7 @@ async fn a_restored_strict_stream_is_sent_once_and_in_order() {
         assert_eq!(counted, i32::from(KEYS[3..].contains(&key)), "{key}");
         let requests = world
             .sandbox
-            .so_far(World::reference("sms", key))
+            .requests_for(World::reference("sms", key))
             .await
             .requests;
         arrived.push(requests[0]["at"].as_str().expect("a time").to_owned());

@@ -4,7 +4,7 @@ use nuncio::domain::phase::Phase::{self, Parked, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
 
 use super::{make_due, schedule, sends, wait_for_gap};
-use crate::harness::{Channel, Config, Gives, Server, Worker, World, wait_until};
+use crate::harness::{Channel, Config, Server, Supports, Worker, World, wait_until};
 
 const BACKLOG: usize = 50;
 
@@ -25,7 +25,7 @@ impl Pair {
         let route_to = Box::new(primary.host(&mut world).await);
         let mut config = world
             .config()
-            .channel(Channel::new("amo", AtMostOnce, Gives::Nothing));
+            .channel(Channel::new("amo", AtMostOnce, Supports::Nothing));
         if synchronous {
             config.whole = Some(
                 config
@@ -57,18 +57,18 @@ impl Pair {
 
     /// The standby has the worker's last heartbeat, but not the end of the primary.
     async fn fail_over(&self, mode: &str) {
-        self.worker.stand_still();
+        self.worker.suspend();
         self.standby.catch_up(&self.primary).await;
         self.standby.promote().await;
         self.primary.stop(mode).await;
         (self.route_to)(&self.standby);
-        self.worker.go_on();
+        self.worker.resume();
         wait_for_heartbeats(&self.world).await;
     }
 
     async fn expect_backlog(&self, phase: Phase, copies: u64) {
         make_due(&self.world).await;
-        for row in self.world.rest(BACKLOG).await {
+        for row in self.world.wait_until_terminal(BACKLOG).await {
             assert_eq!(
                 (row.phase, sends(&self.world, "amo", &row.key).await),
                 (phase, copies),
@@ -147,14 +147,14 @@ async fn an_older_timeline_is_detected_even_if_a_new_worker_connects_first() {
         let snapshot = pair.primary.snapshot().await;
         pair.switch_over().await;
         pair.expect_backlog(Sent, 1).await;
-        pair.worker.stand_still();
+        pair.worker.suspend();
         pair.standby.stop("fast").await;
         (pair.route_to)(&snapshot);
         if has_newcomer {
             let _newcomer = pair.world.start(&pair.config).await;
             wait_for_heartbeats(&pair.world).await;
         }
-        pair.worker.go_on();
+        pair.worker.resume();
         wait_for_gap(&pair.world).await;
         pair.expect_backlog(Parked, 1).await;
     }

@@ -4,7 +4,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::{Fault, FaultPlan};
 
-use crate::harness::{Channel, Gives, Row, Worker, World, body, wait_until};
+use crate::harness::{Channel, Row, Supports, Worker, World, body, wait_until};
 
 /// A plan that applies this fault to every request.
 pub(super) fn always(fault: Fault) -> FaultPlan {
@@ -67,7 +67,7 @@ async fn end_pauses(world: &World) {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_held_by_an_account_refusal_are_sent_once_after_recovery() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel.max_sends(1).concurrency(4));
     let publisher = world.publisher(&config).await;
     world
@@ -83,7 +83,7 @@ async fn messages_held_by_an_account_refusal_are_sent_once_after_recovery() {
     for worker in [&mut first, &mut second] {
         wait_for_breaker(worker, "account_refused").await;
         worker
-            .says("all its providers are unavailable channel=sms")
+            .wait_for_log("all its providers are unavailable channel=sms")
             .await;
         assert_eq!(
             worker.readiness().await.status,
@@ -95,7 +95,7 @@ async fn messages_held_by_an_account_refusal_are_sent_once_after_recovery() {
     assert!(refused < 25, "{refused} of 50 messages were attempted");
     world.sandbox.plan(FaultPlan::default()).await;
 
-    for row in world.rest(50).await {
+    for row in world.wait_until_terminal(50).await {
         let state = (row.phase, row.sends, row.generation);
         assert_eq!(state, (Phase::Sent, 1, 1), "{row:#?}");
     }
@@ -120,13 +120,13 @@ async fn a_worker_started_during_an_outage_makes_no_request_and_claims_nothing()
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
     publisher.send_all(keys("sms", 20)).await;
     make_unavailable(&world, "sms").await;
     let mut worker = world.start(&config).await;
     worker
-        .says("all its providers are unavailable channel=sms")
+        .wait_for_log("all its providers are unavailable channel=sms")
         .await;
     assert_eq!(requests(&world).await, 0);
     assert!(
@@ -136,7 +136,7 @@ async fn a_worker_started_during_an_outage_makes_no_request_and_claims_nothing()
     let ready = worker.readiness().await.json();
     assert_eq!(ready["paused"], serde_json::json!(["sms"]), "{ready}");
     make_available(&world).await;
-    world.rest(20).await;
+    world.wait_until_terminal(20).await;
     assert_eq!(requests(&world).await, 20);
     worker.stop().await;
     world.audit(&config).await;
@@ -147,7 +147,7 @@ async fn after_consecutive_failures_a_single_probe_restores_the_provider_for_all
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtLeastOnce, Gives::Replay).max_sends(50));
+        .channel(Channel::new("sms", AtLeastOnce, Supports::Replay).max_sends(50));
     let publisher = world.publisher(&config).await;
     world.sandbox.plan(always(Fault::Refuse503)).await;
     let mut first = world.start(&config).await;
@@ -155,7 +155,7 @@ async fn after_consecutive_failures_a_single_probe_restores_the_provider_for_all
     publisher.send_all(keys("sms", 60)).await;
     for worker in [&mut first, &mut second] {
         wait_for_breaker(worker, "failing").await;
-        worker.says("channel paused").await;
+        worker.wait_for_log("channel paused").await;
     }
     // From now on, requests hang until the test releases them.
     world.sandbox.plan(always(Fault::HangBefore)).await;
@@ -174,7 +174,7 @@ async fn after_consecutive_failures_a_single_probe_restores_the_provider_for_all
     assert_eq!(holding().await, Some(1), "one probe");
     world.sandbox.plan(FaultPlan::default()).await;
     world.sandbox.release().await;
-    world.rest(60).await;
+    world.wait_until_terminal(60).await;
     assert_eq!(world.sandbox.summary().await["sent"], 60);
     first.stop().await;
     second.stop().await;
@@ -186,7 +186,7 @@ async fn retry_after_pauses_every_worker_until_it_expires() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
     let throttled = World::reference("sms", "throttled");
     // Longer than the test, so that both workers see the pause however slow they are.
@@ -203,7 +203,7 @@ async fn retry_after_pauses_every_worker_until_it_expires() {
     }
     let is_queued = |row: &Row| row.phase == Phase::Queued;
     world
-        .row_when("queued", "sms", "throttled", is_queued)
+        .wait_for_row("queued", "sms", "throttled", is_queued)
         .await;
     publisher.send_all(keys("sms", 20)).await;
 
@@ -215,15 +215,18 @@ async fn retry_after_pauses_every_worker_until_it_expires() {
     .fetch_one(&world.database.pool)
     .await
     .expect("the provider is unavailable");
-    world.rest(21).await;
+    world.wait_until_terminal(21).await;
     for (_, key) in keys("sms", 20) {
-        let arrived = world.sandbox.so_far(World::reference("sms", &key)).await;
+        let arrived = world
+            .sandbox
+            .requests_for(World::reference("sms", &key))
+            .await;
         let at = arrived.requests[0]["at"].as_str().expect("a time");
         let at: chrono::DateTime<chrono::Utc> = at.parse().expect("a time");
         assert!(at >= opens_at, "{key} went out at {at}, before {opens_at}");
         assert_eq!(arrived.requests.len(), 1);
     }
-    let requests = world.sandbox.so_far(throttled).await.requests;
+    let requests = world.sandbox.requests_for(throttled).await.requests;
     assert_eq!(requests.len(), 2);
     let throttled_at: chrono::DateTime<chrono::Utc> =
         serde_json::from_value(requests[0]["at"].clone()).expect("a time");
@@ -238,7 +241,7 @@ async fn prefetched_messages_are_stored_in_the_ledger_during_a_long_pause() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
     make_unavailable(&world, "sms").await;
@@ -265,7 +268,7 @@ async fn prefetched_messages_are_stored_in_the_ledger_during_a_long_pause() {
     assert!(held.len() <= 100, "{} held", held.len());
     assert_eq!(requests(&world).await, 0);
     make_available(&world).await;
-    for row in world.rest(150).await {
+    for row in world.wait_until_terminal(150).await {
         assert_eq!((row.phase, row.attempt), (Phase::Sent, 1), "{row:#?}");
     }
     worker.stop().await;
@@ -277,7 +280,7 @@ async fn a_probe_avoids_the_message_that_tripped_the_breaker() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
     let bad = World::reference("sms", "bad");
     let refusals = vec![Fault::Unauthorized; 100];
@@ -287,11 +290,11 @@ async fn a_probe_avoids_the_message_that_tripped_the_breaker() {
     let mut worker = world.start(&config).await;
     publisher.json("sms", &good).await;
     let is_queued = |row: &Row| row.phase == Phase::Queued;
-    world.row_when("queued", "sms", "good", is_queued).await;
+    world.wait_for_row("queued", "sms", "good", is_queued).await;
     publisher.send("sms", "bad").await;
     wait_for_breaker(&mut worker, "account_refused").await;
     let tried = |row: &Row| row.phase == Phase::Queued && row.attempt > 0;
-    world.row_when("attempted", "sms", "bad", tried).await;
+    world.wait_for_row("attempted", "sms", "bad", tried).await;
     // The bad message has been due for longer.
     sqlx::query(
         "update entry set due_at = now() - make_interval(mins => case when key = 'bad' then 9 else 1 end)",
@@ -299,16 +302,19 @@ async fn a_probe_avoids_the_message_that_tripped_the_breaker() {
     .execute(&world.database.pool)
     .await
     .expect("both are due");
-    let before = world.sandbox.so_far(bad).await.requests.len();
+    let before = world.sandbox.requests_for(bad).await.requests.len();
     end_pauses(&world).await;
     let is_sent = |row: &Row| row.phase == Phase::Sent;
-    world.row_when("sent", "sms", "good", is_sent).await;
+    world.wait_for_row("sent", "sms", "good", is_sent).await;
     let first = |requests: &[serde_json::Value], index: usize| {
         let request = requests.get(index)?;
         Some(request["at"].as_str().expect("a time").to_owned())
     };
-    let good = world.sandbox.so_far(World::reference("sms", "good")).await;
-    let bad = world.sandbox.so_far(bad).await;
+    let good = world
+        .sandbox
+        .requests_for(World::reference("sms", "good"))
+        .await;
+    let bad = world.sandbox.requests_for(bad).await;
     let sent = first(&good.requests, 0).expect("it was sent");
     assert!(first(&bad.requests, before).is_none_or(|next| next > sent));
     worker.stop().await;

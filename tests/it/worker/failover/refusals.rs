@@ -10,8 +10,8 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::breaker::{keys, wait_for_breaker};
-use crate::harness::wording::stable;
-use crate::harness::{Channel, Config, Gives, Publisher, Row, World, body, wait_until};
+use crate::harness::wording::normalize;
+use crate::harness::{Channel, Config, Publisher, Row, Supports, World, body, wait_until};
 use crate::providers::fake::{Fake, Reply};
 
 /// A Twilio error code that the adapter does not know.
@@ -22,8 +22,8 @@ const TRIPPED: &str = "the provider refuses the account";
 
 /// A Twilio that responds with `code` to the texts for which `refuses` holds.
 async fn twilio(code: u32, refuses: impl Fn(&str) -> bool + Send + Sync + 'static) -> Fake {
-    Fake::serve(move |book, seen| {
-        let (_, text) = seen
+    Fake::serve(move |state, request| {
+        let (_, text) = request
             .form()
             .into_iter()
             .find(|(name, _)| name == "Body")
@@ -33,7 +33,7 @@ async fn twilio(code: u32, refuses: impl Fn(&str) -> bool + Send + Sync + 'stati
                 400,
                 json!({ "code": code, "message": format!("No (trace {})", fastrand::u64(..)) }),
             ),
-            false => Reply::json(201, json!({ "sid": book.take("", "", text.into()) })),
+            false => Reply::json(201, json!({ "sid": state.accept("", "", text.into()) })),
         }
     })
     .await
@@ -45,9 +45,9 @@ fn config(world: &World, providers: &[&Fake]) -> Config {
         .map(|index| format!("p{index}"))
         .collect();
     let channel = |name| {
-        Channel::new(name, AtMostOnce, Gives::Nothing)
+        Channel::new(name, AtMostOnce, Supports::Nothing)
             .max_sends(2)
-            .line("from = \"+442079460000\"")
+            .setting("from = \"+442079460000\"")
     };
     let mut config = world
         .config()
@@ -73,7 +73,7 @@ fn count(rows: &[Row], phase: Phase) -> u32 {
 async fn send_and_wait(world: &World, publisher: &Publisher, channel: &str, key: &str) {
     publisher.send(channel, key).await;
     world
-        .row_when("sent", channel, key, |row| row.phase == Phase::Sent)
+        .wait_for_row("sent", channel, key, |row| row.phase == Phase::Sent)
         .await;
 }
 
@@ -96,10 +96,10 @@ async fn a_run_of_unknown_refusals_across_workers_triggers_failover() {
     let publisher = world.publisher(&config).await;
     let mut workers = [world.start(&config).await, world.start(&config).await];
     publisher.send_all(keys("offers", 80)).await;
-    let rows = world.rest(80).await;
+    let rows = world.wait_until_terminal(80).await;
     let failed = count(&rows, Phase::Failed);
     assert!(failed < RUN_LENGTH, "{failed} failed");
-    assert_eq!(second.book().taken.len(), 80 - failed as usize);
+    assert_eq!(second.state().accepted.len(), 80 - failed as usize);
     wait_for_breaker(&mut workers[0], "account_refused").await;
 }
 
@@ -114,12 +114,12 @@ async fn a_slow_run_of_refusals_holds_later_messages_and_failures_can_be_resent(
     let mut worker = world.start(&config).await;
     for (index, (channel, key)) in keys("offers", 4).enumerate() {
         publisher.send(&channel, &key).await;
-        world.rest(index + 1).await;
+        world.wait_until_terminal(index + 1).await;
     }
     publisher.send("offers", "held").await;
     wait_for_breaker(&mut worker, "account_refused").await;
     exhausted.store(false, SeqCst);
-    assert_eq!(count(&world.rest(5).await, Phase::Failed), 4);
+    assert_eq!(count(&world.wait_until_terminal(5).await, Phase::Failed), 4);
 
     let resend = [
         "resolve",
@@ -132,7 +132,7 @@ async fn a_slow_run_of_refusals_holds_later_messages_and_failures_can_be_resent(
     let unselected = world
         .nuncio(&config, &[&resend[..], &["--expect=4"]].concat())
         .await;
-    insta::assert_snapshot!(stable(&unselected.stdout), @"No notifications to change.");
+    insta::assert_snapshot!(normalize(&unselected.stdout), @"No notifications to change.");
     for selection in [&["offers 0"][..], &["--phase=failed", "--expect=3"]] {
         let resent = world
             .nuncio(&config, &[&resend[..], selection].concat())
@@ -144,10 +144,10 @@ async fn a_slow_run_of_refusals_holds_later_messages_and_failures_can_be_resent(
             resent.stdout
         );
     }
-    for row in world.rest(5).await {
+    for row in world.wait_until_terminal(5).await {
         assert!(row.phase == Phase::Sent && row.generation > 1, "{row:#?}");
     }
-    assert_eq!(provider.book().taken.len(), 5);
+    assert_eq!(provider.state().accepted.len(), 5);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,11 +164,11 @@ async fn bad_numbers_and_refusals_for_one_recipient_never_trip_the_breaker() {
             }
             publisher.json(&channel, &message).await;
         }
-        for row in world.rest(20).await {
+        for row in world.wait_until_terminal(20).await {
             assert_eq!((row.phase, row.attempt), (Phase::Failed, 1));
         }
         worker.stop().await;
-        assert_eq!(world.said(TRIPPED), 0);
+        assert_eq!(world.count_log_lines(TRIPPED), 0);
     }
 }
 
@@ -185,9 +185,9 @@ async fn a_rejected_campaign_fails_and_does_not_hold_back_other_messages() {
         publisher.send_all(keys("offers", 100)).await;
         wait_for_breaker(&mut worker, "account_refused").await;
         send_and_wait(&world, &publisher, channel, "other content").await;
-        let trips = world.said(TRIPPED);
+        let trips = world.count_log_lines(TRIPPED);
         send_codes_until_failed(&world, &publisher, 100).await;
-        assert_eq!(world.said(TRIPPED), trips);
+        assert_eq!(world.count_log_lines(TRIPPED), trips);
     }
 }
 
@@ -221,7 +221,7 @@ async fn unsupported_destinations_fail_over_or_fail_without_tripping_the_breaker
     publisher.send_all(keys("offers", 20)).await;
     send_codes_until_failed(&world, &publisher, 1).await;
     wait_until("the others are sent", async || {
-        (second.book().taken.len() == 19).then_some(())
+        (second.state().accepted.len() == 19).then_some(())
     })
     .await;
     let codes = "select reason || ' ' || code from error_detail";
@@ -233,7 +233,7 @@ async fn unsupported_destinations_fail_over_or_fail_without_tripping_the_breaker
         matches!(&codes[..], [only] if only.starts_with("refused 216")),
         "{codes:?}"
     );
-    assert_eq!(world.said(TRIPPED), 0);
+    assert_eq!(world.count_log_lines(TRIPPED), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,7 +241,7 @@ async fn an_account_error_for_only_one_message_fails_that_message() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("codes", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("codes", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
     let refusals = (
         World::reference("codes", "bad"),
@@ -258,7 +258,7 @@ async fn an_intermittent_account_error_fails_no_message() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("codes", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("codes", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
     let refuse = |key, times| {
         (
@@ -293,5 +293,5 @@ async fn a_refused_message_fails_if_the_other_provider_does_not_serve_its_region
     let _worker = world.start(&config).await;
     publisher.send("offers", "offers 0").await;
     send_codes_until_failed(&world, &publisher, 1).await;
-    assert!(second.book().taken.is_empty());
+    assert!(second.state().accepted.is_empty());
 }

@@ -7,18 +7,18 @@ use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::{Fault, FaultPlan, Settings};
 
 use super::breaker::{always, keys, make_available, make_unavailable, wait_for_breaker};
-use crate::harness::{Audit, Channel, Config, Gives, Row, Sandbox, World, wait_until};
+use crate::harness::{Audit, Channel, Config, Row, Sandbox, Supports, World, wait_until};
 
 /// A retry delay longer than any test, so a message that waits for a retry fails the test.
 const NO_RETRY: &str = "retry = { first = \"10m\", longest = \"10m\" }";
 
 /// Two channels, one of each policy, with the world's sandbox first and `spare` second.
-fn config(world: &World, spare: &Sandbox, gives: Gives, retry: &str) -> Config {
+fn config(world: &World, spare: &Sandbox, supports: Supports, retry: &str) -> Config {
     let channel = |name: &str, policy: Policy| {
-        Channel::new(name, policy, gives)
-            .times("5s", "15s")
-            .line(retry)
-            .then(&format!("{name}-spare"), spare.address)
+        Channel::new(name, policy, supports)
+            .timeouts("5s", "15s")
+            .setting(retry)
+            .fallback(&format!("{name}-spare"), spare.address)
     };
     let config = world.config();
     let config = config.channel(channel("once", AtMostOnce));
@@ -42,13 +42,13 @@ async fn sent(sandbox: &Sandbox) -> u64 {
 async fn a_definite_rejection_fails_over_immediately_under_a_new_key() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
-    let config = config(&world, &spare, Gives::Replay, NO_RETRY);
+    let config = config(&world, &spare, Supports::Replay, NO_RETRY);
     let publisher = world.publisher(&config).await;
     world.sandbox.plan(always(Fault::Refuse503)).await;
     let worker = world.start(&config).await;
     publisher.send("once", "a").await;
     publisher.send("again", "b").await;
-    for row in world.rest(2).await {
+    for row in world.wait_until_terminal(2).await {
         let spare = format!("{}-spare", row.channel);
         assert_eq!((row.phase, row.provider), (Phase::Sent, spare));
         assert_eq!(
@@ -69,8 +69,8 @@ async fn a_definite_rejection_fails_over_immediately_under_a_new_key() {
 async fn a_message_waits_for_the_only_provider_that_can_render_it() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
-    let channel = Channel::new("once", AtMostOnce, Gives::Nothing)
-        .then("spare", spare.address)
+    let channel = Channel::new("once", AtMostOnce, Supports::Nothing)
+        .fallback("spare", spare.address)
         .field("shop", "at {{ metadata.shop }}");
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
@@ -80,9 +80,9 @@ async fn a_message_waits_for_the_only_provider_that_can_render_it() {
     publisher.send("once", "without a shop").await;
     let queued = |row: &Row| row.phase == Phase::Queued && row.attempt > 0;
     let key = "without a shop";
-    world.row_when("waiting", "once", key, queued).await;
+    world.wait_for_row("waiting", "once", key, queued).await;
     make_available(&world).await;
-    let row = &world.rest(1).await[0];
+    let row = &world.wait_until_terminal(1).await[0];
     assert_eq!((row.phase, &*row.provider), (Phase::Sent, "spare"));
     assert_eq!(row.sends, 1);
     worker.stop().await;
@@ -93,7 +93,7 @@ async fn a_message_waits_for_the_only_provider_that_can_render_it() {
 async fn an_unknown_outcome_never_fails_over_under_either_policy() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
-    let config = config(&world, &spare, Gives::Nothing, "");
+    let config = config(&world, &spare, Supports::Nothing, "");
     let publisher = world.publisher(&config).await;
     // Accepted without a response. The later refusal says nothing about that first request.
     let doubt = || vec![Fault::Hang, Fault::Refuse503];
@@ -105,7 +105,7 @@ async fn an_unknown_outcome_never_fails_over_under_either_policy() {
     let worker = world.start(&config).await;
     publisher.send("once", "a").await;
     publisher.send("again", "b").await;
-    let rows = world.rest(2).await;
+    let rows = world.wait_until_terminal(2).await;
     let [again, once] = &rows[..] else {
         panic!("{rows:#?}");
     };
@@ -128,24 +128,26 @@ async fn an_unknown_outcome_never_fails_over_under_either_policy() {
 async fn an_unavailable_provider_is_skipped_except_by_its_messages_in_doubt() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
-    let config = config(&world, &spare, Gives::Nothing, NO_RETRY);
+    let config = config(&world, &spare, Supports::Nothing, NO_RETRY);
     let publisher = world.publisher(&config).await;
     let reference = World::reference("again", "doubtful");
     world
         .sandbox
         .script([(reference, vec![Fault::CutAfterAccept])])
         .await;
-    let mut worker = world.start_as(&config, "worker").await;
+    let mut worker = world.start_with_roles(&config, "worker").await;
     publisher.send("again", "doubtful").await;
     world
-        .row_when("in doubt", "again", "doubtful", |r| r.doubt_cause.is_some())
+        .wait_for_row("in doubt", "again", "doubtful", |r| r.doubt_cause.is_some())
         .await;
     make_unavailable(&world, "again").await;
     wait_for_breaker(&mut worker, "account_refused").await;
-    let resolver = world.start_as(&config, "resolver").await;
-    world.let_pass(std::time::Duration::from_secs(3600)).await;
+    let resolver = world.start_with_roles(&config, "resolver").await;
     world
-        .row_when("queued for a resend", "again", "doubtful", |row| {
+        .advance_time(std::time::Duration::from_secs(3600))
+        .await;
+    world
+        .wait_for_row("queued for a resend", "again", "doubtful", |row| {
             row.phase == Phase::Queued
         })
         .await;
@@ -161,7 +163,7 @@ async fn an_unavailable_provider_is_skipped_except_by_its_messages_in_doubt() {
     );
     make_available(&world).await;
     let resent = world
-        .row_when("sent", "again", "doubtful", |row| row.phase == Phase::Sent)
+        .wait_for_row("sent", "again", "doubtful", |row| row.phase == Phase::Sent)
         .await;
     assert_eq!(resent.provider, "again");
     assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (2, 20));
@@ -174,13 +176,15 @@ async fn an_unavailable_provider_is_skipped_except_by_its_messages_in_doubt() {
 async fn traffic_returns_to_the_preferred_provider_after_a_successful_probe() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
-    let config = config(&world, &spare, Gives::Replay, NO_RETRY);
+    let config = config(&world, &spare, Supports::Replay, NO_RETRY);
     let publisher = world.publisher(&config).await;
     world.sandbox.plan(always(Fault::Forbidden)).await;
     let mut worker = world.start(&config).await;
     publisher.send_all(keys("once", 10)).await;
-    worker.says("the provider refuses the account").await;
-    world.rest(10).await;
+    worker
+        .wait_for_log("the provider refuses the account")
+        .await;
+    world.wait_until_terminal(10).await;
     assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (0, 10));
     world.sandbox.plan(FaultPlan::default()).await;
     let mut number = 0;
@@ -190,7 +194,7 @@ async fn traffic_returns_to_the_preferred_provider_after_a_successful_probe() {
         (sent(&world.sandbox).await >= 3).then_some(())
     })
     .await;
-    world.rest(10 + number).await;
+    world.wait_until_terminal(10 + number).await;
     worker.stop().await;
     audit(&world, &config, &spare).await;
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{count, delivered, lose_requests, message, run};
 use crate::harness::wording::lines_with;
-use crate::harness::{Channel, Gives, World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
 
 const CANCEL: &str = "cancel --channel sms --metadata campaign=spring";
 
@@ -21,7 +21,7 @@ async fn a_cancel_stops_rows_in_doubt_and_suggests_commands_for_the_queue() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtLeastOnce, Gives::Replay));
+        .channel(Channel::new("sms", AtLeastOnce, Supports::Replay));
     lose_requests(&world, &config, &["a", "b"].map(offer)).await;
     let publisher = world.publisher(&config).await;
     for key in ["c", "d", "e"] {
@@ -44,7 +44,7 @@ async fn a_cancel_stops_rows_in_doubt_and_suggests_commands_for_the_queue() {
         run(&world, &config, &format!("{command}{confirmation}")).await;
     }
     let worker = world.start(&config).await;
-    let rows = world.rest(3).await;
+    let rows = world.wait_until_terminal(3).await;
     assert_eq!((count(&rows, Unconfirmed), count(&rows, Sent)), (2, 1));
     assert_eq!(delivered(&world).await, 1);
     worker.stop().await;
@@ -56,7 +56,7 @@ async fn a_cancel_reports_a_request_in_flight_as_not_stopped() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtLeastOnce, Gives::Replay));
+        .channel(Channel::new("sms", AtLeastOnce, Supports::Replay));
     world.sandbox.script([("*", vec![Fault::Hang])]).await;
     let worker = world.start(&config).await;
     world
@@ -64,7 +64,10 @@ async fn a_cancel_reports_a_request_in_flight_as_not_stopped() {
         .await
         .json("sms", &offer("k"))
         .await;
-    world.sandbox.sent(World::reference("sms", "k"), 1).await;
+    world
+        .sandbox
+        .wait_for_sends(World::reference("sms", "k"), 1)
+        .await;
     let report = run(&world, &config, &format!("{CANCEL} --dry-run --json")).await;
     let report: Value = serde_json::from_str(&report).expect("JSON");
     assert_eq!(report["remaining"]["in_ledger"], json!({ "sms": 1 }));
@@ -78,7 +81,7 @@ async fn a_cancel_reports_deliveries_that_a_worker_still_holds_on_a_paused_chann
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtLeastOnce, Gives::Replay));
+        .channel(Channel::new("sms", AtLeastOnce, Supports::Replay));
     world.start(&config).await.stop().await;
     run(&world, &config, "pause --channel sms --reason test --yes").await;
     world

@@ -12,7 +12,7 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
-use crate::harness::{Channel, Config, Gives, Row, World, body, recipient, wait_until};
+use crate::harness::{Channel, Config, Row, Supports, World, body, recipient, wait_until};
 
 const ANN: &str = "+442079460018";
 
@@ -58,8 +58,8 @@ async fn lock(world: &World, statement: &'static str) -> sqlx::PgTransaction<'st
 async fn lose_requests(world: &World, config: &Config, messages: &[Value]) {
     let mut unguarded = config.clone();
     unguarded.channels[0].more.clear();
-    unguarded.channels[0].more_of_provider.clear();
-    let worker = world.start_as(&unguarded, "worker").await;
+    unguarded.channels[0].provider_extra.clear();
+    let worker = world.start_with_roles(&unguarded, "worker").await;
     let publisher = world.publisher(config).await;
     for message in messages {
         let key = message["key"].as_str().expect("a key");
@@ -69,28 +69,28 @@ async fn lose_requests(world: &World, config: &Config, messages: &[Value]) {
             .await;
         publisher.json("sms", message).await;
         world
-            .row_when("in doubt", "sms", key, |row| row.doubt_since.is_some())
+            .wait_for_row("in doubt", "sms", key, |row| row.doubt_since.is_some())
             .await;
     }
     worker.stop().await;
-    world.let_pass(Duration::from_secs(600)).await;
+    world.advance_time(Duration::from_secs(600)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_one_of_three_identical_texts_in_doubt_is_replayed_or_resent() {
-    for (policy, gives, others) in [
-        (AtMostOnce, Gives::Replay, Unconfirmed),
-        (AtMostOnce, Gives::ReplayAndLookUp, Suppressed),
-        (AtLeastOnce, Gives::Nothing, Unconfirmed),
+    for (policy, supports, others) in [
+        (AtMostOnce, Supports::Replay, Unconfirmed),
+        (AtMostOnce, Supports::ReplayAndLookup, Suppressed),
+        (AtLeastOnce, Supports::Nothing, Unconfirmed),
     ] {
         let world = World::new().await;
-        let channel = Channel::new("sms", policy, gives).line("same_text_within = \"10m\"");
+        let channel = Channel::new("sms", policy, supports).setting("same_text_within = \"10m\"");
         let config = world.config().channel(channel);
         let copies = ["a", "b", "c"]
             .map(|key| message(key, json!({ "to": ANN, "text": "Your order has left" })));
         lose_requests(&world, &config, &copies).await;
         let worker = world.start(&config).await;
-        let rows = world.rest(3).await;
+        let rows = world.wait_until_terminal(3).await;
         assert_eq!(delivered(&world).await, 1, "{rows:#?}");
         assert_eq!(
             (count(&rows, Sent), count(&rows, others)),
@@ -104,9 +104,10 @@ async fn only_one_of_three_identical_texts_in_doubt_is_replayed_or_resent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_in_doubt_is_not_blocked_by_its_own_text() {
-    for gives in [Gives::Replay, Gives::Nothing] {
+    for supports in [Supports::Replay, Supports::Nothing] {
         let world = World::new().await;
-        let channel = Channel::new("sms", AtLeastOnce, gives).line("same_text_within = \"10m\"");
+        let channel =
+            Channel::new("sms", AtLeastOnce, supports).setting("same_text_within = \"10m\"");
         let config = world.config().channel(channel);
         world
             .sandbox
@@ -114,7 +115,7 @@ async fn a_row_in_doubt_is_not_blocked_by_its_own_text() {
             .await;
         let worker = world.start(&config).await;
         world.publisher(&config).await.send("sms", "k").await;
-        assert_eq!(world.rest(1).await[0].phase, Sent);
+        assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
         assert_eq!(delivered(&world).await, 1);
         worker.stop().await;
     }
@@ -140,14 +141,14 @@ async fn opt_out_during(world: &World, config: &Config, lock: sqlx::PgTransactio
 #[tokio::test(flavor = "multi_thread")]
 async fn an_opt_out_stops_a_replay_that_waits_for_the_limiter() {
     let world = World::new().await;
-    let mut channel = Channel::new("sms", AtLeastOnce, Gives::Replay);
-    channel.more_of_provider = "rate = \"10/s\"".into();
+    let mut channel = Channel::new("sms", AtLeastOnce, Supports::Replay);
+    channel.provider_extra = "rate = \"10/s\"".into();
     let config = world.config().channel(channel);
     lose_requests(&world, &config, &[message("k", json!({ "to": ANN }))]).await;
     let pace = lock(&world, "lock provider_pace in exclusive mode").await;
-    let resolver = world.start_as(&config, "resolver").await;
+    let resolver = world.start_with_roles(&config, "resolver").await;
     opt_out_during(&world, &config, pace).await;
-    assert_eq!(world.rest(1).await[0].phase, Unconfirmed);
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Unconfirmed);
     assert_eq!(delivered(&world).await, 0);
     resolver.stop().await;
 }
@@ -156,7 +157,7 @@ async fn an_opt_out_stops_a_replay_that_waits_for_the_limiter() {
 async fn an_opt_out_stops_a_message_that_waits_after_its_claim() {
     let world = World::new().await;
     let channel =
-        Channel::new("sms", AtLeastOnce, Gives::Nothing).line("same_text_within = \"10m\"");
+        Channel::new("sms", AtLeastOnce, Supports::Nothing).setting("same_text_within = \"10m\"");
     let config = world.config().channel(channel);
     let worker = world.start(&config).await;
     let texts = lock(&world, "lock recent_text in exclusive mode").await;
@@ -166,7 +167,7 @@ async fn an_opt_out_stops_a_message_that_waits_after_its_claim() {
         .json("sms", &message("k", json!({ "to": ANN })))
         .await;
     opt_out_during(&world, &config, texts).await;
-    let row = &world.rest(1).await[0];
+    let row = &world.wait_until_terminal(1).await[0];
     assert_eq!((row.phase, row.sends), (Suppressed, 0));
     assert_eq!(delivered(&world).await, 0);
     worker.stop().await;
@@ -177,24 +178,24 @@ async fn undecodable_content_is_held_and_listed_until_it_can_be_read() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtLeastOnce, Gives::Replay));
+        .channel(Channel::new("sms", AtLeastOnce, Supports::Replay));
     lose_requests(&world, &config, &[body("sms", "in-doubt")]).await;
     execute(&world, "update entry set content = 'damaged'").await;
     let worker = world.start(&config).await;
     let later = message("held", json!({ "send_at": "2126-01-31T09:00:00Z" }));
     world.publisher(&config).await.json("sms", &later).await;
     world
-        .row_when("queued", "sms", "held", |row| row.phase == Queued)
+        .wait_for_row("queued", "sms", "held", |row| row.phase == Queued)
         .await;
     execute(&world, r#"update entry set due_at = now(), content = '{"text":"Hi","future":1}' where key = 'held'"#).await;
     world
-        .row_when("tried", "sms", "held", |row| {
+        .wait_for_row("tried", "sms", "held", |row| {
             row.last_text.is_some() || row.phase.is_final()
         })
         .await;
     assert_eq!(delivered(&world).await, 0);
     world
-        .row_when("parked", "sms", "in-doubt", |row| row.phase == Parked)
+        .wait_for_row("parked", "sms", "in-doubt", |row| row.phase == Parked)
         .await;
     worker.stop().await;
     assert_eq!(delivered(&world).await, 0);
@@ -211,7 +212,7 @@ async fn undecodable_content_is_held_and_listed_until_it_can_be_read() {
     execute(&world, r#"update entry set due_at = now(), content = '{"text":"content of held"}' where key = 'held'"#).await;
     let worker = world.start(&config).await;
     let row = world
-        .row_when("sent", "sms", "held", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "held", |row| row.phase == Sent)
         .await;
     assert_eq!((row.sends, row.generation), (1, 1));
     worker.stop().await;

@@ -9,7 +9,7 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use crate::harness::wording::lines_with;
-use crate::harness::{Channel, Config, Gives, Publisher, Row, World, body};
+use crate::harness::{Channel, Config, Publisher, Row, Supports, World, body};
 
 const ANN: &str = "+442079460018";
 const BOB: &str = "+442079460019";
@@ -23,15 +23,15 @@ async fn send(publisher: &Publisher, key: &str, to: &str, text: &str) {
 
 async fn final_row(world: &World, key: &str) -> Row {
     world
-        .row_when("final", "sms", key, |row| row.phase.is_final())
+        .wait_for_row("final", "sms", key, |row| row.phase.is_final())
         .await
 }
 
 fn config_with(world: &World, line: &str) -> Config {
-    let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing);
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing);
     world.config().channel(match line {
         "" => channel,
-        line => channel.line(line),
+        line => channel.setting(line),
     })
 }
 
@@ -48,16 +48,16 @@ async fn a_copy_of_production_sends_only_to_recipients_in_only_to() {
     later["send_at"] = json!(Utc::now() + TimeDelta::hours(1));
     publisher.json("sms", &later).await;
     world
-        .row_when("queued", "sms", "later", |row| row.phase == Phase::Queued)
+        .wait_for_row("queued", "sms", "later", |row| row.phase == Phase::Queued)
         .await;
     send(&publisher, "in doubt", BOB, "hello").await;
     world
         .sandbox
-        .sent(World::reference("sms", "in doubt"), 1)
+        .wait_for_sends(World::reference("sms", "in doubt"), 1)
         .await;
     worker.kill().await;
 
-    world.let_pass(Duration::from_secs(3600)).await;
+    world.advance_time(Duration::from_secs(3600)).await;
     sqlx::query("update entry set due_at = now() where key = 'later'")
         .execute(&world.database.pool)
         .await
@@ -79,7 +79,10 @@ async fn a_copy_of_production_sends_only_to_recipients_in_only_to() {
     insta::assert_snapshot!(lines_with(&explained, "outcome:"), @"TIME attempt 1 worker outcome: not sent: `only_to` of this channel does not name the recipient");
     worker.stop().await;
     for key in ["later", "new"] {
-        let arrived = world.sandbox.so_far(World::reference("sms", key)).await;
+        let arrived = world
+            .sandbox
+            .requests_for(World::reference("sms", key))
+            .await;
         assert!(arrived.requests.is_empty(), "{key}");
     }
     world.audit(&staging).await;
@@ -89,7 +92,7 @@ async fn a_copy_of_production_sends_only_to_recipients_in_only_to() {
 async fn identical_texts_under_different_keys_are_sent_once_across_workers() {
     let world = World::new().await;
     let channel =
-        Channel::new("sms", AtMostOnce, Gives::Nothing).line("same_text_within = \"10m\"");
+        Channel::new("sms", AtMostOnce, Supports::Nothing).setting("same_text_within = \"10m\"");
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let workers = [world.start(&config).await, world.start(&config).await];
@@ -104,7 +107,7 @@ async fn identical_texts_under_different_keys_are_sent_once_across_workers() {
     }
     send(&publisher, "other person", BOB, "Your order has left").await;
     send(&publisher, "other text", ANN, "Your order is here").await;
-    let rows = world.rest(22).await;
+    let rows = world.wait_until_terminal(22).await;
     let sent: Vec<&str> = rows
         .iter()
         .filter(|row| row.phase == Phase::Sent)

@@ -9,7 +9,7 @@ use serde_json::json;
 use sqlx::Connection as _;
 
 use crate::harness::wording::{last_line, lines_with};
-use crate::harness::{Channel, Config, Ended, Gives, Publisher, Row, World, body, wait_until};
+use crate::harness::{Channel, Config, Exit, Publisher, Row, Supports, World, body, wait_until};
 
 /// The sandbox refuses this number as opted out.
 const OPTED_OUT: &str = "+15550000002";
@@ -28,11 +28,11 @@ async fn send(publisher: &Publisher, channel: &str, key: &str, to: &str) {
 
 async fn final_row(world: &World, channel: &str, key: &str) -> Row {
     let is_final = |row: &Row| row.phase.is_final();
-    world.row_when("final", channel, key, is_final).await
+    world.wait_for_row("final", channel, key, is_final).await
 }
 
 /// Runs `nuncio suppress` with a reason and an operator.
-async fn suppress(world: &World, config: &Config, arguments: &[&str]) -> Ended {
+async fn suppress(world: &World, config: &Config, arguments: &[&str]) -> Exit {
     let reason = ["--reason", "ticket 7", "--by", "anna"];
     world
         .nuncio(config, &[&["suppress"], arguments, &reason].concat())
@@ -60,7 +60,7 @@ async fn dump_list(world: &World) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_opt_out_applies_across_workers_and_channels() {
     let world = World::new().await;
-    let channel = |name| Channel::new(name, AtMostOnce, Gives::Nothing);
+    let channel = |name| Channel::new(name, AtMostOnce, Supports::Nothing);
     let codes = world.config().channel(channel("codes"));
     let offers = world.config().channel(channel("offers"));
     let both = codes.clone().channel(channel("offers"));
@@ -89,7 +89,7 @@ async fn an_opt_out_applies_across_workers_and_channels() {
     assert!(
         world
             .sandbox
-            .so_far(suppressed.id)
+            .requests_for(suppressed.id)
             .await
             .requests
             .is_empty()
@@ -131,8 +131,8 @@ async fn suppress_show(world: &World, config: &Config, to: &str) -> serde_json::
 async fn a_retry_that_comes_due_after_the_opt_out_is_not_sent() {
     let world = World::new().await;
     // The test triggers the retry.
-    let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing)
-        .line("retry = { first = \"1h\", longest = \"1h\" }");
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing)
+        .setting("retry = { first = \"1h\", longest = \"1h\" }");
     let config = world.config().channel(channel);
     let reference = World::reference("sms", "1");
     let faults = [(reference, vec![Fault::Refuse503])];
@@ -141,7 +141,7 @@ async fn a_retry_that_comes_due_after_the_opt_out_is_not_sent() {
     let worker = world.start(&config).await;
     send(&publisher, "sms", "1", ANN).await;
     let is_queued = |row: &Row| row.phase == Phase::Queued;
-    world.row_when("waiting", "sms", "1", is_queued).await;
+    world.wait_for_row("waiting", "sms", "1", is_queued).await;
 
     suppress(&world, &config, &["add", ANN]).await;
     let due = "update entry set due_at = now() where phase = 'queued'";
@@ -150,14 +150,17 @@ async fn a_retry_that_comes_due_after_the_opt_out_is_not_sent() {
     let row = final_row(&world, "sms", "1").await;
     assert_eq!((row.phase, row.sends), (Phase::Suppressed, 1));
     worker.stop().await;
-    assert_eq!(world.sandbox.so_far(reference).await.requests.len(), 1);
+    assert_eq!(
+        world.sandbox.requests_for(reference).await.requests.len(),
+        1
+    );
     world.audit(&config).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_resolver_looks_up_but_never_replays_to_a_suppressed_recipient() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtLeastOnce, Gives::ReplayAndLookUp);
+    let channel = Channel::new("sms", AtLeastOnce, Supports::ReplayAndLookup);
     let config = world.config().channel(channel);
     let faults = [
         (World::reference("sms", "sent"), vec![Fault::CutAfterAccept]),
@@ -165,21 +168,21 @@ async fn the_resolver_looks_up_but_never_replays_to_a_suppressed_recipient() {
     ];
     world.sandbox.script(faults).await;
     let publisher = world.publisher(&config).await;
-    let worker = world.start_as(&config, "worker").await;
+    let worker = world.start_with_roles(&config, "worker").await;
     let in_doubt = |row: &Row| row.doubt_since.is_some();
     for key in ["sent", "lost"] {
         send(&publisher, "sms", key, ANN).await;
-        world.row_when("in doubt", "sms", key, in_doubt).await;
+        world.wait_for_row("in doubt", "sms", key, in_doubt).await;
     }
     worker.stop().await;
     suppress(&world, &config, &["add", ANN]).await;
-    world.let_pass(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_secs(60)).await;
     world.reconcile(&config, &[]).await;
 
     for (key, phase) in [("sent", Phase::Sent), ("lost", Phase::Suppressed)] {
         let row = world.row("sms", key).await;
         assert_eq!(row.phase, phase, "{key}");
-        let requests = world.sandbox.so_far(row.id).await.requests;
+        let requests = world.sandbox.requests_for(row.id).await.requests;
         assert_eq!(requests.len(), 1, "{key}");
     }
     world.audit(&config).await;
@@ -190,21 +193,27 @@ async fn an_opt_out_survives_a_crash_before_the_outcome_is_recorded() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let hanging = [(World::reference("sms", "1"), vec![Fault::HangBefore])];
     world.sandbox.script(hanging).await;
     let publisher = world.publisher(&config).await;
-    let mut worker = world.start_as(&config, "worker").await;
+    let mut worker = world.start_with_roles(&config, "worker").await;
     send(&publisher, "sms", "1", OPTED_OUT).await;
-    world.sandbox.asked(World::reference("sms", "1"), 1).await;
+    world
+        .sandbox
+        .wait_for_requests(World::reference("sms", "1"), 1)
+        .await;
     // Block the write of the outcome.
     let mut session = world.database.session().await;
     let mut lock = session.begin().await.expect("a transaction");
-    world.database.hold_outcomes(&mut lock).await;
+    world.database.block_outcome_writes(&mut lock).await;
     world.sandbox.release().await;
-    world.database.waiter("the outcome waits").await;
+    world
+        .database
+        .wait_for_blocked_session("the outcome waits")
+        .await;
     worker.kill().await;
-    world.database.end_sessions_of_programs().await;
+    world.database.terminate_program_sessions().await;
     lock.rollback().await.expect("rolled back");
 
     assert_eq!(world.row("sms", "1").await.phase, Phase::Sending);
@@ -218,8 +227,8 @@ async fn an_opt_out_survives_a_crash_before_the_outcome_is_recorded() {
 async fn ignores_suppression_exempts_only_its_own_channel() {
     let world = World::new().await;
     let codes =
-        Channel::new("codes", AtMostOnce, Gives::Nothing).line("ignores_suppression = true");
-    let offers = Channel::new("offers", AtMostOnce, Gives::Nothing);
+        Channel::new("codes", AtMostOnce, Supports::Nothing).setting("ignores_suppression = true");
+    let offers = Channel::new("offers", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(codes).channel(offers);
     let publisher = world.publisher(&config).await;
     suppress(&world, &config, &["add", ANN]).await;
@@ -237,7 +246,7 @@ async fn a_secret_seals_the_existing_key_and_other_secrets_are_rejected() {
     let world = World::new().await;
     let without = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&without).await;
     suppress(&world, &without, &["add", ANN]).await;
     let running = world.start(&without).await;
@@ -283,7 +292,7 @@ async fn the_list_stores_hmac_sha256_hashes_and_no_addresses() {
         .expect("the ledger can be written");
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Gives::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let spellings = [
         ANN,
         "+44 (0)20 7946 0018",

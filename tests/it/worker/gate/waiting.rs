@@ -7,14 +7,14 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
 use super::{ANN, count, delivered, execute, message, run};
-use crate::harness::{Channel, Config, Gives, World, recipient, wait_until};
+use crate::harness::{Channel, Config, Supports, World, recipient, wait_until};
 
 fn step(seq: i64) -> Value {
     message(&seq.to_string(), json!({ "stream": "s", "seq": seq }))
 }
 
-fn strict(gives: Gives) -> Channel {
-    Channel::new("sms", AtLeastOnce, gives).line("ordering = \"strict\"")
+fn strict(supports: Supports) -> Channel {
+    Channel::new("sms", AtLeastOnce, supports).setting("ordering = \"strict\"")
 }
 
 async fn pause(world: &World, config: &Config, flag: &str) {
@@ -35,11 +35,11 @@ async fn the_gap_timeout_does_not_run_while_the_missing_message_is_in_a_paused_q
     let world = World::new().await;
     let config = world
         .config()
-        .channel(strict(Gives::Nothing).line("gap_timeout = \"1h\""));
+        .channel(strict(Supports::Nothing).setting("gap_timeout = \"1h\""));
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     publisher.json("sms", &step(2)).await;
-    world.row_when("waiting", "sms", "2", |_| true).await;
+    world.wait_for_row("waiting", "sms", "2", |_| true).await;
     pause(&world, &config, "--provider").await;
     publisher.json("sms", &step(1)).await;
     execute(
@@ -57,7 +57,7 @@ async fn the_gap_timeout_does_not_run_while_the_missing_message_is_in_a_paused_q
     })
     .await;
     run(&world, &config, "resume --provider sms").await;
-    assert_eq!(count(&world.rest(2).await, Sent), 2);
+    assert_eq!(count(&world.wait_until_terminal(2).await, Sent), 2);
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -65,7 +65,7 @@ async fn the_gap_timeout_does_not_run_while_the_missing_message_is_in_a_paused_q
 #[tokio::test(flavor = "multi_thread")]
 async fn the_gap_timeout_does_not_run_during_the_settle_time_of_the_log() {
     let world = World::new().await;
-    let mut channel = strict(Gives::LookUp).line("gap_timeout = \"1s\"");
+    let mut channel = strict(Supports::Lookup).setting("gap_timeout = \"1s\"");
     channel.settle = "7s".into();
     let config = world.config().channel(channel);
     world
@@ -77,7 +77,7 @@ async fn the_gap_timeout_does_not_run_during_the_settle_time_of_the_log() {
     for seq in [1, 2] {
         publisher.json("sms", &step(seq)).await;
     }
-    assert_eq!(count(&world.rest(2).await, Sent), 2);
+    assert_eq!(count(&world.wait_until_terminal(2).await, Sent), 2);
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -85,9 +85,9 @@ async fn the_gap_timeout_does_not_run_during_the_settle_time_of_the_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reschedule_behind_a_paused_backlog_overrides_the_old_time() {
     let world = World::new().await;
-    let mut channel = Channel::new("sms", AtLeastOnce, Gives::Nothing);
+    let mut channel = Channel::new("sms", AtLeastOnce, Supports::Nothing);
     // The backlog takes longer to send than the test waits.
-    channel.more_of_provider = "rate = \"2/s\"".into();
+    channel.provider_extra = "rate = \"2/s\"".into();
     let config = world.config().channel(channel);
     let workers = [world.start(&config).await, world.start(&config).await];
     let publisher = world.publisher(&config).await;
@@ -98,7 +98,7 @@ async fn a_reschedule_behind_a_paused_backlog_overrides_the_old_time() {
                 &message(key, json!({ "send_at": "2126-01-01T09:00:00Z" })),
             )
             .await;
-        world.row_when("queued", "sms", key, |_| true).await;
+        world.wait_for_row("queued", "sms", key, |_| true).await;
     }
     pause(&world, &config, "--channel").await;
     execute(&world, "update entry set send_at = now(), due_at = now()").await;
@@ -114,7 +114,7 @@ async fn a_reschedule_behind_a_paused_backlog_overrides_the_old_time() {
     }
     run(&world, &config, "resume --channel sms").await;
     world
-        .row_when("sent", "sms", "unmoved", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "unmoved", |row| row.phase == Sent)
         .await;
     for key in ["stored", "unread"] {
         let row = world.row("sms", key).await;
@@ -133,8 +133,8 @@ async fn a_reschedule_behind_a_paused_backlog_overrides_the_old_time() {
 async fn a_stream_keeps_its_position_when_its_name_is_erased() {
     for ordering in ["latest", "strict"] {
         let world = World::new().await;
-        let channel = Channel::new("sms", AtLeastOnce, Gives::Nothing)
-            .line(&format!("ordering = \"{ordering}\""));
+        let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing)
+            .setting(&format!("ordering = \"{ordering}\""));
         let config = world.config().channel(channel);
         let worker = world.start(&config).await;
         let publisher = world.publisher(&config).await;
@@ -147,7 +147,7 @@ async fn a_stream_keeps_its_position_when_its_name_is_erased() {
             let fields = json!({ "to": ANN, "stream": format!("of/{ANN}"), "seq": seq });
             publisher.json("sms", &message(key, fields)).await;
             let row = world
-                .row_when("final", "sms", key, |row| row.phase.is_final())
+                .wait_for_row("final", "sms", key, |row| row.phase.is_final())
                 .await;
             assert_eq!(row.phase, phase, "{ordering}: {key}");
             run(
@@ -171,12 +171,14 @@ async fn forget_erases_the_stream_name_of_a_cancelled_message_that_is_waiting() 
     let world = World::new().await;
     let config = world
         .config()
-        .channel(strict(Gives::Nothing).line("gap_timeout = \"1h\""));
+        .channel(strict(Supports::Nothing).setting("gap_timeout = \"1h\""));
     let worker = world.start(&config).await;
     let fields = json!({ "to": ANN, "stream": format!("of/{ANN}"), "seq": 2 });
     let publisher = world.publisher(&config).await;
     publisher.json("sms", &message("second", fields)).await;
-    world.row_when("waiting", "sms", "second", |_| true).await;
+    world
+        .wait_for_row("waiting", "sms", "second", |_| true)
+        .await;
     worker.stop().await;
 
     let forget = format!("forget {ANN} --open cancel --reason request --yes");

@@ -6,11 +6,11 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::stream_message;
-use crate::harness::wording::{lines_with, stable};
-use crate::harness::{Channel, Config, Gives, Row, World, recipient, wait_until};
+use crate::harness::wording::{lines_with, normalize};
+use crate::harness::{Channel, Config, Row, Supports, World, recipient, wait_until};
 
-fn latest(world: &World, policy: Policy, gives: Gives) -> Config {
-    let channel = Channel::new("sms", policy, gives).line("ordering = \"latest\"");
+fn latest(world: &World, policy: Policy, supports: Supports) -> Config {
+    let channel = Channel::new("sms", policy, supports).setting("ordering = \"latest\"");
     world.config().channel(channel)
 }
 
@@ -23,7 +23,10 @@ async fn due_now(world: &World) {
 }
 
 async fn requests(world: &World, key: &str) -> usize {
-    let arrived = world.sandbox.so_far(World::reference("sms", key)).await;
+    let arrived = world
+        .sandbox
+        .requests_for(World::reference("sms", key))
+        .await;
     arrived.requests.len()
 }
 
@@ -31,9 +34,9 @@ async fn requests(world: &World, key: &str) -> usize {
 async fn an_older_message_is_superseded_whether_it_is_retried_or_arrives_late() {
     let world = World::new().await;
     // The test triggers each retry.
-    let channel = Channel::new("sms", AtMostOnce, Gives::Nothing)
-        .line("retry = { first = \"1h\", longest = \"1h\" }")
-        .line("ordering = \"latest\"");
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing)
+        .setting("retry = { first = \"1h\", longest = \"1h\" }")
+        .setting("ordering = \"latest\"");
     let config = world.config().channel(channel);
     let script = [(recipient("on"), vec![Fault::Refuse503; 3])];
     world.sandbox.script(script).await;
@@ -46,19 +49,19 @@ async fn an_older_message_is_superseded_whether_it_is_retried_or_arrives_late() 
         .await;
     for refusals in 1..=3 {
         let refused = |row: &Row| row.phase == Queued && row.sends == refusals;
-        world.row_when("refused", "sms", "on", refused).await;
+        world.wait_for_row("refused", "sms", "on", refused).await;
         if refusals == 3 {
             publisher
                 .json("sms", &stream_message("alarm", 2, "off"))
                 .await;
             world
-                .row_when("sent", "sms", "off", |row| row.phase == Sent)
+                .wait_for_row("sent", "sms", "off", |row| row.phase == Sent)
                 .await;
         }
         due_now(&world).await;
     }
     let on = world
-        .row_when("final", "sms", "on", |row| row.phase.is_final())
+        .wait_for_row("final", "sms", "on", |row| row.phase.is_final())
         .await;
     assert_eq!(on.phase, Superseded);
     let history = world.history("sms", "on").await;
@@ -70,7 +73,7 @@ async fn an_older_message_is_superseded_whether_it_is_retried_or_arrives_late() 
         .json("sms", &stream_message("door", 2, "closed"))
         .await;
     world
-        .row_when("sent", "sms", "closed", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "closed", |row| row.phase == Sent)
         .await;
     for (seq, key) in [(1, "open"), (2, "ajar"), (2, "closed"), (1, "open")] {
         publisher
@@ -80,7 +83,7 @@ async fn an_older_message_is_superseded_whether_it_is_retried_or_arrives_late() 
     // Wait here, or the next message could supersede the tie before it is evaluated.
     for key in ["open", "ajar"] {
         let is_final = |row: &Row| row.phase.is_final();
-        world.row_when("final", "sms", key, is_final).await;
+        world.wait_for_row("final", "sms", key, is_final).await;
     }
     // This skips three positions, which does not affect another stream.
     publisher
@@ -89,7 +92,7 @@ async fn an_older_message_is_superseded_whether_it_is_retried_or_arrives_late() 
     publisher
         .json("sms", &stream_message("window", 1, "window"))
         .await;
-    world.rest(7).await;
+    world.wait_until_terminal(7).await;
     for (key, phase) in [
         ("off", Sent),
         ("closed", Sent),
@@ -133,38 +136,43 @@ async fn an_older_message_is_superseded_whether_it_is_retried_or_arrives_late() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_message_in_doubt_blocks_nothing_and_is_never_resent() {
-    for (policy, gives, fault, phase) in [
+    for (policy, supports, fault, phase) in [
         // At-least-once would resend it if it were still the newest.
         (
             AtLeastOnce,
-            Gives::Nothing,
+            Supports::Nothing,
             Fault::CutAfterAccept,
             Unconfirmed,
         ),
-        (AtMostOnce, Gives::LookUp, Fault::CutAfterAccept, Sent),
+        (AtMostOnce, Supports::Lookup, Fault::CutAfterAccept, Sent),
         // Certainly not sent. A replay under its key would send it now.
-        (AtLeastOnce, Gives::ReplayAndLookUp, Fault::Drop, Superseded),
+        (
+            AtLeastOnce,
+            Supports::ReplayAndLookup,
+            Fault::Drop,
+            Superseded,
+        ),
     ] {
         let world = World::new().await;
-        let config = latest(&world, policy, gives);
+        let config = latest(&world, policy, supports);
         world.sandbox.script([(recipient("on"), vec![fault])]).await;
-        let worker = world.start_as(&config, "worker").await;
-        let other = world.start_as(&config, "worker").await;
+        let worker = world.start_with_roles(&config, "worker").await;
+        let other = world.start_with_roles(&config, "worker").await;
         let publisher = world.publisher(&config).await;
         publisher
             .json("sms", &stream_message("alarm", 1, "on"))
             .await;
         world
-            .row_when("in doubt", "sms", "on", |row| row.doubt_since.is_some())
+            .wait_for_row("in doubt", "sms", "on", |row| row.doubt_since.is_some())
             .await;
         publisher
             .json("sms", &stream_message("alarm", 2, "off"))
             .await;
         world
-            .row_when("sent", "sms", "off", |row| row.phase == Sent)
+            .wait_for_row("sent", "sms", "off", |row| row.phase == Sent)
             .await;
-        let resolver = world.start_as(&config, "resolver").await;
-        world.rest(2).await;
+        let resolver = world.start_with_roles(&config, "resolver").await;
+        world.wait_until_terminal(2).await;
         let on = world.row("sms", "on").await;
         assert_eq!((on.phase, on.possible_duplicates), (phase, 0), "{fault:?}");
         assert_eq!(requests(&world, "on").await, 1, "{fault:?}");
@@ -178,7 +186,7 @@ async fn an_older_message_in_doubt_blocks_nothing_and_is_never_resent() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_cannot_resend_a_superseded_message() {
     let world = World::new().await;
-    let config = latest(&world, AtMostOnce, Gives::Nothing);
+    let config = latest(&world, AtMostOnce, Supports::Nothing);
     let lost = |key| (recipient(key), vec![Fault::Drop]);
     world.sandbox.script([lost("on"), lost("open")]).await;
     let worker = world.start(&config).await;
@@ -186,7 +194,7 @@ async fn an_operator_cannot_resend_a_superseded_message() {
     for (stream, key) in [("alarm", "on"), ("door", "open")] {
         publisher.json("sms", &stream_message(stream, 1, key)).await;
         world
-            .row_when("parked", "sms", key, |row| row.phase == Parked)
+            .wait_for_row("parked", "sms", key, |row| row.phase == Parked)
             .await;
     }
     let resend = async |key| {
@@ -208,11 +216,11 @@ async fn an_operator_cannot_resend_a_superseded_message() {
         .json("sms", &stream_message("alarm", 2, "off"))
         .await;
     world
-        .row_when("sent", "sms", "off", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "off", |row| row.phase == Sent)
         .await;
     let ended = resend("on").await;
     assert_eq!(ended.code, Some(3), "{}", ended.stdout);
-    insta::assert_snapshot!(stable(&ended.stdout), @"on on sms: Nothing was changed. Its stream has already reached 2, so it cannot be sent again. To close it, use --close. If you have proof that it was sent, use --sent.");
+    insta::assert_snapshot!(normalize(&ended.stdout), @"on on sms: Nothing was changed. Its stream has already reached 2, so it cannot be sent again. To close it, use --close. If you have proof that it was sent, use --sent.");
     assert_eq!(world.row("sms", "on").await.phase, Parked);
 
     // A resend that was requested before the newer message arrived, but is still pending.
@@ -228,10 +236,10 @@ async fn an_operator_cannot_resend_a_superseded_message() {
         .json("sms", &stream_message("door", 2, "closed"))
         .await;
     world
-        .row_when("sent", "sms", "closed", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "closed", |row| row.phase == Sent)
         .await;
     due_now(&world).await;
-    world.rest(4).await;
+    world.wait_until_terminal(4).await;
     assert_eq!(world.row("sms", "open").await.phase, Unconfirmed);
     assert_eq!(requests(&world, "open").await, 1);
     worker.stop().await;
@@ -241,7 +249,7 @@ async fn an_operator_cannot_resend_a_superseded_message() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scheduled_message_enters_its_stream_when_it_is_due() {
     let world = World::new().await;
-    let config = latest(&world, AtMostOnce, Gives::Nothing);
+    let config = latest(&world, AtMostOnce, Supports::Nothing);
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     let later = |stream: &str, seq, key: &str| {
@@ -256,17 +264,17 @@ async fn a_scheduled_message_enters_its_stream_when_it_is_due() {
             .json("sms", &stream_message(stream, seq, key))
             .await;
         world
-            .row_when("sent", "sms", key, |row| row.phase == Sent)
+            .wait_for_row("sent", "sms", key, |row| row.phase == Sent)
             .await;
     }
     // Their claims may end after those of what came behind them.
     for key in ["reminder", "packing"] {
         world
-            .row_when("waiting", "sms", key, |row| row.phase == Queued)
+            .wait_for_row("waiting", "sms", key, |row| row.phase == Queued)
             .await;
     }
     due_now(&world).await;
-    world.rest(4).await;
+    world.wait_until_terminal(4).await;
     assert_eq!(world.row("sms", "reminder").await.phase, Sent);
     assert_eq!(world.row("sms", "packing").await.phase, Superseded);
     worker.stop().await;

@@ -76,11 +76,11 @@ async fn the_second_of_two_concurrent_claims_sees_the_firsts_position() {
         let one = claim_batch(&one, &batch);
         let batch = [claim(&stream, second, &format!("{stream}: second"))];
         let two = async {
-            world.database.waiters(1).await;
+            world.database.wait_for_blocked_sessions(1).await;
             claim_batch(&two, &batch).await
         };
         let release = async {
-            world.database.waiters(2).await;
+            world.database.wait_for_blocked_sessions(2).await;
             barrier.commit().await.expect("unlocked");
         };
         let (one, two, ()) = tokio::join!(one, two, release);

@@ -10,12 +10,12 @@ use nuncio::simulation::sandbox::Fault;
 
 use super::stream_message;
 use crate::harness::wording::lines_with;
-use crate::harness::{Channel, Config, Gives, World, recipient, wait_until};
+use crate::harness::{Channel, Config, Supports, World, recipient, wait_until};
 
-fn strict(world: &World, policy: Policy, gives: Gives) -> Config {
-    let channel = Channel::new("sms", policy, gives)
-        .line("ordering = \"strict\"")
-        .line("gap_timeout = \"1h\"");
+fn strict(world: &World, policy: Policy, supports: Supports) -> Config {
+    let channel = Channel::new("sms", policy, supports)
+        .setting("ordering = \"strict\"")
+        .setting("gap_timeout = \"1h\"");
     world.config().channel(channel)
 }
 
@@ -23,7 +23,7 @@ fn strict(world: &World, policy: Policy, gives: Gives) -> Config {
 async fn arrival(world: &World, key: &str) -> String {
     for generation in 1..=world.row("sms", key).await.generation.unsigned_abs() {
         let reference = send_key("sms", key, generation);
-        let arrived = world.sandbox.so_far(reference).await;
+        let arrived = world.sandbox.requests_for(reference).await;
         if let Some(first) = arrived.requests.first() {
             return first["at"].as_str().expect("a time").to_owned();
         }
@@ -48,7 +48,7 @@ async fn let_an_hour_pass(world: &World) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_waits_until_its_predecessor_is_final_and_other_streams_continue() {
     let world = World::new().await;
-    let config = strict(&world, AtMostOnce, Gives::Nothing);
+    let config = strict(&world, AtMostOnce, Supports::Nothing);
     // The first message is refused once, and its retry hangs.
     let script = [(recipient("slow 1"), vec![Fault::Refuse503, Fault::Hang])];
     world.sandbox.script(script).await;
@@ -59,7 +59,7 @@ async fn a_message_waits_until_its_predecessor_is_final_and_other_streams_contin
         publisher.json("sms", &message).await;
     }
     let first = World::reference("sms", "slow 1");
-    world.sandbox.sent(first, 1).await;
+    world.sandbox.wait_for_sends(first, 1).await;
     for seq in 1..=10 {
         for stream in ["a", "b", "c"] {
             let message = stream_message(stream, seq, &format!("{stream} {seq}"));
@@ -85,7 +85,7 @@ async fn a_message_waits_until_its_predecessor_is_final_and_other_streams_contin
     assert_eq!(ended.stdout.matches("queued, in line").count(), 2);
 
     world.sandbox.release().await;
-    world.rest(34).await;
+    world.wait_until_terminal(34).await;
     for stream in ["slow", "a", "b", "c"] {
         let last = if stream == "slow" { 3 } else { 10 };
         for seq in 2..=last {
@@ -103,9 +103,9 @@ async fn a_message_waits_until_its_predecessor_is_final_and_other_streams_contin
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_keep_their_order_when_a_worker_is_killed() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtLeastOnce, Gives::ReplayAndLookUp)
-        .times("5s", "11s")
-        .line("ordering = \"strict\"");
+    let channel = Channel::new("sms", AtLeastOnce, Supports::ReplayAndLookup)
+        .timeouts("5s", "11s")
+        .setting("ordering = \"strict\"");
     let config = world.config().channel(channel);
     let mut killed = world.start(&config).await;
     let other = world.start(&config).await;
@@ -120,7 +120,7 @@ async fn streams_keep_their_order_when_a_worker_is_killed() {
             killed.kill().await;
         }
     }
-    world.rest(100).await;
+    world.wait_until_terminal(100).await;
     for stream in streams {
         for seq in 2..=20 {
             let before = arrival(&world, &format!("{stream} {}", seq - 1)).await;
@@ -137,7 +137,7 @@ async fn streams_keep_their_order_when_a_worker_is_killed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_message_is_awaited_until_the_gap_timeout() {
     let world = World::new().await;
-    let config = strict(&world, AtMostOnce, Gives::Nothing);
+    let config = strict(&world, AtMostOnce, Supports::Nothing);
     let script = [(recipient("6"), vec![Fault::Drop])];
     world.sandbox.script(script).await;
     let mut workers = [world.start(&config).await, world.start(&config).await];
@@ -150,35 +150,35 @@ async fn a_missing_message_is_awaited_until_the_gap_timeout() {
     let is_sent = async |seq: i64| {
         let is_sent = |row: &crate::harness::Row| row.phase == Sent;
         world
-            .row_when("sent", "sms", &seq.to_string(), is_sent)
+            .wait_for_row("sent", "sms", &seq.to_string(), is_sent)
             .await
     };
     // A delayed message is not overtaken.
     publish(1).await;
     is_sent(1).await;
     publish(3).await;
-    world.row_when("waiting", "sms", "3", |_| true).await;
+    world.wait_for_row("waiting", "sms", "3", |_| true).await;
     publish(2).await;
     is_sent(3).await;
     assert!(arrival(&world, "2").await < arrival(&world, "3").await);
 
     // A message that arrives after the gap timeout is superseded.
     publish(5).await;
-    world.row_when("waiting", "sms", "5", |_| true).await;
+    world.wait_for_row("waiting", "sms", "5", |_| true).await;
     let_an_hour_pass(&world).await;
     is_sent(5).await;
     let history = world.history("sms", "5").await;
     insta::assert_snapshot!(history[0].detail, @"1 earlier in its stream did not arrive within 1h: sent without waiting longer");
     publish(4).await;
     world
-        .row_when("superseded", "sms", "4", |row| row.phase == Superseded)
+        .wait_for_row("superseded", "sms", "4", |row| row.phase == Superseded)
         .await;
 
     // A parked message blocks the stream until the gap timeout.
     publish(6).await;
     publish(7).await;
     world
-        .row_when("parked", "sms", "6", |row| row.phase == Parked)
+        .wait_for_row("parked", "sms", "6", |row| row.phase == Parked)
         .await;
     assert_eq!(world.row("sms", "7").await.phase, Queued);
     let_an_hour_pass(&world).await;
@@ -201,21 +201,21 @@ async fn a_missing_message_is_awaited_until_the_gap_timeout() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_advances_after_a_missed_handover_and_skips_cancelled_messages() {
     let world = World::new().await;
-    let config = strict(&world, AtMostOnce, Gives::Nothing);
+    let config = strict(&world, AtMostOnce, Supports::Nothing);
     world
         .sandbox
         .script([(recipient("1"), vec![Fault::Hang])])
         .await;
-    let worker = world.start_as(&config, "worker").await;
+    let worker = world.start_with_roles(&config, "worker").await;
     let publisher = world.publisher(&config).await;
     for seq in 1..=3 {
         let message = stream_message("s", seq, &seq.to_string());
         publisher.json("sms", &message).await;
     }
     let first = World::reference("sms", "1");
-    world.sandbox.sent(first, 1).await;
+    world.sandbox.wait_for_sends(first, 1).await;
     for seq in ["2", "3"] {
-        world.row_when("waiting", "sms", seq, |_| true).await;
+        world.wait_for_row("waiting", "sms", seq, |_| true).await;
     }
     let line = ["resolve", "2", "--channel", "sms", "--cancel", "--yes"];
     let reason = ["--by", "ann", "--reason", "page 4711"];
@@ -231,7 +231,7 @@ async fn a_stream_advances_after_a_missed_handover_and_skips_cancelled_messages(
     let done = ledger.apply(&[sent]).await.expect("the query succeeds");
     assert_eq!(done.len(), 1);
     world
-        .row_when("sent", "sms", "3", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "3", |row| row.phase == Sent)
         .await;
     assert_eq!(world.row("sms", "2").await.phase, Cancelled);
     world.sandbox.release().await;
@@ -242,7 +242,7 @@ async fn a_stream_advances_after_a_missed_handover_and_skips_cancelled_messages(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_provider_outage_longer_than_the_gap_timeout_preserves_the_order() {
     let world = World::new().await;
-    let config = strict(&world, AtMostOnce, Gives::Nothing);
+    let config = strict(&world, AtMostOnce, Supports::Nothing);
     let script = [("*", vec![Fault::Refuse503; 3])];
     world.sandbox.script(script).await;
     let worker = world.start(&config).await;
@@ -252,10 +252,10 @@ async fn a_provider_outage_longer_than_the_gap_timeout_preserves_the_order() {
         publisher.json("sms", &message).await;
     }
     world
-        .row_when("refused", "sms", "1", |row| row.last_text.is_some())
+        .wait_for_row("refused", "sms", "1", |row| row.last_text.is_some())
         .await;
     let_an_hour_pass(&world).await;
-    world.rest(3).await;
+    world.wait_until_terminal(3).await;
     for seq in ["1", "2", "3"] {
         assert_eq!(world.row("sms", seq).await.phase, Sent);
     }
@@ -268,16 +268,16 @@ async fn a_provider_outage_longer_than_the_gap_timeout_preserves_the_order() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_rows_are_sent_after_strict_ordering_is_turned_off() {
     let world = World::new().await;
-    let mut config = strict(&world, AtMostOnce, Gives::Nothing);
+    let mut config = strict(&world, AtMostOnce, Supports::Nothing);
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
     // It would wait an hour for its predecessor.
     publisher.json("sms", &stream_message("s", 2, "2")).await;
-    world.row_when("waiting", "sms", "2", |_| true).await;
+    world.wait_for_row("waiting", "sms", "2", |_| true).await;
     worker.stop().await;
     config.channels[0].more.clear();
     let worker = world.start(&config).await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     assert_eq!(world.row("sms", "2").await.phase, Sent);
     worker.stop().await;
     world.audit(&config).await;

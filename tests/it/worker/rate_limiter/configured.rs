@@ -9,7 +9,7 @@ use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 
-use crate::harness::{Channel, Config, Gives, World, wait_until};
+use crate::harness::{Channel, Config, Supports, World, wait_until};
 
 const RATE: f64 = 40.0;
 
@@ -21,9 +21,9 @@ const BURST: f64 = RATE / 2.0;
 
 fn with_rate(world: &World, rate: &str) -> Config {
     // So many slots that a disk which is busy for seconds does not bound the speed.
-    let channel = Channel::new("sms", AtLeastOnce, Gives::ReplayAndLookUp);
+    let channel = Channel::new("sms", AtLeastOnce, Supports::ReplayAndLookup);
     let mut channel = channel.concurrency(64);
-    channel.more_of_provider = format!("rate = \"{rate}\"");
+    channel.provider_extra = format!("rate = \"{rate}\"");
     world.config().channel(channel)
 }
 
@@ -54,12 +54,12 @@ async fn four_workers_share_the_rate_of_one_account() {
     let publisher = world.publisher(&config).await;
     let mut workers = Vec::new();
     for _ in 0..4 {
-        workers.push(world.start_as(&config, "worker").await);
+        workers.push(world.start_with_roles(&config, "worker").await);
     }
     let start = Instant::now();
     publisher.send_all(messages(MESSAGES)).await;
     wait_within_rate(&world, start, MESSAGES).await;
-    world.rest(MESSAGES).await;
+    world.wait_until_terminal(MESSAGES).await;
     for mut worker in workers {
         let metrics = worker.metrics().await;
         let of_provider = |name| metrics.sum(name, "provider=\"sms\"");
@@ -75,28 +75,28 @@ async fn the_rate_holds_while_workers_crash_freeze_resume_and_join() {
     let world = World::new().await;
     let config = with_rate(&world, "40/s");
     let publisher = world.publisher(&config).await;
-    let mut killed = world.start_as(&config, "worker").await;
-    let frozen = world.start_as(&config, "worker").await;
-    let survivor = world.start_as(&config, "worker").await;
+    let mut killed = world.start_with_roles(&config, "worker").await;
+    let frozen = world.start_with_roles(&config, "worker").await;
+    let survivor = world.start_with_roles(&config, "worker").await;
     let start = Instant::now();
     publisher.send_all(messages(MESSAGES + 40)).await;
     wait_within_rate(&world, start, 100).await;
     killed.kill().await;
     wait_within_rate(&world, start, 200).await;
-    frozen.stand_still();
+    frozen.suspend();
     wait_within_rate(&world, start, 300).await;
-    let newcomer = world.start_as(&config, "worker").await;
+    let newcomer = world.start_with_roles(&config, "worker").await;
     wait_within_rate(&world, start, 400).await;
-    frozen.go_on();
+    frozen.resume();
     wait_within_rate(&world, start, MESSAGES).await;
     for worker in [frozen, survivor, newcomer] {
         assert_eq!(worker.stop().await.code, Some(0));
     }
 
     // Resolve the killed worker's claims.
-    world.let_pass(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_secs(60)).await;
     let last = world.start(&config).await;
-    let rows = world.rest(MESSAGES + 40).await;
+    let rows = world.wait_until_terminal(MESSAGES + 40).await;
     assert!(rows.iter().all(|row| row.phase == Sent));
     last.stop().await;
     world.audit(&config).await;
@@ -113,7 +113,7 @@ async fn replays_count_against_the_rate_but_duplicates_and_invalid_messages_do_n
         .await;
     let mut worker = world.start(&config).await;
     publisher.send_all(messages(5)).await;
-    world.rest(5).await;
+    world.wait_until_terminal(5).await;
     publisher.send_all(messages(5)).await;
     publisher.raw("sms", b"no JSON", None).await;
     wait_until("all are dropped or quarantined", async || {
@@ -136,13 +136,13 @@ async fn replays_count_against_the_rate_but_duplicates_and_invalid_messages_do_n
 #[tokio::test]
 async fn messages_over_the_rate_stay_unclaimed_and_do_not_delay_shutdown() {
     let world = World::new().await;
-    let mut channel = Channel::new("sms", AtMostOnce, Gives::Nothing);
-    channel.more_of_provider = "rate = \"60/h\"".into();
+    let mut channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
+    channel.provider_extra = "rate = \"60/h\"".into();
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
     publisher.send_all(messages(5)).await;
-    world.rest(1).await;
+    world.wait_until_terminal(1).await;
     wait_until("the others wait", async || {
         let metrics = worker.metrics().await;
         (metrics.sum("nuncio_provider_wait_seconds_total", "provider=\"sms\"") > 0.0).then_some(())

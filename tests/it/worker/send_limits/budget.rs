@@ -12,7 +12,7 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::{ANN, BAD_NUMBER, config, count, delivered, execute, message, send};
-use crate::harness::{Channel, Flow, Gives, Proxy, Row, World, wait_until};
+use crate::harness::{Channel, Flow, Proxy, Row, Supports, World, wait_until};
 
 /// The units used and the units of a rejected message.
 async fn usage(world: &World) -> Option<(i64, i64)> {
@@ -77,7 +77,7 @@ async fn messages_over_the_budget_wait_until_it_is_raised_or_the_period_ends() {
         "update budget_usage set period_start = period_start - interval '1 day'",
     )
     .await;
-    let rows = world.rest(20).await;
+    let rows = world.wait_until_terminal(20).await;
     assert_eq!((count(&rows, Sent), delivered(&world).await), (20, 20));
     // A held channel does not claim its rows again and again.
     assert!(
@@ -109,11 +109,11 @@ async fn only_possibly_sent_messages_are_charged_and_replays_are_free() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replays_of_uncharged_claims_stay_within_the_budget() {
     let world = World::new().await;
-    let proxy = Proxy::before(world.sandbox.address).await;
-    proxy.flow(Flow::Hold);
+    let proxy = Proxy::for_address(world.sandbox.address).await;
+    proxy.set_flow(Flow::Hold);
     let mut unlimited = config(&world, "");
     unlimited.channels[0].provider = Some(proxy.address);
-    let mut worker = world.start_as(&unlimited, "worker").await;
+    let mut worker = world.start_with_roles(&unlimited, "worker").await;
     let publisher = world.publisher(&unlimited).await;
     for number in 0..12 {
         publisher.send("sms", &format!("k{number}")).await;
@@ -124,8 +124,8 @@ async fn replays_of_uncharged_claims_stay_within_the_budget() {
     .await;
     worker.kill().await;
     proxy.cut();
-    proxy.flow(Flow::Pass);
-    world.let_pass(Duration::from_secs(60)).await;
+    proxy.set_flow(Flow::Pass);
+    world.advance_time(Duration::from_secs(60)).await;
 
     let mut limited = config(&world, "budget = \"5/d\"\nmax_segments = 1");
     limited.channels[0].provider = Some(proxy.address);
@@ -142,7 +142,7 @@ async fn replays_of_uncharged_claims_stay_within_the_budget() {
 
     limited.channels[0].more = "budget = \"12/d\"\nmax_segments = 1\n".into();
     let worker = world.start(&limited).await;
-    let rows = world.rest(12).await;
+    let rows = world.wait_until_terminal(12).await;
     assert_eq!((count(&rows, Sent), delivered(&world).await), (12, 12));
     worker.stop().await;
 }
@@ -175,8 +175,8 @@ async fn a_stalled_worker_cannot_refund_a_charge_that_a_replay_relies_on() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_for_the_budget_does_not_use_up_the_dedupe_window() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtLeastOnce, Gives::Replay);
-    let channel = channel.line("budget = \"1/d\"\nmax_segments = 1");
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Replay);
+    let channel = channel.setting("budget = \"1/d\"\nmax_segments = 1");
     let config = world.config().channel(channel);
     let reference = World::reference("sms", "waits");
     let lost_response = vec![Fault::CutAfterAccept];
@@ -187,7 +187,9 @@ async fn waiting_for_the_budget_does_not_use_up_the_dedupe_window() {
     // Both its first claim and, after a restart, the claim of the due row are blocked.
     for attempt in [1, 2] {
         let is_blocked = |row: &Row| row.phase == Queued && row.attempt >= attempt;
-        world.row_when("blocked", "sms", "waits", is_blocked).await;
+        world
+            .wait_for_row("blocked", "sms", "waits", is_blocked)
+            .await;
         worker.stop().await;
         worker = world.start(&config).await;
     }
@@ -200,9 +202,9 @@ async fn waiting_for_the_budget_does_not_use_up_the_dedupe_window() {
          update budget_usage set period_start = period_start - interval '1 day'",
     )
     .await;
-    let row = world.row_when("final", "sms", "waits", |row| row.phase.is_final());
+    let row = world.wait_for_row("final", "sms", "waits", |row| row.phase.is_final());
     assert_eq!(row.await.settled_by.as_deref(), Some("replay"));
-    assert_eq!(world.sandbox.so_far(reference).await.accepted, 1);
+    assert_eq!(world.sandbox.requests_for(reference).await.accepted, 1);
     worker.stop().await;
 }
 
@@ -221,7 +223,9 @@ async fn a_blocked_claim_keeps_the_window_that_an_earlier_request_started() {
     world.publisher(&config).await.send("sms", "retried").await;
     let window_start = async |attempt| -> Option<DateTime<Utc>> {
         let is_queued = |row: &Row| row.phase == Queued && row.attempt >= attempt;
-        world.row_when("queued", "sms", "retried", is_queued).await;
+        world
+            .wait_for_row("queued", "sms", "retried", is_queued)
+            .await;
         let start = sqlx::query_scalar("select first_request_at from entry where id = $1");
         let start = start.bind(reference).fetch_one(&world.database.pool);
         start.await.expect("readable")

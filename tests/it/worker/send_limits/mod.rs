@@ -10,7 +10,7 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
-use crate::harness::{Channel, Config, Gives, Row, World, body};
+use crate::harness::{Channel, Config, Row, Supports, World, body};
 
 const ANN: &str = "+447400123456";
 /// The sandbox refuses it.
@@ -25,7 +25,7 @@ fn message(key: &str, fields: Value) -> Value {
 }
 
 fn config(world: &World, line: &str) -> Config {
-    let channel = Channel::new("sms", AtMostOnce, Gives::Replay).line(line);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Replay).setting(line);
     world.config().channel(channel)
 }
 
@@ -49,7 +49,7 @@ async fn send(world: &World, config: &Config, key: &str, to: &str) -> Row {
         .json("sms", &message(key, json!({ "to": to })))
         .await;
     world
-        .row_when("final", "sms", key, |row| row.phase.is_final())
+        .wait_for_row("final", "sms", key, |row| row.phase.is_final())
         .await
 }
 
@@ -64,7 +64,7 @@ async fn the_per_recipient_limit_is_exact_across_workers() {
         publisher.json("sms", &copy).await;
     }
     publisher.send("sms", "another person").await;
-    let rows = world.rest(101).await;
+    let rows = world.wait_until_terminal(101).await;
     assert_eq!((count(&rows, Sent), count(&rows, Suppressed)), (6, 95));
     assert_eq!(delivered(&world).await, 6);
 
@@ -87,9 +87,9 @@ async fn the_per_recipient_limit_is_exact_across_workers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_replays_resends_and_failures_use_no_extra_recipient_quota() {
-    for gives in [Gives::Replay, Gives::Nothing] {
+    for supports in [Supports::Replay, Supports::Nothing] {
         let world = World::new().await;
-        let channel = Channel::new("sms", AtLeastOnce, gives).line("per_recipient = \"1/h\"");
+        let channel = Channel::new("sms", AtLeastOnce, supports).setting("per_recipient = \"1/h\"");
         let config = world.config().channel(channel);
         let faults = vec![Fault::Refuse503, Fault::Drop];
         world.sandbox.script([(ANN, faults)]).await;

@@ -6,7 +6,7 @@ use nuncio::simulation::sandbox::{Fault, Settings};
 use serde_json::json;
 
 use super::{ANN, config, count, delivered, message};
-use crate::harness::{Channel, Gives, Sandbox, World, wait_until};
+use crate::harness::{Channel, Sandbox, Supports, World, wait_until};
 
 const GERMAN: &str = "+4915123456789";
 
@@ -29,7 +29,7 @@ async fn other_regions_and_premium_rate_numbers_are_suppressed() {
             .json("sms", &message(key, json!({ "to": to })))
             .await;
     }
-    world.rest(cases.len()).await;
+    world.wait_until_terminal(cases.len()).await;
     for (key, _, phase) in cases {
         assert_eq!(world.row("sms", key).await.phase, phase, "{key}");
     }
@@ -47,10 +47,10 @@ async fn a_channel_routes_by_region_and_never_fails_over_across_regions() {
     };
     let world = World::with_sandbox(settings()).await;
     let german = Sandbox::serve(settings()).await;
-    let channel = Channel::new("sms", AtMostOnce, Gives::Replay)
-        .then("de", german.address)
+    let channel = Channel::new("sms", AtMostOnce, Supports::Replay)
+        .fallback("de", german.address)
         .field("from", "{{ from }}")
-        .line("from = \"Shop\"");
+        .setting("from = \"Shop\"");
     let mut config = world.config().channel(channel);
     let toml = config
         .toml()
@@ -73,7 +73,7 @@ async fn a_channel_routes_by_region_and_never_fails_over_across_regions() {
     for (key, to) in [("gb", ANN), ("de", GERMAN), ("fr", "+33612345678")] {
         send(key, to).await;
     }
-    world.rest(3).await;
+    world.wait_until_terminal(3).await;
     assert_eq!(world.row("sms", "fr").await.phase, Suppressed);
     for (key, sandbox, from) in [("gb", &world.sandbox, "Shop"), ("de", &german, "Laden")] {
         assert_eq!(world.row("sms", key).await.attempt, 1, "{key}");
@@ -86,7 +86,7 @@ async fn a_channel_routes_by_region_and_never_fails_over_across_regions() {
     german.script([(GERMAN, vec![Fault::Refuse503])]).await;
     send("retried", GERMAN).await;
     let row = world
-        .row_when("sent", "sms", "retried", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "retried", |row| row.phase == Sent)
         .await;
     assert_eq!((&*row.provider, row.generation), ("de", 1));
 
@@ -105,11 +105,11 @@ async fn a_channel_routes_by_region_and_never_fails_over_across_regions() {
     let mut worker = world.start(&config).await;
     send("waits", GERMAN).await;
     world
-        .row_when("retried", "sms", "waits", |row| row.attempt > 1)
+        .wait_for_row("retried", "sms", "waits", |row| row.attempt > 1)
         .await;
     send("flows", ANN).await;
     world
-        .row_when("sent", "sms", "flows", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "flows", |row| row.phase == Sent)
         .await;
     assert!(
         worker
@@ -120,7 +120,7 @@ async fn a_channel_routes_by_region_and_never_fails_over_across_regions() {
     );
     let resume = ["resume", "--provider", "de", "--by", "ann"];
     assert_eq!(world.nuncio(&config, &resume).await.code, Some(0));
-    world.rest(6).await;
+    world.wait_until_terminal(6).await;
     assert_eq!(delivered(&world).await, 2);
     assert_eq!(german.counts().await.values().sum::<u64>(), 3);
     worker.stop().await;
@@ -131,11 +131,11 @@ async fn the_backlog_of_a_rate_limited_region_stays_unclaimed_and_delays_no_othe
     const BACKLOG: usize = 60;
     let world = World::new().await;
     let config = |rate: &str| {
-        let mut channel = Channel::new("sms", AtMostOnce, Gives::Nothing)
-            .times("20s", "10m")
+        let mut channel = Channel::new("sms", AtMostOnce, Supports::Nothing)
+            .timeouts("20s", "10m")
             .concurrency(32)
-            .then("other", world.sandbox.address);
-        channel.more_of_first_provider = format!("regions = \"DE\"\nrate = \"{rate}\"");
+            .fallback("other", world.sandbox.address);
+        channel.first_provider_extra = format!("regions = \"DE\"\nrate = \"{rate}\"");
         world.config().channel(channel)
     };
     let slow = config("1/m");
@@ -148,7 +148,7 @@ async fn the_backlog_of_a_rate_limited_region_stays_unclaimed_and_delays_no_othe
     publisher.json("sms", &british).await;
     let worker = world.start(&slow).await;
     world
-        .row_when("sent", "sms", "gb", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "gb", |row| row.phase == Sent)
         .await;
     let rows = wait_until("the poller has claimed from the backlog", async || {
         let rows = world.rows().await;
@@ -159,9 +159,14 @@ async fn the_backlog_of_a_rate_limited_region_stays_unclaimed_and_delays_no_othe
     assert!(count(&rows, Queued) >= BACKLOG - 20, "{rows:#?}");
     worker.stop().await;
 
-    world.let_pass(std::time::Duration::from_secs(600)).await;
+    world
+        .advance_time(std::time::Duration::from_secs(600))
+        .await;
     let worker = world.start(&config("100/s")).await;
-    assert_eq!(count(&world.rest(BACKLOG + 1).await, Sent), BACKLOG + 1);
+    assert_eq!(
+        count(&world.wait_until_terminal(BACKLOG + 1).await, Sent),
+        BACKLOG + 1
+    );
     assert_eq!(delivered(&world).await, BACKLOG as u64 + 1);
     worker.stop().await;
 }

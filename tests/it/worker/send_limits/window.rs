@@ -9,7 +9,7 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::{config, delivered, execute, message};
-use crate::harness::{Channel, Gives, World, recipient, wait_until};
+use crate::harness::{Channel, Supports, World, recipient, wait_until};
 
 /// A window that is closed in UTC for five more hours, and open now six hours to the east. Also returns its opening.
 fn closed_window() -> (String, DateTime<Utc>) {
@@ -46,12 +46,12 @@ async fn a_message_outside_the_window_waits_in_its_own_time_zone_or_expires() {
     }
     for (key, phase) in [("daytime", Sent), ("scheduled", Sent), ("expires", Expired)] {
         let row = world
-            .row_when("final", "sms", key, |row| row.phase.is_final())
+            .wait_for_row("final", "sms", key, |row| row.phase.is_final())
             .await;
         assert_eq!(row.phase, phase, "{key}");
     }
     let row = world
-        .row_when("queued", "sms", "waits", |row| row.phase == Queued)
+        .wait_for_row("queued", "sms", "waits", |row| row.phase == Queued)
         .await;
     assert_eq!((row.attempt, row.sends), (1, 0));
     assert_eq!(
@@ -83,7 +83,7 @@ async fn a_message_outside_the_window_waits_in_its_own_time_zone_or_expires() {
     )
     .await;
     world
-        .row_when("sent", "sms", "waits", |row| row.phase == Sent)
+        .wait_for_row("sent", "sms", "waits", |row| row.phase == Sent)
         .await;
     worker.stop().await;
     world.audit(&open).await;
@@ -91,22 +91,22 @@ async fn a_message_outside_the_window_waits_in_its_own_time_zone_or_expires() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_in_doubt_is_neither_replayed_nor_resent_outside_the_window() {
-    for gives in [Gives::Replay, Gives::Nothing] {
+    for supports in [Supports::Replay, Supports::Nothing] {
         let world = World::new().await;
-        let channel = Channel::new("sms", AtLeastOnce, gives);
+        let channel = Channel::new("sms", AtLeastOnce, supports);
         let by_day = world.config().channel(channel.clone());
-        let at_night = world.config().channel(channel.line(&closed_window().0));
+        let at_night = world.config().channel(channel.setting(&closed_window().0));
         world
             .sandbox
             .script([(recipient("k"), vec![Fault::Drop])])
             .await;
-        let worker = world.start_as(&by_day, "worker").await;
+        let worker = world.start_with_roles(&by_day, "worker").await;
         world.publisher(&by_day).await.send("sms", "k").await;
         world
-            .row_when("in doubt", "sms", "k", |row| row.doubt_since.is_some())
+            .wait_for_row("in doubt", "sms", "k", |row| row.doubt_since.is_some())
             .await;
         worker.stop().await;
-        world.let_pass(Duration::from_secs(600)).await;
+        world.advance_time(Duration::from_secs(600)).await;
 
         let worker = world.start(&at_night).await;
         wait_until("the resolver has decided", async || {
@@ -120,9 +120,9 @@ async fn a_message_in_doubt_is_neither_replayed_nor_resent_outside_the_window() 
         worker.stop().await;
         assert_eq!(delivered(&world).await, 0);
 
-        world.let_pass(Duration::from_secs(60)).await;
+        world.advance_time(Duration::from_secs(60)).await;
         let worker = world.start(&by_day).await;
-        assert_eq!(world.rest(1).await[0].phase, Sent);
+        assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
         assert_eq!(delivered(&world).await, 1);
         worker.stop().await;
     }

@@ -67,10 +67,10 @@ fn odd_bodies_give_an_outcome() {
         ] {
             let response = Response::new(status, HeaderMap::new(), body.to_vec());
             assert!(!accepted(&adapter.outcome(&response)));
-            let looked = look_up(&*adapter, &response);
+            let lookup_result = look_up(&*adapter, &response);
             assert!(
-                matches!(looked, LookupResult::Failed { .. }),
-                "{status} {looked:?}"
+                matches!(lookup_result, LookupResult::Failed { .. }),
+                "{status} {lookup_result:?}"
             );
         }
     }
@@ -129,15 +129,18 @@ fn random_bytes_and_corrupted_responses_never_count_as_accepted() {
         } else {
             // A valid response with one byte changed, or truncated.
             let mut body = good.to_vec();
-            let place = usize::try_from(random(&mut state) % 60).expect("small");
-            body[place] ^= 1 << (random(&mut state) % 7);
-            body.truncate(place + usize::try_from(random(&mut state) % 8).expect("small"));
+            let index = usize::try_from(random(&mut state) % 60).expect("small");
+            body[index] ^= 1 << (random(&mut state) % 7);
+            body.truncate(index + usize::try_from(random(&mut state) % 8).expect("small"));
             body
         };
         let status = 100 + u16::try_from(random(&mut state) % 500).expect("small");
         let response = Response::new(status, HeaderMap::new(), body);
         assert!(!accepted(&adapter.outcome(&response)), "{response:?}");
-        let looked = look_up(&*adapter, &response);
-        assert!(!matches!(looked, LookupResult::Found(_)), "{response:?}");
+        let lookup_result = look_up(&*adapter, &response);
+        assert!(
+            !matches!(lookup_result, LookupResult::Found(_)),
+            "{response:?}"
+        );
     }
 }

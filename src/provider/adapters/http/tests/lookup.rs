@@ -43,7 +43,7 @@ fn by_recipient(more: &str) -> Arc<dyn Adapter> {
     ))
 }
 
-fn ask(adapter: &dyn Adapter, status: u16, body: &str) -> LookupResult {
+fn lookup_result(adapter: &dyn Adapter, status: u16, body: &str) -> LookupResult {
     look_up(adapter, &response(status, &[], body))
 }
 
@@ -82,11 +82,11 @@ fn only_records_with_our_reference_match() {
     let log = |records: &[String]| format!(r#"{{"records":[{}]}}"#, records.join(","));
     let other = "00000000-0000-8000-8000-000000000000";
     assert_eq!(
-        ask(&*adapter, 200, &log(&[record("a", KEY)])),
+        lookup_result(&*adapter, 200, &log(&[record("a", KEY)])),
         found(&["a"])
     );
     assert_eq!(
-        ask(
+        lookup_result(
             &*adapter,
             200,
             &log(&[record("a", other), record("b", KEY)])
@@ -94,7 +94,7 @@ fn only_records_with_our_reference_match() {
         found(&["b"])
     );
     assert_eq!(
-        ask(
+        lookup_result(
             &*adapter,
             200,
             &log(&[record("b", KEY), record("a", KEY), record("b", KEY)])
@@ -103,7 +103,7 @@ fn only_records_with_our_reference_match() {
         "two records show a duplicate, one record twice does not"
     );
     assert_eq!(
-        ask(
+        lookup_result(
             &*adapter,
             200,
             &log(&[format!(r#"{{"meta":{{"ref":"{KEY}"}}}}"#)])
@@ -111,7 +111,7 @@ fn only_records_with_our_reference_match() {
         found(&[KEY])
     );
     assert_eq!(
-        ask(
+        lookup_result(
             &*adapter,
             200,
             &format!(r#"{{"records":{}}}"#, record("a", KEY))
@@ -125,11 +125,11 @@ fn a_message_is_absent_only_if_the_response_proves_it() {
     let adapter =
         by_reference("absent = { status = 404, json = { \"$.error\" = \"no_such_reference\" } }");
     assert_eq!(
-        ask(&*adapter, 200, r#"{"records":[]}"#),
+        lookup_result(&*adapter, 200, r#"{"records":[]}"#),
         LookupResult::Absent
     );
     assert_eq!(
-        ask(&*adapter, 404, r#"{"error":"no_such_reference"}"#),
+        lookup_result(&*adapter, 404, r#"{"error":"no_such_reference"}"#),
         LookupResult::Absent
     );
     let table = [
@@ -150,7 +150,7 @@ fn a_message_is_absent_only_if_the_response_proves_it() {
         (200, r#"{"records":[{"id":"x"}]}"#),
     ];
     for (status, body) in table {
-        let text = ask(&*adapter, status, body);
+        let text = lookup_result(&*adapter, status, body);
         assert!(failed(&text), "{status} {body}: {text:?}");
     }
 }
@@ -161,8 +161,11 @@ fn a_record_that_where_excludes_does_not_fail_the_lookup() {
     let log = |status: &str| {
         format!(r#"{{"records":[{{"id":"a","status":"{status}","meta":{{"ref":"{KEY}"}}}}]}}"#)
     };
-    assert_eq!(ask(&*adapter, 200, &log("queued")), found(&["a"]));
-    assert_eq!(ask(&*adapter, 200, &log("rejected")), LookupResult::Absent);
+    assert_eq!(lookup_result(&*adapter, 200, &log("queued")), found(&["a"]));
+    assert_eq!(
+        lookup_result(&*adapter, 200, &log("rejected")),
+        LookupResult::Absent
+    );
 }
 
 #[test]
@@ -170,21 +173,21 @@ fn the_complete_condition_decides_whether_absence_is_proof() {
     let adapter = by_reference("complete = { \"$.more\" = false }");
     let foreign = r#"{"id":"x","meta":{"ref":"another"}}"#;
     assert_eq!(
-        ask(
+        lookup_result(
             &*adapter,
             200,
             &format!(r#"{{"records":[{foreign}],"more":false}}"#)
         ),
         LookupResult::Absent
     );
-    assert!(failed(&ask(
+    assert!(failed(&lookup_result(
         &*adapter,
         200,
         &format!(r#"{{"records":[{foreign}],"more":true}}"#)
     )));
-    assert!(failed(&ask(&*adapter, 200, r#"{"records":[]}"#)));
+    assert!(failed(&lookup_result(&*adapter, 200, r#"{"records":[]}"#)));
     let ours = format!(r#"{{"records":[{{"id":"a","meta":{{"ref":"{KEY}"}}}}],"more":true}}"#);
-    assert_eq!(ask(&*adapter, 200, &ours), found(&["a"]));
+    assert_eq!(lookup_result(&*adapter, 200, &ours), found(&["a"]));
 }
 
 #[test]
@@ -206,7 +209,11 @@ fn a_lookup_by_recipient_matches_number_and_time() {
         record(TO, "\"Sun, 29 Nov 2026 12:00:00 +0000\"", "hello"),
     ];
     for body in ours {
-        assert_eq!(ask(&*adapter, 200, &body), found(&["a"]), "{body}");
+        assert_eq!(
+            lookup_result(&*adapter, 200, &body),
+            found(&["a"]),
+            "{body}"
+        );
     }
     let foreign = [
         "[]".to_owned(),
@@ -216,7 +223,11 @@ fn a_lookup_by_recipient_matches_number_and_time() {
         record(TO, in_time, "hello").replace("out", "in"),
     ];
     for body in foreign {
-        assert_eq!(ask(&*adapter, 200, &body), LookupResult::Absent, "{body}");
+        assert_eq!(
+            lookup_result(&*adapter, 200, &body),
+            LookupResult::Absent,
+            "{body}"
+        );
     }
     let unreadable = [
         record(TO, "\"2026-11-29 12:00:05\"", "hello"),
@@ -229,7 +240,7 @@ fn a_lookup_by_recipient_matches_number_and_time() {
         record(TO, in_time, "hello").replace("\"direction\"", "\"way\""),
     ];
     for body in unreadable {
-        let detail = ask(&*adapter, 200, &body);
+        let detail = lookup_result(&*adapter, 200, &body);
         assert!(failed(&detail), "{body}: {detail:?}");
     }
 }
@@ -239,15 +250,15 @@ fn unrelated_records_do_not_prove_absence() {
     let record = |to: &str, at: &str| format!(r#"{{"id":"a","to":"{to}","at":"{at}"}}"#);
     let others = vec![record("+4915112345679", "2026-11-29T12:00:05Z"); 50];
     let log = format!("[{}]", others.join(","));
-    let text = ask(&*by_recipient(""), 200, &log);
+    let text = lookup_result(&*by_recipient(""), 200, &log);
     assert!(failed(&text), "{text:?}");
     // `complete` overrides this.
     let whole = by_recipient("complete = { \"$[0].id\" = \"a\" }");
-    assert_eq!(ask(&*whole, 200, &log), LookupResult::Absent);
+    assert_eq!(lookup_result(&*whole, 200, &log), LookupResult::Absent);
 
     let last_week = format!("[{}]", record(TO, "2026-11-22T12:00:05Z"));
     assert_eq!(
-        ask(&*by_recipient(""), 200, &last_week),
+        lookup_result(&*by_recipient(""), 200, &last_week),
         LookupResult::Absent
     );
     let asked = adapter(&format!(
@@ -262,22 +273,32 @@ fn unrelated_records_do_not_prove_absence() {
         settle = "5m"
         retention = "30d""#
     ));
-    assert!(failed(&ask(&*asked, 200, &last_week)));
+    assert!(failed(&lookup_result(&*asked, 200, &last_week)));
     let today = format!("[{}]", record(TO, "2026-11-29T03:00:00Z"));
-    assert_eq!(ask(&*asked, 200, &today), LookupResult::Absent);
+    assert_eq!(lookup_result(&*asked, 200, &today), LookupResult::Absent);
 }
 
 #[test]
 fn unidentifiable_records_do_not_prove_absence_even_in_a_complete_log() {
     let adapter = by_reference("complete = { \"$.more\" = false }");
     let log = |record: &str| format!(r#"{{"records":[{record}],"more":false}}"#);
-    assert!(failed(&ask(&*adapter, 200, &log(r#"{"id":"x"}"#))));
+    assert!(failed(&lookup_result(
+        &*adapter,
+        200,
+        &log(r#"{"id":"x"}"#)
+    )));
     for other in ["null", "\"\"", "\"another\""] {
         let record = format!(r#"{{"id":"x","meta":{{"ref":{other}}}}}"#);
-        assert_eq!(ask(&*adapter, 200, &log(&record)), LookupResult::Absent);
+        assert_eq!(
+            lookup_result(&*adapter, 200, &log(&record)),
+            LookupResult::Absent
+        );
     }
     let with_ours = format!(r#"{{"id":"x"}},{{"id":"a","meta":{{"ref":"{KEY}"}}}}"#);
-    assert_eq!(ask(&*adapter, 200, &log(&with_ours)), found(&["a"]));
+    assert_eq!(
+        lookup_result(&*adapter, 200, &log(&with_ours)),
+        found(&["a"])
+    );
 }
 
 #[test]
