@@ -157,6 +157,9 @@ impl OutcomeWriter {
             self.settle(deferred).await;
             self.ledger.delete_finished_batches(true).await;
         }
+        for settled in &self.deferred {
+            tracing::error!(id = %settled.change.id(), "stopping without having suppressed a refused recipient; add it with `nuncio suppress add`");
+        }
     }
 
     async fn settle(&mut self, batch: Vec<Settled>) {

@@ -11,7 +11,7 @@ use crate::ledger::claim::content::read_content;
 use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::{Ledger, LedgerError};
 
-/// Rerenamed_streams history details: providers echo recipients and content, and operators write names into reasons. A stored
+/// Replaces history details: providers echo recipients and content, and operators write names into reasons. A stored
 /// code that must never change: released programs write it, and the search by delivery status matches it.
 pub(crate) const ERASED_DETAIL: &str = "erased";
 

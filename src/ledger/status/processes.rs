@@ -148,7 +148,7 @@ impl Ledger {
     /// and is recognized by claims of the last minutes that belong to no process.
     pub async fn older_processes(&self, version: i64) -> Result<Vec<String>, LedgerError> {
         let query = sqlx::query_scalar!(
-            // `to_jsonb`, because `nuncio check` also runs before the migration that adds the column.
+            // `nuncio check` also runs before migrations: hence `to_jsonb`, and `left` instead of token_process().
             r#"select host || ' (pid ' || pid || ')' as "process!" from process p
                where stopped_at is null and seen_at >= now() - make_interval(secs => $1)
                    and coalesce((to_jsonb(p) ->> 'schema_version')::bigint, 0) < $2
@@ -156,7 +156,7 @@ impl Ledger {
                select 'an unregistered worker' where exists (
                    select from (select owner, attempt, doubt_since from entry
                        where accepted_at > now() - interval '5 minutes' order by accepted_at desc limit 1000) recent
-                   where attempt = 1 and doubt_since is null and token_process(owner) not in (select id from process))
+                   where attempt = 1 and doubt_since is null and left(owner::text, 13) not in (select id from process))
                order by 1"#,
             seconds(HEARTBEAT_TIMEOUT),
             version,

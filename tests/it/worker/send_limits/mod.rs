@@ -136,4 +136,7 @@ async fn check_warns_while_an_older_worker_cannot_enforce_a_limit() {
     execute(&world, "update entry set owner = gen_random_uuid()").await;
     assert_eq!(warnings(&limited).await, 1);
     worker.stop().await;
+    // As before `nuncio migrate`.
+    execute(&world, "drop function token_process").await;
+    assert_eq!(warnings(&limited).await, 1);
 }
