@@ -28,6 +28,9 @@ async fn claims_of_a_bisected_batch_are_settled_under_their_own_token() {
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
+    // An invalid `send_at` would not do: a scheduled message may be claimed apart from the others.
+    let reject = "alter table entry add constraint rejects_one check (key <> 'rejected')";
+    execute(&world, reject).await;
 
     // While two claims wait for the lock, further deliveries gather into one batch.
     let mut barrier = world.database.session().await;
@@ -37,11 +40,9 @@ async fn claims_of_a_bisected_batch_are_settled_under_their_own_token() {
         publisher.send("sms", &format!("blocked {claims}")).await;
         world.database.wait_for_blocked_claims(claims).await;
     }
-    let mut rejected = body("sms", "rejected");
-    rejected["send_at"] = json!("-9999-01-01T00:00:00Z");
-    publisher.send("sms", "left").await;
-    publisher.json("sms", &rejected).await;
-    publisher.send("sms", "right").await;
+    for key in ["left", "rejected", "right"] {
+        publisher.send("sms", key).await;
+    }
     wait_until("the worker has every delivery", async || {
         let depths = world.broker.depths().await.expect("queue depths");
         (depths[&config.queue("sms")].unacked == 5).then_some(())
