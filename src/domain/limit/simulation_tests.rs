@@ -244,10 +244,8 @@ fn workers_share_the_connections_of_a_relay_with_under_two_refusals_per_message(
     for scenario in Scenario::variants(Limit::Connections(3)) {
         let requests = scenario.run(20);
         let (served, refused) = (requests.served(0..20), requests.per_second(0..20, false));
-        // At a constant latency requests end together, so a refusal can find none in flight and lower the limit to 1.
-        let share = if scenario.jitter == 0 { 0.75 } else { 0.9 };
         assert!(
-            served >= share * 15.0 && refused < 2.0 * served,
+            served >= 0.9 * 15.0 && refused < 2.0 * served,
             "{served}/s, {refused}/s refused: {scenario:?}"
         );
     }

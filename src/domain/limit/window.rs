@@ -118,7 +118,7 @@ impl Window {
             Feedback::Throttled { retry_after } => {
                 self.throttled(ticket, retry_after.unwrap_or_default(), now)
             }
-            Feedback::TooManyConnections => self.connection_refused(now),
+            Feedback::TooManyConnections => self.connection_refused(ticket, now),
             Feedback::Inconclusive => {}
         }
     }
@@ -185,9 +185,11 @@ impl Window {
         self.sample.requests = self.sample.requests.saturating_sub(1);
     }
 
-    fn connection_refused(&mut self, now: Duration) {
+    fn connection_refused(&mut self, ticket: WindowTicket, now: Duration) {
         self.throttled_at = now;
-        self.limit = Some(self.in_flight.max(1));
+        // A refused probe only confirms the limit. Other requests may have ended since it started.
+        let confirmed = self.limit.filter(|_| ticket.is_probe());
+        self.limit = Some(confirmed.unwrap_or(self.in_flight.max(1)));
         self.probes_served = 0;
         self.sample.requests = self.sample.requests.saturating_sub(1);
         self.delay_probes(now);

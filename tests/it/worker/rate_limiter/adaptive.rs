@@ -104,6 +104,7 @@ async fn workers_share_the_connections_of_a_relay_without_lowering_the_rate() {
     );
     let counts = relay.counts();
     assert_eq!(counts.mails, 150);
+    assert!(counts.refused < 2 * 150, "{} refused", counts.refused);
     for mut worker in workers {
         let metrics = worker.metrics().await;
         assert!(metrics.sum("nuncio_provider_concurrency_limit", "") > 0.0);
