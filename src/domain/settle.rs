@@ -79,8 +79,8 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
         if cause.blocks_all_claims() {
             // It stays due, since nothing is claimed while the cause lasts.
             Some(Duration::ZERO)
-        } else if cause == NotSent::OutsideWindow {
-            // Exactly until the opening, however far away.
+        } else if matches!(cause, NotSent::OutsideWindow | NotSent::LeaseTooShort) {
+            // No request was made, so the wait is exact: until a window opens, or none if another worker can send it.
             retry_after.or(pause(None))
         } else {
             pause(retry_after)
@@ -290,6 +290,16 @@ mod tests {
         assert_eq!(
             decide(attempt(3, false), &throttled),
             Change::to(Phase::Failed)
+        );
+    }
+
+    #[test]
+    fn a_claim_returned_for_other_workers_is_due_at_once() {
+        let returned = not_sent(NotSent::LeaseTooShort, Some(0));
+        let change = decide(attempt(9, false), &returned);
+        assert_eq!(
+            (change.wait, change.uncounted),
+            (Some(Duration::ZERO), true)
         );
     }
 

@@ -110,10 +110,12 @@ impl Gate<'_> {
                 return Ok(permit);
             }
             self.check()?;
-            if self.stop.is_cancelled() || Instant::now() >= deadline {
+            // A claim that stayed here during a lockout would be out of reach of the workers that have connections.
+            let is_locked_out = limiter.is_locked_out();
+            if is_locked_out || self.stop.is_cancelled() || Instant::now() >= deadline {
                 return Err(Outcome::NotSent {
                     cause: NotSent::LeaseTooShort,
-                    retry_after: None,
+                    retry_after: is_locked_out.then_some(Duration::ZERO),
                     text: "the provider's rate limit had no capacity for it".to_owned(),
                 });
             }

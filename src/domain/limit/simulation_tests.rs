@@ -91,7 +91,12 @@ struct Shared {
 impl Shared {
     fn sync(&mut self, worker: &mut Worker, ceiling: Option<f64>, now: Duration) {
         let sample = worker.window.take_sample();
-        self.paused_until = self.paused_until.max(now + worker.window.paused_for(now));
+        // Only a `Retry-After` is reported to the other workers.
+        let pause = match worker.window.is_locked_out(now) {
+            true => Duration::ZERO,
+            false => worker.window.paused_for(now),
+        };
+        self.paused_until = self.paused_until.max(now + pause);
         if let Some(elapsed) = now.checked_sub(self.since) {
             self.sample.requests += sample.requests;
             self.sample.throttled += sample.throttled;
@@ -249,6 +254,20 @@ fn workers_share_the_connections_of_a_relay_with_under_two_refusals_per_message(
             "{served}/s, {refused}/s refused: {scenario:?}"
         );
     }
+}
+
+#[test]
+fn only_a_worker_without_any_connection_is_locked_out_until_its_next_try() {
+    let (mut window, now) = (Window::default(), Duration::ZERO);
+    let [first, second] = [(); 2].map(|()| window.start(now));
+    window.finish(first, Feedback::TooManyConnections, now);
+    assert!(!window.is_locked_out(now));
+    window.finish(second, Feedback::TooManyConnections, now);
+    assert!(window.is_locked_out(now));
+    let next_try = now + window.paused_for(now);
+    assert_eq!(window.blocked_until(now), Some(next_try));
+    assert!(!window.is_locked_out(next_try));
+    assert_eq!(window.blocked_until(next_try), None);
 }
 
 #[test]

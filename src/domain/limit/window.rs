@@ -37,6 +37,8 @@ pub struct Window {
     probe_at: Duration,
     decrease_at: Duration,
     paused_until: Duration,
+    /// The end of a pause that began because other processes hold all connections.
+    locked_out_until: Duration,
     throttled_at: Duration,
     /// The first rejection that left nothing in flight, since a request was last served.
     starved_since: Option<Duration>,
@@ -60,10 +62,16 @@ impl Window {
             .filter(|_| now < self.throttled_at + FORGET_AFTER)
     }
 
-    /// What is left of a `Retry-After`.
+    /// What is left of a `Retry-After` or a lockout.
     #[must_use]
     pub fn paused_for(&self, now: Duration) -> Duration {
         self.paused_until.saturating_sub(now)
+    }
+
+    /// Whether other processes hold all of the provider's connections. They can send a waiting message; this one cannot.
+    #[must_use]
+    pub fn is_locked_out(&self, now: Duration) -> bool {
+        now < self.locked_out_until
     }
 
     /// For how long every request has been rejected.
@@ -194,9 +202,9 @@ impl Window {
         self.sample.requests = self.sample.requests.saturating_sub(1);
         self.delay_probes(now);
         if self.in_flight == 0 {
-            // Other processes hold all connections.
             self.starved_since.get_or_insert(now);
-            self.cooldowns.push(now + self.cooldown());
+            self.locked_out_until = now + self.cooldown();
+            self.pause(self.locked_out_until);
         }
     }
 

@@ -147,10 +147,16 @@ impl Limiter {
         self.current_rate().map(|rate| rate.per_second())
     }
 
-    /// What is left of a `Retry-After`.
+    /// What is left of a `Retry-After` or a lockout.
     #[must_use]
     pub fn paused_for(&self) -> Duration {
         self.state().window.paused_for(self.now())
+    }
+
+    /// Whether other processes hold all of the provider's connections.
+    #[must_use]
+    pub fn is_locked_out(&self) -> bool {
+        self.state().window.is_locked_out(self.now())
     }
 
     /// Whether any limit is configured or learned.
