@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use uuid::Uuid;
 
-use super::insert::{ClaimColumns, Inserted, InsertedBatch};
+use super::insert::{ClaimColumns, Inserted, InsertedBatch, insert_query};
 use super::{Claim, ClaimTerms, NewClaim};
 use crate::domain::gap::FENCE;
 use crate::domain::phase::Phase;
@@ -76,7 +76,8 @@ impl Ledger {
         let is_strict = deferral == Deferral::Strict;
         let in_gap = batch.iter().filter(|c| !is_strict || self.may_have_lost(c));
         let in_gap: Vec<Uuid> = in_gap.map(|claim| claim.notification.id).collect();
-        let query = sqlx::query_scalar!(
+        let query = insert_query!(
+            (new, terms),
             r#"
             with inserted as (
                 insert into entry (
@@ -132,27 +133,16 @@ impl Ledger {
             )
             select id from inserted
             "#,
-            &new.ids,
-            &new.keys as &[&str],
-            &new.recipients as &[&str],
-            &new.contents,
-            &new.streams as &[Option<&str>],
-            &new.seqs as &[Option<i64>],
-            &new.send_times as _,
-            &new.expiry_times as _,
-            &new.hashes as &[&[u8]],
-            &*terms.channel,
-            &*terms.provider,
-            &new.occurrence_times as _,
-            seconds(terms.retention),
-            known.heartbeat.identity,
-            is_strict,
-            deferral == Deferral::InDoubt { latest: true },
-            &in_gap,
-            since,
-            sends_end,
-            FENCE,
+            &new.occurrence_times as _,                     // $12
+            seconds(terms.retention),                       // $13
+            known.heartbeat.identity,                       // $14
+            is_strict,                                      // $15
+            deferral == Deferral::InDoubt { latest: true }, // $16
+            &in_gap,                                        // $17
+            since,                                          // $18
+            sends_end,                                      // $19
+            FENCE,                                          // $20
         );
-        self.fetch_all(query).await
+        self.fetch_all(query.map(|row| row.id)).await
     }
 }

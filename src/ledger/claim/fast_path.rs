@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use uuid::Uuid;
 
-use super::insert::{ClaimColumns, ClaimTerms, InsertedBatch};
+use super::insert::{ClaimColumns, ClaimTerms, InsertedBatch, insert_query};
 use crate::domain::notification::Kind;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
@@ -23,7 +23,8 @@ impl Ledger {
     ) -> Result<Option<InsertedBatch>, LedgerError> {
         self.run(async |connection| {
             let started = Instant::now();
-            let row = sqlx::query!(
+            let row = insert_query!(
+                (new, terms),
                 r#"
                 with ordinary as materialized (
                     select now() as at
@@ -56,26 +57,15 @@ impl Ledger {
                         as u(id, key, recipient, content, stream, seq, send_at, expires_at, request_hash)
                 )
                 select at from ordinary"#,
-                &new.ids,
-                &new.keys as &[&str],
-                &new.recipients as &[&str],
-                &new.contents,
-                &new.streams as &[Option<&str>],
-                &new.seqs as &[Option<i64>],
-                &new.send_times as _,
-                &new.expiry_times as _,
-                &new.hashes as &[&[u8]],
-                &*terms.channel,
-                &*terms.provider,
-                seconds(terms.lease),
-                token,
-                new.latest_send_at(),
-                new.earliest_expiry(),
-                new.oldest(),
-                seconds(terms.retention),
-                terms.suppression.map(Kind::as_str),
-                list as _,
-                ledger,
+                seconds(terms.lease),                // $12
+                token,                               // $13
+                new.latest_send_at(),                // $14
+                new.earliest_expiry(),               // $15
+                new.oldest(),                        // $16
+                seconds(terms.retention),            // $17
+                terms.suppression.map(Kind::as_str), // $18
+                list as _,                           // $19
+                ledger,                              // $20
             )
             .fetch_optional(connection)
             .await?;

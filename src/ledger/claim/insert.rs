@@ -51,6 +51,28 @@ pub(crate) struct ClaimColumns<'b> {
     pub hashes: Vec<&'b [u8]>,
 }
 
+/// `sqlx::query!` for an insert of [`ClaimColumns`] under [`ClaimTerms`]. Its own arguments begin at `$12`.
+macro_rules! insert_query {
+    (($new:ident, $terms:ident), $sql:literal, $($own:tt)*) => {
+        sqlx::query!(
+            $sql,
+            &$new.ids,                        // $1
+            &$new.keys as &[&str],            // $2
+            &$new.recipients as &[&str],      // $3
+            &$new.contents,                   // $4
+            &$new.streams as &[Option<&str>], // $5
+            &$new.seqs as &[Option<i64>],     // $6
+            &$new.send_times as _,            // $7
+            &$new.expiry_times as _,          // $8
+            &$new.hashes as &[&[u8]],         // $9
+            &*$terms.channel,                 // $10
+            &*$terms.provider,                // $11
+            $($own)*
+        )
+    };
+}
+pub(super) use insert_query;
+
 /// The rows that an insert created.
 #[derive(Default)]
 pub(crate) struct InsertedBatch {
@@ -198,7 +220,8 @@ impl Ledger {
         let repeated = new.repeated_streams();
         self.run(async |connection| {
             let started = Instant::now();
-            let rows = sqlx::query!(
+            let rows = insert_query!(
+                (new, terms),
                 r#"
                 with inserted as (
                     insert into entry (
@@ -270,27 +293,16 @@ impl Ledger {
                 select null, null, null, null, null, name, before from advanced
                 where name = any($20)
                     or case when before < seq then before <> seq - 1 else before is not null end"#,
-                &new.ids,
-                &new.keys as &[&str],
-                &new.recipients as &[&str],
-                &new.contents,
-                &new.streams as &[Option<&str>],
-                &new.seqs as &[Option<i64>],
-                &new.send_times as _,
-                &new.expiry_times as _,
-                &new.hashes as &[&[u8]],
-                &*terms.channel,
-                &*terms.provider,
-                seconds(terms.lease),
-                token,
-                &new.occurrence_times as _,
-                seconds(terms.retention),
-                terms.queued,
-                terms.suppression.map(Kind::as_str),
-                list as _,
-                latest,
-                &repeated as &[&str],
-                ledger,
+                seconds(terms.lease),                // $12
+                token,                               // $13
+                &new.occurrence_times as _,          // $14
+                seconds(terms.retention),            // $15
+                terms.queued,                        // $16
+                terms.suppression.map(Kind::as_str), // $17
+                list as _,                           // $18
+                latest,                              // $19
+                &repeated as &[&str],                // $20
+                ledger,                              // $21
             )
             .fetch_all(connection)
             .await?;

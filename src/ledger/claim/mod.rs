@@ -1,7 +1,7 @@
 //! Claims: the row that must be committed before any request is made.
 //!
 //! New rows are inserted by `fast_path` if a whole batch can be sent now, by `deferred` if none of it can be claimed,
-//! and otherwise by `insert`. The first eleven parameters of these statements are the same.
+//! and otherwise by `insert`. All three bind the batch with `insert_query!`.
 
 pub mod batch;
 pub mod content;
