@@ -4,11 +4,12 @@
 //! |---|---|---|
 //! | prepare | `message` | one test message per provider, decoded, rendered and guarded like any other |
 //! | observe | `probe`, `watch` | it is sent, repeated, and awaited in the log, the listing and the receipts |
-//! | decide | `verdict` | what the observations confirm or contradict |
+//! | decide | `verdict`, `assessment` | what the observations confirm or contradict |
 //!
 //! A test message has no row. With one, workers could resend it, and the application would get events for a key that it
 //! never published.
 
+mod assessment;
 mod message;
 mod probe;
 mod verdict;
@@ -21,9 +22,9 @@ use futures_util::future::join_all;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::assessment::{Assessment, Verdict};
 pub(crate) use self::message::TestMessage;
 use self::probe::Probe;
-pub(crate) use self::verdict::{Assessment, Verdict};
 use self::watch::Watcher;
 use crate::config::Config;
 use crate::domain::capability::ReceiptSupport;

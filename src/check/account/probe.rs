@@ -6,8 +6,9 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use tokio::time::{Instant, sleep};
 
+use super::assessment::{Assessment, Assumption, Verdict};
 use super::message::TestMessage;
-use super::verdict::{Assessment, Assumption, Copies, Judge, Verdict};
+use super::verdict::{Copies, Judge, TOO_MANY_RECORDS};
 use super::watch::{MAX_INTERVAL, Observation, Polled, Watcher};
 use crate::domain::capability::ReceiptSupport;
 use crate::domain::matching::MAX_CLOCK_SKEW;
@@ -58,8 +59,10 @@ impl Probe<'_> {
             return judge.not_accepted(&blocked.clone().into());
         }
         let requested_at = Utc::now();
-        let log_invents = capability.look_up.proves_absence()
-            && matches!(self.look_up(requested_at).await, LookupResult::Found(_));
+        let before = match capability.look_up.proves_absence() {
+            true => self.look_up(requested_at).await,
+            false => LookupResult::Absent,
+        };
         let first = self.send(false).await;
         let Outcome::Accepted {
             provider_id,
@@ -78,7 +81,7 @@ impl Probe<'_> {
             None => None,
         };
         let ((log, in_log), (listing, in_listing), receipt) = tokio::join!(
-            self.test_log(&sent, log_invents),
+            self.test_log(&sent, &before),
             self.test_listing(&sent),
             self.test_receipt(&sent),
         );
@@ -91,14 +94,14 @@ impl Probe<'_> {
                 let in_log = in_log.filter(|_| capability.look_up.proves_absence());
                 if by_response.result == Verdict::Contradicted {
                     by_response
-                } else if let Some(settle) = in_log {
+                } else if let Some(lag) = in_log {
                     assess(
-                        self.copies(at, settle, async || self.poll_log(&sent).await)
+                        self.copies(at, lag, async || self.poll_log(&sent).await)
                             .await,
                     )
-                } else if let Some(settle) = in_listing {
-                    let poll = async || self.poll_listing(&sent).await;
-                    assess(self.copies(at, settle, poll).await)
+                } else if let Some(lag) = in_listing {
+                    let poll = async || self.poll_listing(&sent, true).await;
+                    assess(self.copies(at, lag, poll).await)
                 } else {
                     by_response
                 }
@@ -151,20 +154,25 @@ impl Probe<'_> {
         }
     }
 
-    /// The assessment, and `settle` if the log has the message.
-    async fn test_log(&self, sent: &Sent, invents: bool) -> (Assessment, Option<Duration>) {
+    /// The assessment, and the log's lag if it has the message. `before` is the lookup before it was sent.
+    async fn test_log(&self, sent: &Sent, before: &LookupResult) -> (Assessment, Option<Duration>) {
         let lookup = self.message.provider.adapter.capability().look_up;
         let assessment = match lookup.times() {
             None => Assumption::Log.not_applicable("the provider has no lookup"),
-            Some(_) if invents => self.judge().invented_record(),
+            Some(_) if matches!(before, LookupResult::Found(_)) => self.judge().invented_record(),
             Some(_) if lookup.is_by_recipient() && sent.provider_id.is_none() => {
                 Assumption::Log.unidentifiable()
             }
             Some((settle, _)) => {
                 let seen = self.watch("log", sent.at, settle, async || self.poll_log(sent).await);
                 let seen = seen.await;
-                let assessment = self.judge().in_log(Assumption::Log, &seen);
-                return (assessment, seen.found_at.map(|_| settle));
+                let mut assessment = self.judge().in_log(Assumption::Log, &seen);
+                if let LookupResult::Failed { text, .. } = before
+                    && assessment.result == Verdict::Confirmed
+                {
+                    assessment = Judge::unproven_absence(assessment, text);
+                }
+                return (assessment, seen.found_at.map(|age| age.max(settle)));
             }
         };
         (assessment, None)
@@ -200,7 +208,7 @@ impl Probe<'_> {
         log::look_up(self.client, provider, &query).await
     }
 
-    /// The assessment, and `settle` if the listing has the message.
+    /// The assessment, and the listing's lag if it has the message.
     async fn test_listing(&self, sent: &Sent) -> (Assessment, Option<Duration>) {
         let listing = self.message.provider.adapter.listing();
         let assessment = match listing.map(|listing| listing.properties()) {
@@ -212,17 +220,18 @@ impl Probe<'_> {
                 Assumption::Listing.unidentifiable()
             }
             Some(log) => {
-                let poll = async || self.poll_listing(sent).await;
+                let poll = async || self.poll_listing(sent, false).await;
                 let seen = self.watch("listing", sent.at, log.settle, poll).await;
                 let assessment = self.judge().in_log(Assumption::Listing, &seen);
-                return (assessment, seen.found_at.map(|_| log.settle));
+                return (assessment, seen.found_at.map(|age| age.max(log.settle)));
             }
         };
         (assessment, None)
     }
 
-    /// The ids of the message and its copies, once a record names it as reconciliation requires.
-    async fn poll_listing(&self, sent: &Sent) -> Polled {
+    /// The ids of the message and its copies, once a record names it as reconciliation requires. With
+    /// `needs_all`, an incomplete listing is an error even then: a copy may be in the rest.
+    async fn poll_listing(&self, sent: &Sent, needs_all: bool) -> Polled {
         let (provider, send_key) = (self.message.provider, self.message.message().send_key);
         let listing = provider.adapter.listing();
         let (listing, limiter) = (listing.zip(self.limiters.log(&provider.name)))
@@ -262,25 +271,26 @@ impl Probe<'_> {
                 break;
             }
         }
-        match is_named {
-            true => Ok(ids.into_iter().collect()),
-            false if is_complete && cursor.is_none() => Ok(Vec::new()),
-            false => Err("the period has more records than can be listed".into()),
+        match (is_named, is_complete && cursor.is_none()) {
+            (true, is_all) if is_all || !needs_all => Ok(ids.into_iter().collect()),
+            (_, true) => Ok(Vec::new()),
+            (_, false) => Err(TOO_MANY_RECORDS.into()),
         }
     }
 
-    /// Reads a log again once a copy from the repeat would be in it.
+    /// Reads a log again once a copy from the repeat would be in it: after `settle`, or the measured delay if
+    /// that is longer.
     async fn copies(
         &self,
         repeated: Instant,
-        settle: Duration,
+        lag: Duration,
         poll: impl AsyncFn() -> Polled,
     ) -> Copies {
         let name = format!("a second copy in the log of {}", self.message.provider.name);
-        if !self.watcher.wait_for_age(&name, repeated, settle).await {
+        if !self.watcher.wait_for_age(&name, repeated, lag).await {
             return Copies::Unknown;
         }
-        let seen = self.watcher.watch(name, repeated, settle, poll).await;
+        let seen = self.watcher.watch(name, repeated, lag, poll).await;
         seen.found_at
             .map_or(Copies::Unknown, |_| Copies::Ids(seen.entries))
     }
@@ -340,6 +350,7 @@ impl Probe<'_> {
             kind: message.provider_kind(),
             channel: &message.channel.name,
             dedupe: message.provider.adapter.capability().dedupe,
+            receipts: message.provider.adapter.capability().receipts,
             send_key: message.message().send_key.to_string(),
         }
     }

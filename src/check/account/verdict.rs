@@ -2,54 +2,14 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
-
+use super::assessment::{Assessment, Assumption, Verdict};
 use super::watch::Observation;
-use crate::domain::capability::Dedupe;
+use crate::domain::capability::{Dedupe, ReceiptSupport};
 use crate::domain::outcome::{Doubt, NotSent, Outcome, describe, label};
 use crate::section::values::format_duration;
 
-/// What nuncio relies on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Assumption {
-    Accepted,
-    Log,
-    Listing,
-    RepeatedKey,
-    Receipt,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Verdict {
-    Confirmed,
-    Contradicted,
-    /// The evidence does not decide it.
-    #[serde(rename = "not_tested")]
-    Inconclusive,
-    /// Workers do not rely on it with this configuration.
-    #[serde(rename = "not_tested")]
-    NotApplicable,
-}
-
-/// The verdict on one assumption.
-#[derive(Debug, Serialize)]
-pub(crate) struct Assessment {
-    pub assumption: Assumption,
-    pub result: Verdict,
-    /// The evidence and the remedy, in nuncio's own words only.
-    pub detail: String,
-    /// The configuration keys to change. Empty for a contradiction if the adapter itself is wrong.
-    pub settings: Vec<String>,
-    /// The age of the message when it was found.
-    seconds: Option<f64>,
-    /// The age by which it must be found.
-    limit_seconds: Option<f64>,
-    /// An error message from elsewhere. It is not shared, because a provider may echo anything in it.
-    #[serde(skip)]
-    pub quote: String,
-}
+/// The error of a listing that could be read, but not to its end.
+pub(super) const TOO_MANY_RECORDS: &str = "the period has more records than can be listed";
 
 /// What a log showed, `settle` after the repeat.
 pub(super) enum Copies {
@@ -66,47 +26,8 @@ pub(super) struct Judge<'a> {
     pub kind: &'a str,
     pub channel: &'a str,
     pub dedupe: Dedupe,
+    pub receipts: ReceiptSupport,
     pub send_key: String,
-}
-
-impl Assumption {
-    pub(crate) const fn statement(self) -> &'static str {
-        match self {
-            Self::Accepted => "a message is accepted",
-            Self::Log => "a lookup finds it in time",
-            Self::Listing => "the listing has it in time",
-            Self::RepeatedKey => "a repeated key sends nothing",
-            Self::Receipt => "an authentic receipt arrives",
-        }
-    }
-
-    pub(super) fn not_applicable(self, why: &str) -> Assessment {
-        self.is(Verdict::NotApplicable, why)
-    }
-
-    pub(super) fn unidentifiable(self) -> Assessment {
-        let why = "the response has no message id, so the message cannot be told from others";
-        self.is(Verdict::Inconclusive, why)
-    }
-
-    fn is(self, result: Verdict, detail: impl Into<String>) -> Assessment {
-        Assessment {
-            assumption: self,
-            result,
-            detail: detail.into(),
-            settings: Vec::new(),
-            seconds: None,
-            limit_seconds: None,
-            quote: String::new(),
-        }
-    }
-
-    fn contradicted(self, detail: impl Into<String>, settings: Vec<String>) -> Assessment {
-        Assessment {
-            settings,
-            ..self.is(Verdict::Contradicted, detail)
-        }
-    }
 }
 
 impl Judge<'_> {
@@ -152,6 +73,17 @@ impl Judge<'_> {
         Assumption::Log.contradicted(detail, self.keys(&["lookup"], &[]))
     }
 
+    /// The log has the message, but the lookup before it was sent failed with `error`.
+    pub(super) fn unproven_absence(found: Assessment, error: &str) -> Assessment {
+        Assessment {
+            result: Verdict::Inconclusive,
+            detail: found.detail
+                + ". The lookup before it was sent failed, instead of finding nothing",
+            quote: error.to_owned(),
+            ..found
+        }
+    }
+
     /// For a lookup or a listing.
     pub(super) fn in_log(&self, assumption: Assumption, seen: &Observation) -> Assessment {
         let table = match assumption == Assumption::Log {
@@ -167,7 +99,8 @@ impl Judge<'_> {
             _ => vec![self.table()],
         };
         let mut assessment = by_time(assumption, seen, "`settle`");
-        if seen.error.is_some() && assessment.result != Verdict::Contradicted {
+        let is_unreadable = seen.error.as_ref().is_some_and(|it| it != TOO_MANY_RECORDS);
+        if is_unreadable && assessment.result != Verdict::Contradicted {
             assessment.result = Verdict::Contradicted;
             assessment.detail =
                 "the log cannot be read. Check that the credentials may read it".into();
@@ -193,6 +126,11 @@ impl Judge<'_> {
         let mut assessment = by_time(Assumption::Receipt, seen, "the limit");
         let receipts = format!("{}.receipts", self.table());
         if let Some(delivery) = seen.entries.first() {
+            // Such receipts settle no doubt, so nothing depends on their delay.
+            if self.receipts == ReceiptSupport::ById {
+                assessment.result = Verdict::Confirmed;
+                assessment.detail = "found by the provider's id".into();
+            }
             assessment.detail += &format!(". It reports `{delivery}`");
             if assessment.result == Verdict::Contradicted {
                 assessment.settings = self.keys(&["receipts.within"], &[]);
@@ -203,6 +141,9 @@ impl Judge<'_> {
                 "a receipt arrived without nuncio's reference, so it could not settle a doubt"
                     .into();
             assessment.settings = self.keys(&["receipts.reference"], &[]);
+        } else if let Some(reason @ ("ledger" | "unanswered")) = rejected {
+            assessment.result = Verdict::Inconclusive;
+            assessment.detail = format!("nuncio could not process a receipt (`{reason}`)");
         } else if let Some(reason) = rejected {
             assessment.result = Verdict::Contradicted;
             assessment.detail = format!(
@@ -361,6 +302,68 @@ fn summarize(outcome: &Outcome) -> (String, String) {
 mod tests {
     use super::*;
 
+    fn judge() -> Judge<'static> {
+        Judge {
+            provider: "p",
+            kind: "http",
+            channel: "c",
+            dedupe: Dedupe::None,
+            receipts: ReceiptSupport::ById,
+            send_key: "key".into(),
+        }
+    }
+
+    #[test]
+    fn a_listing_that_is_too_long_does_not_contradict_the_credentials() {
+        for (error, expected) in [
+            (TOO_MANY_RECORDS, Verdict::Inconclusive),
+            ("HTTP 403", Verdict::Contradicted),
+        ] {
+            let seen = Observation {
+                error: Some(error.into()),
+                ..Observation::default()
+            };
+            assert_eq!(judge().in_log(Assumption::Listing, &seen).result, expected);
+        }
+    }
+
+    #[test]
+    fn a_late_receipt_is_contradicted_only_if_workers_wait_for_it() {
+        let within = Duration::from_secs(10);
+        let seen = Observation {
+            limit: within,
+            missing_at: Some(within),
+            found_at: Some(2 * within),
+            entries: vec!["delivered".into()],
+            error: None,
+        };
+        for (receipts, expected) in [
+            (ReceiptSupport::ById, Verdict::Confirmed),
+            (
+                ReceiptSupport::ByReference { within },
+                Verdict::Contradicted,
+            ),
+        ] {
+            let judge = Judge {
+                receipts,
+                ..judge()
+            };
+            assert_eq!(judge.receipt(&seen, false, None).result, expected);
+        }
+    }
+
+    #[test]
+    fn a_receipt_that_nuncio_could_not_process_does_not_contradict_the_secret() {
+        for (reason, expected) in [
+            ("forged", Verdict::Contradicted),
+            ("ledger", Verdict::Inconclusive),
+            ("unanswered", Verdict::Inconclusive),
+        ] {
+            let assessment = judge().receipt(&Observation::default(), false, Some(reason));
+            assert_eq!(assessment.result, expected, "{reason}");
+        }
+    }
+
     #[test]
     fn only_a_poll_on_the_right_side_of_the_limit_decides() {
         for (missing_at, found_at, expected) in [
@@ -401,13 +404,7 @@ mod tests {
             (client_id, Some("key"), false, log("key"), Contradicted),
             (client_id, Some("key"), true, log("key"), Confirmed),
         ] {
-            let judge = Judge {
-                provider: "p",
-                kind: "http",
-                channel: "c",
-                dedupe,
-                send_key: "key".into(),
-            };
+            let judge = Judge { dedupe, ..judge() };
             let repeat = Outcome::Accepted {
                 provider_id: id.map(str::to_owned),
                 already,

@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::routing::{get, post};
@@ -330,6 +332,31 @@ async fn a_log_that_finds_everything_or_cannot_be_read_is_contradicted() {
         let report = Report::of(&world, &world.config().channel(channel), &[]).await;
         report.assert_contradicts("log", "providers.sms.lookup");
     }
+}
+
+#[tokio::test]
+async fn a_log_that_fails_instead_of_finding_nothing_is_not_confirmed() {
+    let world = migrated(Settings::default()).await;
+    let was_sent = Arc::new(AtomicBool::new(false));
+    let is_logged = was_sent.clone();
+    let accept = post(move || async move {
+        was_sent.store(true, Ordering::SeqCst);
+        json!({"status": "accepted", "id": "1"}).to_string()
+    });
+    let log = get(move |RawQuery(query): RawQuery| async move {
+        let reference = query.unwrap().replace("reference=", "");
+        let found = json!({"records": [{"id": "1", "reference": reference}]}).to_string();
+        let found = is_logged.load(Ordering::SeqCst).then_some(found);
+        found.ok_or(StatusCode::BAD_REQUEST)
+    });
+    let address = serve(Router::new().route("/send", accept).route("/log", log)).await;
+    let channel = channel(Supports::Lookup, LONG)
+        .without_listing()
+        .provider_at(address);
+    let report = Report::of(&world, &world.config().channel(channel), &[]).await;
+    report.assert("log", "not_tested");
+    assert!(report.get("log")["seconds"].is_number());
+    assert_eq!(report.0, Some(2));
 }
 
 #[tokio::test]
