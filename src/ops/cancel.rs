@@ -149,19 +149,45 @@ impl Remaining {
             }
             text += "Repeat this cancel until no matching notification is in flight.\n";
         }
+        let pause = match self.unpaused.is_empty() {
+            true => "",
+            false => "run `nuncio pause --channel NAME` and ",
+        };
         if self.is_without_broker {
-            text += "No broker is configured, so no queue was inspected. If the campaign is still arriving, run \
-                     `nuncio pause --channel NAME` and repeat this cancel when it has ended.\n";
+            text += &format!(
+                "No broker is configured, so no queue was inspected. If the campaign is still arriving, {pause}repeat \
+                 this cancel when it has ended.\n"
+            );
         } else if !self.unpaused.is_empty() {
             text += "Messages that workers have fetched but not yet stored are not counted. If the campaign was still \
                      arriving, run `nuncio pause --channel NAME` and repeat this cancel.\n";
         }
         for outbox in &self.outboxes {
             text += &format!(
-                "Not counted or stopped: rows that are still in the outbox {outbox}. Pause the channel, delete them in \
-                 the application's database, and repeat this cancel.\n"
+                "Not counted or stopped: rows that are still in the outbox {outbox}. While the channel is paused, \
+                 delete them in the application's database and repeat this cancel.\n"
             );
         }
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_is_advised_only_if_the_channel_is_not_paused() {
+        for is_without_broker in [true, false] {
+            for is_paused in [true, false] {
+                let mut remaining = Remaining {
+                    is_without_broker,
+                    ..Remaining::default()
+                };
+                remaining.add_commands("sms", is_paused, "");
+                let text = remaining.render();
+                assert_eq!(text.contains("nuncio pause"), !is_paused, "{text}");
+            }
+        }
     }
 }

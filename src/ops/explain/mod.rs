@@ -65,6 +65,8 @@ struct Circumstances {
     orphaned: Option<String>,
     /// Why the resolver has not checked it yet.
     resolver: Option<String>,
+    /// Why no worker has claimed it, if none of the other circumstances explains that.
+    worker: Option<&'static str>,
     closed_provider: Option<RichText>,
     paused: Vec<RichText>,
     /// Whether the recipient is on the suppression list; `None` if the list cannot be read.
@@ -116,7 +118,7 @@ impl Explanation {
             PauseTarget::Channel => pause.name == row.channel,
             PauseTarget::Provider => pause.name == row.provider,
         });
-        let paused = pauses.map(describe_pause_with_command).collect();
+        let paused: Vec<RichText> = pauses.map(describe_pause_with_command).collect();
         let unclassified = match row.cause() {
             Some(Doubt::Unclassified) => ledger.last_unclassified(row.id).await?,
             _ => None,
@@ -137,17 +139,25 @@ impl Explanation {
             entries => Some(entries?),
         };
         let category = names.categories.get(&row.channel).map(String::as_str);
+        let orphaned = names.describe_missing(&row);
+        let closed_provider = outages.provider(&row.provider).map(describe_provider);
+        let over_budget_until = budget_delay(ledger, names, &row).await?;
+        let is_held = orphaned.is_some()
+            || closed_provider.is_some()
+            || over_budget_until.is_some()
+            || !paused.is_empty();
         let circumstances = Circumstances {
             unread_answer,
-            orphaned: names.describe_missing(&row),
+            orphaned,
             resolver: resolver_delay(ledger, &names.channels, &row).await?,
-            closed_provider: outages.provider(&row.provider).map(describe_provider),
+            worker: worker_delay(&row).filter(|_| !is_held),
+            closed_provider,
             paused,
             suppressed: (entries.as_ref()).map(|all| all.iter().any(|entry| blocks(entry, None))),
             opted_out_of: (entries.iter().flatten())
                 .filter(|entry| blocks(entry, category))
                 .find_map(|entry| entry.category.clone()),
-            over_budget_until: budget_delay(ledger, names, &row).await?,
+            over_budget_until,
             outside_send_window: waits_for_window(&row),
         };
         Ok(Self {
@@ -168,6 +178,7 @@ impl Explanation {
         });
         let plain = [response, all.orphaned.clone(), all.resolver.clone()];
         let mut remarks: Vec<RichText> = plain.into_iter().flatten().map(Into::into).collect();
+        remarks.extend(all.worker.map(RichText::from));
         remarks.extend(all.closed_provider.iter().chain(&all.paused).cloned());
         remarks.extend((all.suppressed == Some(true)).then(|| SUPPRESSED.into()));
         remarks.extend(all.opted_out_of.as_deref().map(|category| {
@@ -227,6 +238,16 @@ async fn budget_delay(
 fn waits_for_window(row: &Row) -> bool {
     let was_blocked = (row.last_text.as_ref()).is_some_and(|text| text.contains(WINDOW_CLOSED));
     was_blocked && row.phase == Phase::Queued && row.due_at.is_some_and(|due| due > row.now)
+}
+
+/// Explains why a row that is due to be sent has not been claimed: busy workers, or none.
+fn worker_delay(row: &Row) -> Option<&'static str> {
+    let is_sendable = row.phase == Phase::Queued && !row.expired() && !row.behind;
+    let due = row.due_at.filter(|due| is_sendable && *due <= row.now)?;
+    Some(match row.since(due) < OVERDUE_AFTER {
+        true => "It is waiting for a free send slot.",
+        false => "Is a worker running for this channel?",
+    })
 }
 
 /// Explains why a row that is due for a check has not had it: a backlog, or no resolver.

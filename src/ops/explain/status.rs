@@ -6,7 +6,6 @@ use crate::domain::outcome::{Doubt, NotSent, describe_doubt};
 use crate::domain::phase::Phase;
 use crate::ledger::query::row::Row;
 use crate::ops::operator;
-use crate::ops::status::OVERDUE_AFTER;
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
 use crate::output::terminal::shell_quote;
@@ -112,13 +111,7 @@ fn queued(row: &Row) -> Vec<RichText> {
         _ if row.expired() => "It has expired and will not be sent.".into(),
         (_, Some(_)) if row.behind => text![overtaken(row), " It will not be sent."],
         (_, Some(due)) if due > row.now => text!["It is due at ", RichText::ago(due, row.now), "."],
-        (_, Some(due)) => text![
-            format!("It has been due for {}", format::span(row.since(due))),
-            match row.since(due) < OVERDUE_AFTER {
-                true => " and is waiting for a free send slot.",
-                false => ". Is a worker running for this channel?",
-            },
-        ],
+        (_, Some(due)) => format!("It has been due for {}.", format::span(row.since(due))).into(),
         (None, None) => RichText::default(), // A ledger constraint rules this out.
     });
     lines

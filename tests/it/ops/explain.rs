@@ -3,6 +3,7 @@
 use nuncio::domain::identity::{notification_id, send_key};
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
+use nuncio::ledger::control::pauses::PauseTarget;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use std::time::Duration;
 
@@ -214,7 +215,28 @@ fn explain_lists_the_send_key_of_each_generation() {
         insta::assert_snapshot!(status_section(&text), @r"
         Queued to be sent again. It has been in doubt since TIME (SPAN): the provider repeats a stored failure for this send key.
         It may arrive twice, and is counted as a possible duplicate.
-        It has been due for SPAN and is waiting for a free send slot.
+        It has been due for SPAN.
         ");
+    });
+}
+
+#[test]
+fn explain_blames_the_workers_only_if_nothing_else_holds_a_due_row() {
+    on_a_fresh_ledger(async |h| {
+        let id = h.parked("k", Doubt::Timeout).await;
+        h.resolve(&["k", "--attempt", "1", "--resend"]).await;
+        let (slot, worker) = ("a free send slot", "Is a worker running");
+        assert!(h.explain(&["k"]).await.1.contains(slot));
+        h.set(id, "due_at = now() - interval '1 h'").await;
+        assert!(h.explain(&["k"]).await.1.contains(worker));
+
+        let pause = (h.ledger).pause(PauseTarget::Channel, "sms", None, "ann", "wrong texts");
+        pause.await.unwrap();
+        for due in ["due_at = now() - interval '1 h'", "due_at = now()"] {
+            h.set(id, due).await;
+            let (_, text) = h.explain(&["k"]).await;
+            assert!(text.contains("has been paused"), "{text}");
+            assert!(!text.contains(slot) && !text.contains(worker), "{text}");
+        }
     });
 }

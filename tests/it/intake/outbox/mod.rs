@@ -210,7 +210,7 @@ async fn a_bulk_cancel_warns_that_it_does_not_cover_the_outbox() {
         "--dry-run",
     ];
     let ended = world.nuncio(&config, &cancel).await;
-    insta::assert_snapshot!(lines_with(&ended.stdout, "shop"), @"Not counted or stopped: rows that are still in the outbox shop. Pause the channel, delete them in the application's database, and repeat this cancel.");
+    insta::assert_snapshot!(lines_with(&ended.stdout, "shop"), @"Not counted or stopped: rows that are still in the outbox shop. While the channel is paused, delete them in the application's database and repeat this cancel.");
 }
 
 #[tokio::test(flavor = "multi_thread")]
