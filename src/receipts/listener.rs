@@ -250,9 +250,17 @@ mod tests {
             routes.clone().oneshot(request).await.unwrap().status()
         };
         let (one, other) = ([192, 0, 2, 1], [192, 0, 2, 2]);
-        assert_eq!(status_for(one).await, StatusCode::OK);
-        assert_eq!(status_for(one).await, StatusCode::OK);
-        assert_eq!(status_for(one).await, StatusCode::TOO_MANY_REQUESTS);
+        let (began, mut accepted) = (std::time::Instant::now(), 0.0);
+        let rejection = loop {
+            match status_for(one).await {
+                StatusCode::OK => accepted += 1.0,
+                status => break status,
+            }
+            // The clock is read last, so any delay only raises the bound.
+            assert!(accepted <= 2.0 + 2.0 * began.elapsed().as_secs_f64());
+        };
+        assert!(accepted >= 2.0);
+        assert_eq!(rejection, StatusCode::TOO_MANY_REQUESTS);
         assert_eq!(status_for(other).await, StatusCode::OK);
         for proxy in [[127, 0, 0, 1], [10, 0, 0, 7], [100, 64, 3, 1]] {
             for _ in 0..3 {

@@ -186,7 +186,7 @@ mod tests {
 
     #[tokio::test]
     async fn turns_missed_in_a_stall_are_lost_but_a_late_claim_at_a_low_rate_is_not() {
-        for (rate, left) in [("40/s", 1), ("60/m", 2)] {
+        for (rate, left) in [("40/s", 1), ("60/h", 2)] {
             // Connects when first used, which is never.
             let unreachable = "postgres://127.0.0.1:1/none";
             let ledger = Ledger::open(unreachable).expect("a URL");

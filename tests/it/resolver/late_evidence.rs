@@ -10,8 +10,8 @@ use sqlx::{Connection, Postgres, Transaction};
 use crate::harness::wording::normalize;
 use crate::harness::{Channel, Config, Flow, Proxy, Row, Supports, Worker, World, wait_until};
 
-/// Nearly the shortest valid request timeout and lease, since these tests wait for a real lease to expire.
-const SHORT_TIMES: (&str, &str) = ("3s", "8100ms");
+/// A request timeout that suffices on a busy machine, and nearly the shortest lease that is valid with it.
+const SHORT_TIMES: (&str, &str) = ("8s", "13100ms");
 
 #[tokio::test]
 async fn a_live_worker_can_record_its_outcome_at_the_end_of_its_lease() {
@@ -32,7 +32,7 @@ async fn a_live_worker_can_record_its_outcome_at_the_end_of_its_lease() {
     world.sandbox.release().await;
     world.sandbox.wait_for_responses(reference, 1).await;
 
-    world.advance_time(Duration::from_secs(9)).await;
+    world.advance_time(Duration::from_secs(14)).await;
     let job = world.spawn_command(&config, &["run", "--role", "resolver"]);
     let in_doubt = |row: &Row| row.doubt_since.is_some();
     let row = world
@@ -70,6 +70,8 @@ async fn a_late_acceptance_settles_a_parked_row_as_sent() {
     world.sandbox.release().await;
     world.sandbox.wait_for_responses(reference, 1).await;
 
+    // The resolver's grace period adds these 10 s again, so the lease also ends by the worker's own clock.
+    world.advance_time(Duration::from_secs(10)).await;
     let resolver = world.spawn_command(&config, &["run", "--role", "resolver"]);
     let parked = |row: &Row| row.phase == Parked;
     world.wait_for_row("parked", "sms", "order-1", parked).await;

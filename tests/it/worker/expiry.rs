@@ -9,11 +9,17 @@ use nuncio::simulation::sandbox::{Fault, Settings};
 use serde_json::{Value, json};
 
 use crate::harness::wording::normalize;
-use crate::harness::{Channel, Flow, Proxy, Supports, World, body, wait_until};
+use crate::harness::{Channel, Flow, Proxy, Row, Supports, World, body, wait_until};
 
-/// Long enough for a message to reach an idle worker on a busy machine, and shorter than the worker's 10 s timeout for
-/// a statement.
+/// Shorter than the worker's 10 s timeout for a statement.
 const SOON: TimeDelta = TimeDelta::seconds(8);
+
+/// Makes due rows expire a second after their claim, whenever that is.
+const EXPIRE_AFTER_CLAIM: &str = "
+    create function expire() returns trigger language plpgsql as
+        $$ begin new.expires_at = now() + interval '1 s'; return new; end $$;
+    create trigger expire before update on entry
+        for each row when (old.phase = 'queued' and new.phase = 'sending') execute function expire()";
 
 fn expiring(channel: &str, key: &str, at: DateTime<Utc>) -> Value {
     let mut message = body(channel, key);
@@ -55,23 +61,34 @@ async fn a_message_that_expires_after_its_claim_makes_no_request() {
     let publisher = world.publisher(&config).await;
     let proxied = config.clone().database_via(ledger_proxy.address);
     let worker = world.start_with_roles(&proxied, "worker").await;
-    ledger_proxy.hold_after("order-1");
-    let expiry = Utc::now() + SOON;
-    publisher
-        .json("sms", &expiring("sms", "order-1", expiry))
-        .await;
-    // The claim is committed, but its confirmation is delayed.
-    ledger_proxy.wait_for_trap().await;
-    let claimed = world.row("sms", "order-1").await;
-    assert_eq!((claimed.attempt, claimed.sends), (1, 1), "{claimed:?}");
+    // A message that expires before a slow worker has claimed it shows nothing, so the next one gets more time.
+    let mut published = 0;
+    let (key, expiry) = wait_until("a message is claimed before it expires", async || {
+        published += 1;
+        let key = format!("order-{published}");
+        ledger_proxy.hold_after(&key);
+        let expiry = Utc::now() + SOON.min(TimeDelta::seconds(2 * published));
+        publisher.json("sms", &expiring("sms", &key, expiry)).await;
+        // The claim is committed, but its confirmation is delayed.
+        let is_held = async || (ledger_proxy.traps_fired() == published as u64).then_some(());
+        wait_until("the response to the claim is held", is_held).await;
+        let is_claimed = |row: &Row| row.key == key && (row.attempt, row.sends) == (1, 1);
+        if world.rows().await.iter().any(is_claimed) {
+            return Some((key, expiry));
+        }
+        ledger_proxy.release();
+        None
+    })
+    .await;
     wait_past(&world, expiry).await;
     ledger_proxy.release();
 
-    let rows = world.wait_until_terminal(1).await;
-    assert_eq!((rows[0].phase, rows[0].sends), (Expired, 0));
-    let told = world.history("sms", "order-1").await;
-    insta::assert_snapshot!(normalize(&told[0].detail), @"not sent, too old: it expired while waiting to be sent");
-    assert_eq!(requests(&world, "sms", "order-1").await, 0);
+    for row in world.wait_until_terminal(published as usize).await {
+        assert_eq!((row.phase, row.sends), (Expired, 0));
+    }
+    let history = world.history("sms", &key).await;
+    insta::assert_snapshot!(normalize(&history[0].detail), @"not sent, too old: it expired while waiting to be sent");
+    assert_eq!(requests(&world, "sms", &key).await, 0);
     worker.stop().await;
     world.audit(&config).await;
 }
@@ -88,28 +105,25 @@ async fn a_retry_and_a_resend_that_expire_after_their_claim_make_no_request() {
         let mut message = body("sms-later", key);
         message["send_at"] = json!(Utc::now() + TimeDelta::hours(1));
         publisher.json("sms-later", &message).await;
-        let queued = |row: &crate::harness::Row| row.phase == Queued;
+        let queued = |row: &Row| row.phase == Queued;
         world.wait_for_row("queued", "sms-later", key, queued).await;
     }
     worker.stop().await;
     // One was requeued while in doubt, as by at-least-once or an operator.
-    let expiry = Utc::now() + SOON;
     execute(
         &world,
-        &format!(
-            "update entry set due_at = now(), expires_at = '{expiry}';
-             update entry set doubt_since = now(), doubt_cause = 'timeout',
-                doubt_generation = 1 where key = 'resend'"
-        ),
+        "update entry set due_at = now();
+         update entry set doubt_since = now(), doubt_cause = 'timeout', doubt_generation = 1 where key = 'resend'",
     )
     .await;
+    execute(&world, EXPIRE_AFTER_CLAIM).await;
     ledger_proxy.hold_after_statement("with due as");
     let proxied = config.clone().database_via(ledger_proxy.address);
     let worker = world.start_with_roles(&proxied, "worker").await;
     ledger_proxy.wait_for_trap().await;
     let claimed = world.rows().await;
     assert!(claimed.iter().all(|row| row.attempt == 1), "{claimed:#?}");
-    wait_past(&world, expiry).await;
+    wait_past(&world, Utc::now() + TimeDelta::seconds(1)).await;
     ledger_proxy.release();
 
     let row = world
@@ -138,9 +152,15 @@ async fn a_retry_and_a_resend_that_expire_after_their_claim_make_no_request() {
 async fn a_message_that_expires_during_a_stall_or_outage_makes_no_request() {
     let world = World::new().await;
     let ledger_proxy = Proxy::for_url(&world.database.url).await;
-    let stalled = Channel::new("stalled", AtMostOnce, Supports::Nothing).concurrency(1);
+    let stalled = Channel::new("stalled", AtMostOnce, Supports::Nothing)
+        .timeouts("50s", "60s")
+        .concurrency(1);
     let offline = Channel::new("away", AtMostOnce, Supports::Nothing);
-    let config = world.config().channel(stalled).channel(offline);
+    let config = world
+        .config()
+        .channel(stalled)
+        .channel(offline)
+        .grace("55s");
     let publisher = world.publisher(&config).await;
     let proxied = config.clone().database_via(ledger_proxy.address);
     let worker = world.start(&proxied).await;
@@ -234,7 +254,7 @@ async fn every_request_carries_the_same_expiry_even_if_the_channel_set_it() {
     publisher.json("sms", &old).await;
 
     let worker = world.start(&config).await;
-    let is_scheduled = |row: &crate::harness::Row| row.phase == Queued && row.attempt == 0;
+    let is_scheduled = |row: &Row| row.phase == Queued && row.attempt == 0;
     world
         .wait_for_row("waiting", "sms", "later", is_scheduled)
         .await;
@@ -279,22 +299,25 @@ async fn a_local_time_is_kept_to_the_second_across_a_restart() {
         .config()
         .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let publisher = world.publisher(&config).await;
-    // Start it before choosing the time, since it must stop again before that time.
     let first = world.start(&config).await;
     // 5:45 ahead of UTC all year round.
-    let send_at = (Utc::now() + TimeDelta::seconds(15)).trunc_subsecs(0);
+    let send_at = (Utc::now() + TimeDelta::hours(1)).trunc_subsecs(0);
     let local_time = send_at + TimeDelta::minutes(5 * 60 + 45);
     let mut message = body("sms", "order-1");
     message["send_at"] = json!(local_time.format("%Y-%m-%dT%H:%M:%S").to_string());
     message["time_zone"] = json!("Asia/Kathmandu");
     publisher.json("sms", &message).await;
-    let queued = |row: &crate::harness::Row| row.phase == Queued;
+    let queued = |row: &Row| row.phase == Queued;
     let row = world.wait_for_row("queued", "sms", "order-1", queued).await;
     assert_eq!(row.due_at, Some(send_at));
     first.stop().await;
     assert_eq!(world.row("sms", "order-1").await, row);
 
     let second = world.start(&config).await;
+    assert_eq!(world.row("sms", "order-1").await, row);
+    let send_at = (Utc::now() + TimeDelta::seconds(3)).trunc_subsecs(0);
+    let advance = format!("update entry set send_at = '{send_at}', due_at = '{send_at}'");
+    execute(&world, &advance).await;
     let rows = world.wait_until_terminal(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Sent, 1));
     let arrived = world.sandbox.requests_for(rows[0].id).await;

@@ -51,6 +51,16 @@ const TABLE: [(Fault, Expected, u64); 23] = [
     (Fault::Endless, Doubt("timeout"), 1),
 ];
 
+/// Records the waits that the worker chooses. The time between two requests also depends on the machine.
+const RECORD_WAITS: &str = "
+    create table planned_wait (key text, seconds float8);
+    create function record_wait() returns trigger language plpgsql as $$ begin
+        insert into planned_wait values (new.key, extract(epoch from new.due_at - now()));
+        return null;
+    end $$;
+    create trigger record_wait after update on entry
+        for each row when (new.phase = 'queued') execute function record_wait()";
+
 fn key(fault: Fault) -> String {
     format!("{fault:?}")
         .to_lowercase()
@@ -79,6 +89,7 @@ async fn each_fault_is_classified_by_what_it_proves() {
     let script = TABLE.map(|(fault, ..)| (recipient(&key(fault)), vec![fault]));
     world.sandbox.script(script).await;
     let mut worker = world.start_with_roles(&config, "worker").await;
+    crate::ledger::execute(&world, RECORD_WAITS).await;
     let baseline = memory(worker.id(), "VmRSS");
     for (fault, ..) in TABLE {
         publisher.send("once", &key(fault)).await;
@@ -146,7 +157,13 @@ async fn each_fault_is_classified_by_what_it_proves() {
             at[1] - at[0] >= TimeDelta::seconds(pause),
             "{fault:?}: {at:?}"
         );
-        assert!(at[1] - at[0] < TimeDelta::seconds(15), "{fault:?}: {at:?}");
+        let planned: f64 =
+            sqlx::query_scalar("select max(seconds) from planned_wait where key = $1")
+                .bind(key(fault))
+                .fetch_one(&world.database.pool)
+                .await
+                .expect("it was requeued");
+        assert!(planned < 15.0, "{fault:?}: {planned} s");
     }
     let grown = memory(worker.id(), "VmHWM").saturating_sub(baseline);
     assert!(grown < 20 * 1024, "{grown} KiB more, for endless responses");

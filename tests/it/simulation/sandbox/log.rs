@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::Provider;
+use crate::harness::wait_until;
 
 #[tokio::test]
 async fn the_log_shows_a_record_between_its_lag_and_its_retention() {
@@ -68,11 +69,16 @@ async fn a_lookup_fails_as_planned() {
 async fn a_lookup_can_hang_until_the_client_gives_up() {
     let provider = Provider::with_plan(json!({"log": {"fail": "hang", "times": 1}})).await;
     let lookup = provider.try_get("/log?reference=r");
-    assert!(
-        tokio::time::timeout(Duration::from_millis(200), lookup)
-            .await
-            .is_err()
-    );
+    let give_up = async {
+        let has_arrived = async || (provider.summary().await["lookups"] == 1).then_some(());
+        wait_until("the lookup arrives", has_arrived).await;
+        // Time for a wrong response to arrive.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    };
+    tokio::select! {
+        reply = lookup => panic!("the lookup ended with {}", reply.status),
+        () = give_up => {}
+    }
     assert_eq!(provider.records("reference=r").await.len(), 0);
 }
 

@@ -113,21 +113,25 @@ async fn workers_share_the_connections_of_a_relay_without_lowering_the_rate() {
     }
 }
 
-/// How many offers of a running campaign go out between the first and the last of 30 codes.
+/// How many offers of a running campaign go out between the first and the last of 9 codes.
 async fn offers_among_codes(priority: &str) -> usize {
     let world = World::new().await;
     let mut offers = channel("offers");
-    offers.provider_extra = "rate = \"10/s\"".into();
+    // Priority applies only while the rate is the bottleneck, which on a busy machine takes a low one.
+    offers.provider_extra = "rate = \"2/s\"".into();
     let codes = channel("codes").setting(&format!("priority = {priority:?}"));
     let mut config = world.config().channel(offers).channel(codes);
     config.whole = Some(config.toml().replace("[\"codes\"]", "[\"offers\"]"));
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
-    publisher.send_all(messages("offers", 1000)).await;
-    wait_for_sent(&world, 5).await;
-    publisher.send_all(messages("codes", 30)).await;
+    publisher.send_all(messages("offers", 200)).await;
+    wait_for_sent(&world, 2).await;
+    // Offers would rightly fill the pauses of a slow publisher.
+    worker.suspend();
+    publisher.send_all(messages("codes", 9)).await;
+    worker.resume();
     let mut codes = Vec::new();
-    for (channel, key) in messages("codes", 30) {
+    for (channel, key) in messages("codes", 9) {
         let arrived = world
             .sandbox
             .wait_for_sends(World::reference(&channel, &key), 1)
@@ -145,7 +149,7 @@ async fn offers_among_codes(priority: &str) -> usize {
             .requests;
         let times = requests.iter().filter_map(|request| request["at"].as_str());
         among += times
-            .filter(|at| (&*codes[0]..&*codes[29]).contains(at))
+            .filter(|at| (&*codes[0]..&*codes[8]).contains(at))
             .count();
     }
     among
@@ -154,14 +158,14 @@ async fn offers_among_codes(priority: &str) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn channels_that_share_a_limit_take_turns() {
     let offers = offers_among_codes("normal").await;
-    assert!(offers > 0, "the codes starved the campaign");
-    assert!(offers <= 90, "{offers}");
+    assert!(offers >= 3, "the codes starved the campaign: {offers}");
+    assert!(offers <= 27, "{offers}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_high_priority_channel_overtakes_a_campaign() {
     let offers = offers_among_codes("high").await;
-    assert!(offers < 10, "{offers}");
+    assert!(offers < 3, "{offers}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
