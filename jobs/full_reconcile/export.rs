@@ -8,8 +8,7 @@ use std::path::Path;
 use super::FullReport;
 use super::text::utc;
 use crate::domain::reconciliation::Finding;
-use crate::output::terminal::sanitize_lines;
-use crate::output::workbook;
+use crate::output::{csv, workbook};
 
 const HEADER: [&str; 12] = [
     "provider",
@@ -39,12 +38,12 @@ pub(super) fn write(
     };
     if let Some(path) = csv {
         let lines = std::iter::once(HEADER.map(str::to_owned).to_vec()).chain(rows());
-        let text: String = lines.map(|cells| csv_line(&cells)).collect();
+        let text: String = lines.map(|cells| csv::line(&cells)).collect();
         create(path, Ok(text.into_bytes()))?;
     }
     if let Some(path) = xlsx {
         let bytes = workbook::render("findings", &HEADER, &rows().collect::<Vec<_>>());
-        create(path, bytes.map_err(io::Error::other))?;
+        create(path, bytes)?;
     }
     Ok(())
 }
@@ -67,32 +66,10 @@ fn row(provider: &str, finding: &Finding) -> Vec<String> {
     ]
 }
 
-/// An apostrophe keeps a spreadsheet from evaluating a cell as a formula.
-fn csv_line(cells: &[String]) -> String {
-    let quoted = cells.iter().map(|cell| {
-        let is_formula = cell.trim_start().starts_with(['=', '+', '-', '@']);
-        let escape = if is_formula { "'" } else { "" };
-        format!("\"{escape}{}\"", sanitize_lines(cell).replace('"', "\"\""))
-    });
-    quoted.collect::<Vec<_>>().join(",") + "\r\n"
-}
-
 /// An existing file may be evidence, so it is never replaced. Keys may be personal data.
 fn create(path: &Path, bytes: io::Result<Vec<u8>>) -> Result<(), String> {
     let mut options = OpenOptions::new();
     options.write(true).create_new(true).mode(0o600);
     let written = bytes.and_then(|bytes| options.open(path)?.write_all(&bytes));
     written.map_err(|error| format!("cannot write {}: {error}", path.display()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_cell_is_never_a_formula_and_never_ends_early() {
-        let cells = ["=1+2", "a\",\"b", " @x", "\r\u{1b}"].map(str::to_owned);
-        let expected = "\"'=1+2\",\"a\"\",\"\"b\",\"' @x\",\"\u{fffd}\u{fffd}\"\r\n";
-        assert_eq!(csv_line(&cells), expected);
-    }
 }

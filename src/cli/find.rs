@@ -232,7 +232,7 @@ fn export(path: &Path, report: &RecipientReport) -> io::Result<()> {
         "REASON",
         "ERROR CODE",
     ];
-    let bytes = workbook::render("nuncio", &header, &rows).map_err(io::Error::other)?;
+    let bytes = workbook::render("nuncio", &header, &rows)?;
     // An existing file may be evidence, so it is never replaced. The new one holds personal data.
     let mut options = OpenOptions::new();
     options.write(true).create_new(true).mode(0o600);

@@ -1,5 +1,6 @@
 //! Formats text for people: terminal-safe strings, tables, progress and spreadsheets.
 
+pub(crate) mod csv;
 pub(crate) mod format;
 pub(crate) mod json;
 pub(crate) mod progress;
