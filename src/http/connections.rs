@@ -111,7 +111,8 @@ impl Connections {
             let (state, connections) = (state.clone(), connections.clone());
             let mut request = request.map(|body| {
                 let state = state.clone();
-                Body::new(WatchedBody { body, state })
+                let waits = (WaitingFor::Client, WaitingFor::Handler);
+                Body::new(WatchedBody { body, state, waits })
             });
             request.extensions_mut().insert(ConnectInfo(peer));
             let response = service.clone().oneshot(request);
@@ -123,7 +124,10 @@ impl Connections {
                     response.headers_mut().insert(CONNECTION, close);
                 }
                 state.send_replace(WaitingFor::Client);
-                Ok::<_, Infallible>(response)
+                // A streamed response may take longer than the idle timeout, as long as the client reads each part.
+                let waits = (WaitingFor::Handler, WaitingFor::Client);
+                let watch = |body: Body| Body::new(WatchedBody { body, state, waits });
+                Ok::<_, Infallible>(response.map(watch))
             }
         });
         let connection = http1::Builder::new()
@@ -175,24 +179,26 @@ impl Connections {
     }
 }
 
-/// A request body that reports when its handler is waiting for the client.
-struct WatchedBody {
-    body: Incoming,
+/// A body that reports which side the connection is waiting for.
+struct WatchedBody<B> {
+    body: B,
     state: watch::Sender<WaitingFor>,
+    /// The side that writes the body, and the side that reads it.
+    waits: (WaitingFor, WaitingFor),
 }
 
-impl hyper::body::Body for WatchedBody {
+impl<B: hyper::body::Body<Data = Bytes> + Unpin> hyper::body::Body for WatchedBody<B> {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = B::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
         let now = match frame.is_pending() {
-            true => WaitingFor::Client,
-            false => WaitingFor::Handler,
+            true => self.waits.0,
+            false => self.waits.1,
         };
         self.state
             .send_if_modified(|state| std::mem::replace(state, now) != now);

@@ -45,7 +45,15 @@ impl Server {
         client.write_all(sent.as_bytes()).await.unwrap();
         let permit = timeout(LONG, self.connections.admit()).await.unwrap();
         let release = self.release.clone();
+        let part = self.release.clone();
+        let stream_body = move || async move {
+            Body::from_stream(futures_util::stream::once(async move {
+                part.notified().await;
+                Ok::<_, Infallible>("the end")
+            }))
+        };
         let routes = Router::new()
+            .route("/stream", get(stream_body))
             .route("/", get(async || ()).post(async |_: Bytes| ()))
             .route("/large", get(async || vec![0_u8; 2 << 20]))
             .route(
@@ -93,6 +101,17 @@ async fn a_connection_without_complete_headers_times_out() {
     }
     assert_eq!(server.closed(), (2, 0));
     assert_eq!(server.connections.metrics.open.get(), 0);
+}
+
+#[tokio::test]
+async fn a_streamed_response_may_outlast_the_idle_timeout() {
+    let server = Server::new(8, NEVER, SHORT);
+    let mut download = server.connect("GET /stream HTTP/1.1\r\n\r\n").await;
+    assert_eq!(status(&mut download).await, "200");
+    // A later connection has timed out, so the timeout has passed.
+    read_until_closed(server.connect(GET).await).await;
+    server.release.notify_one();
+    assert!(read_until_closed(download).await.contains("the end"));
 }
 
 #[tokio::test]
