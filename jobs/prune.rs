@@ -53,7 +53,7 @@ impl PruneArgs {
 
 /// Runs one pass, or with `--every` repeats until a signal arrives.
 pub async fn run(outline: &Outline, args: &PruneArgs) -> ExitCode {
-    telemetry::start(outline.log.format);
+    telemetry::start_for_command(outline.log.format);
     let ledger = match Ledger::open(outline) {
         Ok(ledger) => ledger,
         Err(error) => return fail(&error, COULD_NOT_RUN),

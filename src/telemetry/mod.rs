@@ -24,12 +24,21 @@ use crate::domain::notification::Notification;
 /// Initializes logging, including of panics. `RUST_LOG` sets nuncio's level (default `info`). Libraries are limited to
 /// warnings regardless, because they log payloads at finer levels.
 pub fn start(format: LogFormat) {
-    let wanted = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     // lapin logs each failed connection several times, and claims to give up although nuncio reconnects.
-    let own = filter_fn(|event| {
+    start_without(format, &["lapin"]);
+}
+
+/// Like [`start`], without the warnings about slow statements. They contain SQL, and would bury a command's output.
+pub fn start_for_command(format: LogFormat) {
+    start_without(format, &["lapin", "sqlx::query", "sqlx::pool::acquire"]);
+}
+
+fn start_without(format: LogFormat, muted: &'static [&'static str]) {
+    let wanted = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
+    let own = filter_fn(move |event| {
         let target = event.target();
         target.starts_with("nuncio")
-            || *event.level() <= Level::WARN && !target.starts_with("lapin")
+            || *event.level() <= Level::WARN && !muted.iter().any(|name| target.starts_with(name))
     });
     let lines = tracing_subscriber::fmt::layer()
         .with_ansi(std::io::stderr().is_terminal())
