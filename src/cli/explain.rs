@@ -67,7 +67,10 @@ pub async fn run(
     let mut found = Vec::new();
     for row in explain::rows(ledger, names, &args.key, channel).await? {
         let content = match args.content {
-            true => ledger.reveal(row.id, &viewer(args)?).await?,
+            true => {
+                let by = operator::viewer(args.by.as_deref(), "--content")?;
+                ledger.reveal(row.id, &by).await?
+            }
             false => None,
         };
         found.push(Explanation::read(ledger, names, row, content).await?);
@@ -100,15 +103,6 @@ pub async fn run(
         }
     }
     Ok(NOT_FOUND)
-}
-
-/// Validated here instead of by clap, because `$USER` is irrelevant without `--content`.
-fn viewer(args: &ExplainArgs) -> Result<String, OpsError> {
-    operator::name(args.by.as_deref().unwrap_or_default()).map_err(|error| {
-        OpsError::Usage(format!(
-            "--content needs --by NAME, since the history records who saw it: the name {error}"
-        ))
-    })
 }
 
 fn render(explanation: &Explanation) -> String {

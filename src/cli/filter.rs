@@ -155,14 +155,18 @@ impl<const SCOPE: u8> FromArgMatches for FilterArgs<SCOPE> {
     }
 }
 
-/// With `--json`, turns an unknown name into a warning. Programs rely on the empty result and the exit code.
-pub(crate) fn warn_if_json(checked: Result<(), OpsError>, json: bool) -> Result<(), OpsError> {
+/// With `--json`, turns an unknown name into a warning, for the output's `warnings` too. Programs rely on the empty
+/// result and the exit code.
+pub(crate) fn warn_if_json(
+    checked: Result<(), OpsError>,
+    json: bool,
+) -> Result<Vec<String>, OpsError> {
     match checked {
-        Err(error @ OpsError::Usage(_)) if json => {
-            print_stderr(&format_args!("nuncio: {error}"));
-            Ok(())
+        Err(OpsError::Usage(warning)) if json => {
+            print_stderr(&format_args!("nuncio: {warning}"));
+            Ok(vec![warning])
         }
-        Ok(()) | Err(_) => checked,
+        Ok(()) | Err(_) => checked.map(|()| Vec::new()),
     }
 }
 

@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use clap::Args;
 use serde::Serialize;
 
+use super::export::{self, ExportArgs};
 use super::filter::{NotificationFilterArgs, warn_if_json};
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
@@ -43,6 +44,8 @@ pub struct ListArgs {
     #[command(flatten)]
     /// The filter. Without --since, final phases are listed for the last hour only.
     pub which: NotificationFilterArgs,
+    #[command(flatten)]
+    export: ExportArgs,
 }
 
 /// Prints the list and exits with [`DONE`], whatever it contains. `queues` measures the named channels' queues.
@@ -58,14 +61,21 @@ pub async fn run(
 ) -> Result<u8, OpsError> {
     let mut filter = args.which.filter(ledger, names, terminal).await?;
     filter.stuck = args.stuck;
+    if let Some(target) = args.export.target() {
+        return export::run(ledger, names, filter, &args.export, target, terminal).await;
+    }
     let listing = list::read(ledger, names, queues, filter.clone(), args.limit).await?;
+    let mut warnings = Vec::new();
     if listing.rows.is_empty() {
         let (channel, provider) = (filter.channel.as_deref(), filter.provider.as_deref());
         let known = names::require_exist(ledger, names, channel, provider).await;
-        warn_if_json(known, args.json)?;
+        warnings = warn_if_json(known, args.json)?;
     }
     terminal.print(&match args.json {
-        true => json::print(&ListJson::new(&listing, names, args.stuck)),
+        true => json::print(&json::WithWarnings {
+            report: ListJson::new(&listing, names, args.stuck),
+            warnings,
+        }),
         false => render(&listing, names, args.stuck),
     })?;
     Ok(DONE)

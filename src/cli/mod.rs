@@ -6,6 +6,7 @@ pub mod decisions;
 mod events;
 pub mod exit;
 pub mod explain;
+mod export;
 pub mod filter;
 pub mod find;
 pub mod forget;

@@ -17,9 +17,9 @@ use crate::ledger::Ledger;
 use crate::ledger::query::notifications::Moment;
 use crate::ledger::stats::{Coverage, StatsQuery, StatsReport};
 use crate::ops::{OpsError, names, time};
-use crate::output::format;
 use crate::output::table::{align_right, indented, table};
 use crate::output::terminal::print_stderr;
+use crate::output::{csv, format};
 
 /// Count what was accepted, sent, delivered and lost, by channel, provider, country or error.
 ///
@@ -91,10 +91,11 @@ pub async fn run(
         error: args.error.clone(),
     };
     let mut report = ledger.stats(&query).await?;
+    let mut warnings = Vec::new();
     if report.groups.is_empty() {
         let (channel, provider) = (args.channel.as_deref(), args.provider.as_deref());
         let known = names::require_exist(ledger, names, channel, provider).await;
-        warn_if_json(known, args.json)?;
+        warnings = warn_if_json(known, args.json)?;
     }
     let has_data = report.coverage.has_data();
     if !has_data {
@@ -104,7 +105,9 @@ pub async fn run(
     (report.groups)
         .sort_by_key(|group| std::cmp::Reverse(group.totals.accepted.max(group.totals.sent)));
     if args.json {
-        terminal.print_json(&StatsJson::new(&report, &query.by))?;
+        let mut json = StatsJson::new(&report, &query.by);
+        json.warnings.extend(warnings);
+        terminal.print_json(&json)?;
     } else if args.csv {
         terminal.print(&csv(&report, &query.by))?;
         for warning in report.coverage.warnings() {
@@ -239,7 +242,7 @@ fn csv(report: &StatsReport, by: &[Dimension]) -> String {
         let totals = &group.totals;
         let labels = by
             .iter()
-            .map(|one| csv_text(group.key.get(*one).unwrap_or_default()));
+            .map(|one| csv::cell(&format::name(group.key.get(*one).unwrap_or_default())));
         let counts = COLUMNS.map(|(_, _, value)| value(totals)).into_iter();
         let counts = counts.chain([totals.without_receipt]);
         let times = [0.5, 0.95, 0.99].map(|share| {
@@ -252,13 +255,4 @@ fn csv(report: &StatsReport, by: &[Dimension]) -> String {
         out += &(cells.collect::<Vec<_>>().join(",") + "\n");
     }
     out
-}
-
-/// Quotes a cell, and keeps a spreadsheet from evaluating it.
-fn csv_text(text: &str) -> String {
-    let text = format::name(text).replace('"', "\"\"");
-    match text.starts_with(['=', '+', '-', '@']) {
-        true => format!("\"'{text}\""),
-        false => format!("\"{text}\""),
-    }
 }

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
 
+use super::exit::NOT_FOUND;
 use crate::ops::OpsError;
 use crate::output::terminal::ignore_broken_pipe;
 
@@ -25,6 +26,16 @@ impl Terminal<'_> {
 
     pub(crate) fn print_json(&mut self, value: &impl serde::Serialize) -> Result<(), OpsError> {
         self.print(&crate::output::json::print(value))
+    }
+
+    /// Reports an unknown key or id, and returns the exit code.
+    pub(crate) fn not_found(&mut self, json: bool, message: &str) -> Result<u8, OpsError> {
+        let report = serde_json::json!({ "error": "not_found", "message": message.trim_end() });
+        match json {
+            true => self.print_json(&report)?,
+            false => self.print(message)?,
+        }
+        Ok(NOT_FOUND)
     }
 
     /// Opens a file argument. `-` is standard input.

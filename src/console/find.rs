@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::Console;
 use super::decide::invalid;
 use super::form::SubmittedForm;
-use super::list;
+use super::list::{self, Total};
 use super::page::{ConsoleError, ConsolePage, redirect, wants_json};
 use super::paging::{Pager, Paging};
 use crate::import::region::{Regions, region};
@@ -44,6 +44,8 @@ struct RecipientPage {
     conclusion: Vec<String>,
     #[serde(flatten)]
     report: RecipientReport,
+    #[serde(flatten)]
+    total: Total,
     paging: Pager,
 }
 
@@ -141,7 +143,15 @@ impl Console {
         let conclusion = report.conclusion();
         let paging = paging.slice(&mut report.notifications)?;
         report.more = paging.after.is_some();
+        let filter = Filter {
+            to: Some(to.to_owned()),
+            ..Filter::default()
+        };
         let page = RecipientPage {
+            total: match paging.is_only_page() {
+                true => Total::exactly(report.notifications.len()),
+                false => self.total(&filter).await?,
+            },
             now: self.ledger.now().await?,
             conclusion,
             report,

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{Query, State};
-use chrono::{DateTime, TimeDelta, Utc};
+use chrono::{DateTime, Utc};
 use minijinja::context;
 use minijinja::value::Serde;
 use serde::Serialize;
 use serde_json::Value;
-use uuid::Uuid;
+use tokio::time::timeout;
 
 use super::list_query::{ListQuery, url_fields};
 use super::page::{ConsoleError, ConsolePage};
@@ -20,15 +21,18 @@ use crate::config::ConfiguredNames;
 use crate::domain::outcome::{Doubt, describe_doubt};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
-use crate::ledger::query::notifications::{Filter, Moment, RowPosition};
+use crate::ledger::query::notifications::Filter;
 use crate::ledger::query::row::Row;
 use crate::ledger::query::stuck::StuckGroup;
 use crate::ops::json::RowJson;
 use crate::output::format;
 use crate::section::values::unknown_name;
 
-/// The fields of a [`RowPosition`].
-type SortKey = (DateTime<Utc>, DateTime<Utc>, Uuid);
+/// Larger lists show "More than" this number: counting reads every match.
+const MAX_COUNT: u32 = 10_000;
+
+/// A filter without an index can take long to count on a large ledger. The page is then shown without its total.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Serialize)]
 struct ListPage<'a> {
@@ -40,8 +44,8 @@ struct ListPage<'a> {
     deliveries: &'a [&'a str],
     channels: &'a [String],
     groups: Vec<StuckGroupRow<'a>>,
-    /// The total, if it is known.
-    count: Option<i64>,
+    #[serde(flatten)]
+    total: Total,
     rows: Vec<ListRow<'a>>,
     more: bool,
     paging: Pager,
@@ -82,13 +86,26 @@ pub(super) async fn list(
     let filter = query.filter(&console.names).map_err(with_form)?;
     let cursor = cursors.first().map(|(_, cursor)| *cursor);
     let paging = Paging::new("/list", query.fields(), cursor);
-    let page_filter = starting_after(filter.clone(), paging.position()?);
+    let page_filter = match paging.position()? {
+        Some(last) => filter.clone().starting_after(last),
+        None => filter.clone(),
+    };
     let mut rows = console.ledger.rows(&page_filter, FETCH).await?;
-    let paging = paging.cut(&mut rows, sort_key);
+    let paging = paging.cut(&mut rows, Row::position);
     let is_partial = !paging.is_only_page();
     let groups = match filter.stuck {
         true => console.ledger.stuck_groups(&filter).await?,
         false => Vec::new(),
+    };
+    let total = match (filter.stuck, is_partial) {
+        (true, _) => Total::exactly(
+            groups
+                .iter()
+                .map(|it| it.parked + it.past_lease)
+                .sum::<i64>(),
+        ),
+        (false, false) => Total::exactly(rows.len()),
+        (false, true) => console.total(&filter).await?,
     };
     let now = match rows.first() {
         Some(row) => row.now,
@@ -111,24 +128,26 @@ pub(super) async fn list(
         deliveries: &Delivery::ALL.map(Delivery::as_str),
         channels: &console.names.channels,
         groups: groups.iter().map(group).collect(),
-        count: match (filter.stuck, is_partial) {
-            (true, _) => Some(groups.iter().map(|one| one.parked + one.past_lease).sum()),
-            (false, false) => i64::try_from(rows.len()).ok(),
-            (false, true) => None,
-        },
+        total,
         rows: rows.iter().map(row).collect(),
         more: paging.after.is_some(),
         paging,
         decisions,
         decide_on: only_channel(&filter, &groups, &rows, is_partial, &console.names),
     };
+    let fields: Vec<_> = query.fields().collect();
+    let (csv, xlsx) = (
+        links::href("/list.csv", &fields),
+        links::href("/list.xlsx", &fields),
+    );
     Ok(ConsolePage::new("list", title, page)
+        .with_context(context! { csv, xlsx })
         .in_section(section)
         .live())
 }
 
 /// Rejects unknown fields, since a misspelled filter would select too much.
-fn parse(fields: &[(&str, &str)]) -> Result<ListQuery, ConsoleError> {
+pub(super) fn parse(fields: &[(&str, &str)]) -> Result<ListQuery, ConsoleError> {
     let known: Vec<String> = url_fields().map(|(name, _)| name).collect();
     let known: Vec<&str> = known.iter().map(String::as_str).collect();
     match fields.iter().find(|(name, _)| !known.contains(name)) {
@@ -139,30 +158,35 @@ fn parse(fields: &[(&str, &str)]) -> Result<ListQuery, ConsoleError> {
     }
 }
 
-fn sort_key(row: &Row) -> SortKey {
-    let doubt_since = row.doubt_since.or(row.due_at).or(row.last_request_at);
-    (
-        doubt_since.unwrap_or(row.accepted_at),
-        row.accepted_at,
-        row.id,
-    )
+impl Console {
+    /// The length of a list that has more than one page.
+    pub(super) async fn total(&self, filter: &Filter) -> Result<Total, ConsoleError> {
+        let rows = timeout(COUNT_TIMEOUT, self.ledger.rows(filter, MAX_COUNT + 1)).await;
+        Ok(match rows.ok().transpose()? {
+            Some(rows) if rows.len() <= MAX_COUNT as usize => Total::exactly(rows.len()),
+            Some(_) => Total::above(MAX_COUNT),
+            None => Total::above(FETCH - 1),
+        })
+    }
 }
 
-fn starting_after(mut filter: Filter, last: Option<SortKey>) -> Filter {
-    let Some((doubt_since, accepted_at, id)) = last else {
-        return filter;
-    };
-    filter.after = Some(RowPosition {
-        doubt_since,
-        accepted_at,
-        id,
-    });
-    if !filter.stuck {
-        // Lets the index scan start at the cursor, so that late pages are as fast as the first.
-        let end = accepted_at.checked_add_signed(TimeDelta::microseconds(1));
-        filter.until = end.map(Moment::At).or(filter.until);
+/// The length of a list: `count` if it is known, or else a lower bound.
+#[derive(Serialize)]
+pub(super) struct Total {
+    count: Option<i64>,
+    more_than: Option<u32>,
+}
+
+impl Total {
+    pub(super) fn exactly(count: impl TryInto<i64>) -> Self {
+        let (count, more_than) = (count.try_into().ok(), None);
+        Self { count, more_than }
     }
-    filter
+
+    fn above(bound: u32) -> Self {
+        let (count, more_than) = (None, Some(bound));
+        Self { count, more_than }
+    }
 }
 
 /// The channel for a bulk decision: the selected one, or the only one in the list.

@@ -11,6 +11,7 @@ mod channels;
 mod chart;
 mod csrf;
 mod decide;
+mod export;
 mod figures;
 mod filters;
 mod find;
@@ -72,6 +73,9 @@ const POOL_SIZE: u32 = 2;
 /// Further requests get a 503.
 const MAX_CONCURRENT: usize = 16;
 
+/// Further exports get a 503. Each one keeps a connection busy, and holds a page of rows.
+const MAX_EXPORTS: usize = 2;
+
 /// Slightly above the statement timeout.
 const TIMEOUT: Duration = Duration::from_secs(12);
 
@@ -90,6 +94,8 @@ pub struct Console {
     auth: Authenticator,
     signing_key: SigningKey,
     permits: Semaphore,
+    /// A download outlasts the permit of its request.
+    exports: Arc<Semaphore>,
     /// The bulk decisions that this process is applying.
     under_way: Mutex<HashSet<i64>>,
 }
@@ -110,6 +116,7 @@ impl Console {
             signing_key: SigningKey::new(ledger.clone()),
             ledger,
             permits: Semaphore::new(MAX_CONCURRENT),
+            exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
             under_way: Mutex::default(),
         }))
     }
@@ -140,6 +147,14 @@ fn routes(console: Arc<Console>) -> Router {
         .route("/reconciliation", get(reconciliation::list))
         .route("/reconciliation/{provider}", get(reconciliation::show))
         .route("/list", get(list::list))
+        .route(
+            "/list.csv",
+            get(export::masked).post(export::with_recipients),
+        )
+        .route(
+            "/list.xlsx",
+            get(export::masked).post(export::with_recipients),
+        )
         .route("/find", get(find::by_address).post(find::by_form))
         .route("/notifications/{id}", get(notification::show))
         .route("/notifications/{id}/content", post(notification::reveal))

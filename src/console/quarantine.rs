@@ -35,9 +35,20 @@ struct QuarantinePage<'a> {
     now: DateTime<Utc>,
     notice: Option<String>,
     wanted: QuarantineQuery<bool>,
+    /// The number of messages in the list.
+    count: i64,
+    /// These ignore the selected reason, so that the others stay in view.
+    reasons: Vec<ReasonCount>,
     rows: Vec<LinkedSummary<'a>>,
     more: bool,
     paging: Pager,
+}
+
+#[derive(Serialize)]
+struct ReasonCount {
+    href: String,
+    reason: String,
+    count: i64,
 }
 
 #[derive(Serialize)]
@@ -173,7 +184,24 @@ impl Console {
             same_queue: link("queue", &row.queue),
             same_reason: link("reason", &row.reason),
         });
+        let counts = self.ledger.quarantine_counts(&filter).await?;
+        let listed = (counts.iter())
+            .filter(|(reason, _)| wanted.reason.as_ref().is_none_or(|only| only == reason));
+        let count = listed.map(|(_, count)| count).sum();
+        let reasons = counts.into_iter().map(|(reason, count)| {
+            let [queue, _, decided] = params;
+            let params = [queue, Some(("reason", &*reason)), decided];
+            let params: Vec<_> = params.into_iter().flatten().collect();
+            let href = links::href("/quarantine", &params);
+            ReasonCount {
+                href,
+                reason,
+                count,
+            }
+        });
         let page = QuarantinePage {
+            count,
+            reasons: reasons.collect(),
             rows: linked.collect(),
             more: paging.after.is_some(),
             paging,

@@ -22,6 +22,8 @@ use crate::ops::suppress::{self, ListChange, ListUpdate, SuppressRequest, Suppre
 #[derive(Serialize)]
 struct SuppressionPage<'a> {
     now: DateTime<Utc>,
+    /// The number of entries in all groups.
+    count: i64,
     groups: Vec<SuppressionGroup>,
     paging: Pager,
     /// Unmasked: the operator typed it, and the next form needs it.
@@ -138,12 +140,14 @@ impl Console {
             None => None,
         };
         let mut groups = self.ledger.suppressions().await?;
+        let count = groups.iter().map(|group| group.people).sum();
         let paging = Paging::new("/suppression", [], after).slice(&mut groups)?;
         for group in &mut groups {
             group.reason = suppress::describe_reason(&group.reason).to_owned();
         }
         let page = SuppressionPage {
             now: self.ledger.now().await?,
+            count,
             groups,
             paging,
             asked,

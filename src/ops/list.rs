@@ -170,13 +170,10 @@ pub(crate) fn row_table(rows: &[Row], stuck: bool) -> Table {
                 (None, Some(delivery)) => format!("{}, {delivery}", row.phase),
                 (None, None) => row.phase.to_string(),
             },
-            match (row.cause(), &row.last_text) {
-                (Some(cause), _) => cause.to_string(),
-                (None, _) if stuck => NOT_CONFIGURED.to_owned(),
-                (None, Some(text)) if row.phase != Phase::Sent => {
-                    sanitize(format::text(text, &row.recipient), MAX_CAUSE_CHARS)
-                }
-                (None, _) => String::new(),
+            match row.cause() {
+                Some(cause) => cause.to_string(),
+                None if stuck => NOT_CONFIGURED.to_owned(),
+                None => describe_error(row),
             },
             row.attempt.to_string(),
             format::mask(&row.recipient),
@@ -187,4 +184,16 @@ pub(crate) fn row_table(rows: &[Row], stuck: bool) -> Table {
         ]);
     }
     table
+}
+
+/// The error code, which `--error` selects by, and the start of the provider's message.
+fn describe_error(row: &Row) -> String {
+    let text = (row.last_text.as_deref()).filter(|_| row.phase != Phase::Sent);
+    let text = format::text(text.unwrap_or_default(), &row.recipient);
+    let text = sanitize(text, MAX_CAUSE_CHARS);
+    match row.error_code.as_deref().map(format::name) {
+        Some(code) if text.is_empty() => code,
+        Some(code) if !text.contains(&code) => format!("{code}: {text}"),
+        _ => text,
+    }
 }

@@ -10,6 +10,7 @@ pub(crate) mod cancel;
 pub(crate) mod decision;
 pub(crate) mod events;
 pub mod explain;
+pub(crate) mod export;
 pub mod filter;
 pub(crate) mod find;
 pub(crate) mod forget;

@@ -2,6 +2,14 @@
 
 use serde::Serialize;
 
+/// A command's report with the field `warnings`.
+#[derive(Serialize)]
+pub(crate) struct WithWarnings<T> {
+    #[serde(flatten)]
+    pub report: T,
+    pub warnings: Vec<String>,
+}
+
 /// Pretty-prints JSON with sorted keys and a final newline. Characters that a terminal interprets, including C1 controls
 /// and direction marks, are escaped, so no data is lost.
 pub(crate) fn print(value: &impl Serialize) -> String {

@@ -218,7 +218,7 @@ impl SelectionArgs {
             return QuarantinePlan::by_id(context.ledger, &self.ids).await;
         }
         let rows = context.find(&self.filter, true, None, self.json, terminal);
-        Ok(QuarantinePlan::new(rows.await?))
+        Ok(QuarantinePlan::new(rows.await?.0))
     }
 
     fn print_dry_run(

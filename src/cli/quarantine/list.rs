@@ -12,6 +12,7 @@ use crate::ops::OpsError;
 use crate::ops::filter::QUARANTINE;
 use crate::ops::quarantine::{QuarantineSummary, messages};
 use crate::output::format;
+use crate::output::json::WithWarnings;
 use crate::output::table::{indented, table};
 
 #[derive(Clone, Debug, Args)]
@@ -42,12 +43,13 @@ pub(super) async fn run(
 ) -> Result<u8, OpsError> {
     let (held, limit) = (!args.decided, Some(args.limit + 1));
     let rows = context.find(&args.filter, held, limit, args.json, terminal);
-    let mut rows = rows.await?;
+    let (mut rows, warnings) = rows.await?;
     let more = rows.len() > args.limit as usize;
     rows.truncate(args.limit as usize);
     if args.json {
         let rows = rows.iter().map(Into::into).collect();
-        terminal.print_json(&QuarantineListing { rows, more })?;
+        let report = QuarantineListing { rows, more };
+        terminal.print_json(&WithWarnings { report, warnings })?;
     } else if rows.is_empty() {
         terminal.print("Nothing is in quarantine.\n")?;
     } else {

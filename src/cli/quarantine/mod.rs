@@ -68,7 +68,7 @@ pub(super) async fn run(
 }
 
 impl QuarantineContext<'_> {
-    /// Up to `limit` matching messages, newest first.
+    /// Up to `limit` matching messages, newest first, and the warnings for `--json`.
     async fn find(
         &self,
         args: &FilterArgs<QUARANTINE>,
@@ -76,7 +76,7 @@ impl QuarantineContext<'_> {
         limit: Option<u32>,
         json: bool,
         terminal: &mut Terminal<'_>,
-    ) -> Result<Vec<QuarantinedRow>, OpsError> {
+    ) -> Result<(Vec<QuarantinedRow>, Vec<String>), OpsError> {
         let (ledger, names) = (self.ledger, self.names);
         let mut queue = args.queue.clone();
         if let Some(channel) = &args.channel {
@@ -86,16 +86,16 @@ impl QuarantineContext<'_> {
         }
         let checked =
             names::require_exist_in_quarantine(ledger, names, queue.as_deref(), &args.reasons);
-        warn_if_json(checked.await, json)?;
+        let warnings = warn_if_json(checked.await, json)?;
         let mut filter = args.for_messages(args.channel.as_deref(), names, terminal)?;
         (filter.queue, filter.held) = (queue, held);
         if !inspects_messages(&filter) {
-            return Ok(ledger.quarantined(&filter, limit).await?);
+            return Ok((ledger.quarantined(&filter, limit).await?, warnings));
         }
         let (config, progress) = ((self.config)()?, Progress::counter("inspected"));
         let show = |done, all| progress.set_position(done, all);
         let found = quarantine::find_by_content(ledger, &config, &filter, limit, show).await;
         progress.finish();
-        found
+        Ok((found?, warnings))
     }
 }

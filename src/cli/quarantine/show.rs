@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde::Serialize;
 
-use crate::cli::exit::{DONE, NOT_FOUND};
+use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
 use crate::ledger::Ledger;
 use crate::ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
@@ -48,11 +48,14 @@ pub(super) async fn run(
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
     let Some(row) = ledger.quarantined_by_id(&[args.id]).await?.pop() else {
-        terminal.print(&format!("There is no quarantined message {}.\n", args.id))?;
-        return Ok(NOT_FOUND);
+        let message = format!("There is no quarantined message {}.\n", args.id);
+        return terminal.not_found(args.json, &message);
     };
     let body = match args.body && row.kept {
-        true => ledger.reveal_quarantined(row.id, &by(args)?).await?,
+        true => {
+            let by = operator::viewer(args.by.as_deref(), "--body")?;
+            ledger.reveal_quarantined(row.id, &by).await?
+        }
         false => None,
     };
     let (history, body) = (quarantine::history(ledger, row.id).await?, body.as_deref());
@@ -68,14 +71,6 @@ pub(super) async fn run(
         terminal.print(&render(&row, &history, args.body, body))?;
     }
     Ok(DONE)
-}
-
-fn by(args: &QuarantineShowArgs) -> Result<String, OpsError> {
-    operator::name(args.by.as_deref().unwrap_or_default()).map_err(|error| {
-        OpsError::Usage(format!(
-            "--body needs --by NAME, since the history records who saw it: the name {error}"
-        ))
-    })
 }
 
 fn render(

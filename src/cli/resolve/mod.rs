@@ -14,7 +14,7 @@ use self::proof_file::ProofFileArgs;
 use super::explain::{not_found, render_details};
 use super::filter::NotificationFilterArgs;
 use crate::cli::OperatorArg;
-use crate::cli::exit::{DONE, NOT_CHANGED, NOT_FOUND};
+use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
@@ -169,7 +169,7 @@ pub async fn cancel(
     run(ledger, names, broker, &args, terminal).await
 }
 
-/// Runs `nuncio resolve`. Exits with [`DONE`], [`NOT_FOUND`], or [`NOT_CHANGED`] if the decision does not apply.
+/// Runs `nuncio resolve`. Exits with [`DONE`], 1 for an unknown key, or [`NOT_CHANGED`] if the decision does not apply.
 pub async fn run(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -187,11 +187,9 @@ pub async fn run(
     let mut rows = lookup::find(ledger, key, &[channel]).await?.into_iter();
     let Some(row) = rows.find(|row| row.channel == channel) else {
         names::require_exist(ledger, names, Some(channel), None).await?;
-        terminal.print(&not_found(key, &[channel]))?;
-        terminal.print(
-            "It may not have been consumed yet: `nuncio explain` shows where it can be.\n",
-        )?;
-        return Ok(NOT_FOUND);
+        let message = not_found(key, &[channel])
+            + "It may not have been consumed yet: `nuncio explain` shows where it can be.\n";
+        return terminal.not_found(args.shared.json, &message);
     };
     let request = ResolveRequest {
         decision: args.decision(),

@@ -232,6 +232,7 @@ fn describe(kind: &str, subject: &str, total: Option<i64>, reason: &str) -> Stri
         Ok(BulkKind::GapRelease) => format!("released {} after a restore", items("notification")),
         Ok(BulkKind::EventRetry) => format!("retried {}", events()),
         Ok(BulkKind::EventDrop) => format!("dropped {}", events()),
+        Ok(BulkKind::Export) => format!("exported {} with full recipients", items("notification")),
         Err(_) => match kind {
             "notification" => return reason.to_owned(),
             "quarantine" => subject.to_owned(),

@@ -39,6 +39,8 @@ pub enum BulkKind {
     EventRetry,
     /// Deletes failed events.
     EventDrop,
+    /// Exports notifications with their full recipients. The reason is the filter.
+    Export,
 }
 
 /// One run of an operator's command. It is stored with its first change.

@@ -46,6 +46,25 @@ pub struct QuarantineLine {
 }
 
 impl Ledger {
+    /// Counts quarantined messages by reason, most frequent first. Applies only the filter's `queue` and `held`.
+    pub async fn quarantine_counts(
+        &self,
+        filter: &Filter,
+    ) -> Result<Vec<(String, i64)>, LedgerError> {
+        let query = sqlx::query!(
+            r#"select reason, count(*) as "count!" from quarantine
+             where ($1::text is null or queue = $1) and (not $2::bool or state = 'held')
+             group by reason order by 2 desc, reason"#,
+            filter.queue,
+            filter.held,
+        );
+        let rows = self.fetch_all(query).await?;
+        Ok(rows
+            .into_iter()
+            .map(|row| (row.reason, row.count))
+            .collect())
+    }
+
     /// Matching quarantined messages, last arrival first. Conditions on the content are not evaluated here.
     pub async fn quarantined(
         &self,

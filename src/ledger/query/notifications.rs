@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
 use super::row::{HistoryEntry, Row};
@@ -87,7 +87,7 @@ pub struct Filter {
 }
 
 /// A notification's sort key in [`Ledger::rows`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RowPosition {
     /// When its doubt began. Only stuck notifications are sorted by it.
     pub doubt_since: DateTime<Utc>,
@@ -95,7 +95,29 @@ pub struct RowPosition {
     pub id: Uuid,
 }
 
+impl Row {
+    pub(crate) fn position(&self) -> RowPosition {
+        let doubt_since = self.doubt_since.or(self.due_at).or(self.last_request_at);
+        RowPosition {
+            doubt_since: doubt_since.unwrap_or(self.accepted_at),
+            accepted_at: self.accepted_at,
+            id: self.id,
+        }
+    }
+}
+
 impl Filter {
+    /// The filter for the page that follows this row.
+    pub(crate) fn starting_after(mut self, last: RowPosition) -> Self {
+        self.after = Some(last);
+        if !self.stuck {
+            // Lets the index scan start at the cursor, so that late pages are as fast as the first.
+            let end = (last.accepted_at).checked_add_signed(TimeDelta::microseconds(1));
+            self.until = end.map(Moment::At).or(self.until);
+        }
+        self
+    }
+
     /// Whether it has conditions that the summary queries do not evaluate. They call [`Ledger::matching_ids`] instead.
     pub(crate) fn has_details(&self) -> bool {
         self.to.is_some()

@@ -4,6 +4,7 @@ mod access;
 mod browser;
 mod delivery;
 mod imports;
+mod lists;
 mod paging;
 mod problems;
 mod queues;

@@ -19,6 +19,7 @@ pub mod harness;
 pub mod health;
 mod held_rows;
 mod list;
+pub mod list_export;
 mod orphans;
 mod pause;
 mod proof_files;

@@ -10,6 +10,7 @@ mod incidents;
 mod page;
 mod system;
 mod tasks;
+mod wrong_text;
 
 use std::process::Command;
 
@@ -71,6 +72,7 @@ task_tests! {
     pause_a_channel,
     remove_messages_from_a_queue,
     stop_a_campaign,
+    list_who_got_a_wrong_text,
     stop_a_message_that_is_in_doubt,
     a_recipient_got_duplicates,
     messages_are_not_being_delivered,
@@ -176,6 +178,7 @@ async fn run_task(test_name: &str) {
     );
     delivery::assert_solved(task, &system).await;
     system.stop_workers().await;
+    wrong_text::assert_solved(task, &system).await;
 }
 
 /// Covers the commands quoted inside sentences, which are not run.

@@ -130,6 +130,8 @@ fn the_error_filter_also_matches_rows_written_by_earlier_releases() {
 
         assert_eq!(listed(&h, &["--error", "30005"]).await, ["new", "old"]);
         assert_eq!(listed(&h, &["--error", "21211"]).await, ["old-refused"]);
+        let table = h.list(&["--error", "30005"]).await;
+        assert!(table.contains("30005"), "{table}");
         let without_code = ["bare", "old", "old-dotted", "old-longer"];
         assert_eq!(listed(&h, &["--error", "undelivered"]).await, without_code);
 

@@ -1,0 +1,97 @@
+//! The totals of lists, and their downloads.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::{ConsoleClient, address, config, token_config};
+use crate::harness::{World, wait_until};
+use crate::ops::list_export::{audit, column, read_table, send_campaign};
+
+#[tokio::test]
+async fn anyone_exports_a_whole_list_but_full_recipients_need_the_act_role() {
+    let world = World::new().await;
+    let tokens = token_config("ann", "act") + &token_config("bob", "read");
+    let config = config(&world, &tokens);
+    let mut process = world.start_with_roles(&config, "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    send_campaign(&world.database.pool, "spring", 150).await;
+    send_campaign(&world.database.pool, "other", 5).await;
+    let query = "phase=sent&since=1d&metadata=campaign%3Dspring";
+    let (csv, xlsx) = (format!("/list.csv?{query}"), format!("/list.xlsx?{query}"));
+    let bob = [("authorization", "Bearer bobbob")];
+
+    let masked = console.get(&csv, &bob).await;
+    assert!(masked.header("content-disposition").contains(".csv"));
+    let path = world.file(&config).with_file_name("masked.csv");
+    std::fs::write(&path, &masked.text).unwrap();
+    let rows = read_table(&path).await;
+    assert_eq!(column(&rows, "key").len(), 150);
+    assert!(rows.iter().all(|row| row["to"].contains('*')));
+    assert_eq!(console.post(&csv, &bob, &[]).await.status, 403);
+    assert_eq!(console.get("/list.csv?chanel=sms", &bob).await.status, 400);
+    assert!(audit(&world).await.is_empty());
+
+    let url = format!("http://{}{xlsx}", console.address);
+    let full = console.client.post(url).bearer_auth("annann").send().await;
+    let path = path.with_file_name("full.xlsx");
+    std::fs::write(&path, full.unwrap().bytes().await.unwrap()).unwrap();
+    let expected = (1..=150).map(|n| format!("+49151{n:07}"));
+    assert_eq!(
+        column(&read_table(&path).await, "to"),
+        expected.collect::<BTreeSet<_>>()
+    );
+    let entries = audit(&world).await;
+    let entry = "ann: exported 150 notifications with full recipients: ";
+    assert!(
+        entries.len() == 1 && entries[0].starts_with(entry),
+        "{entries:?}"
+    );
+
+    // A download that fails midway must not look complete.
+    let failing = sqlx::query("alter table bulk_action add check (total = 0) not valid");
+    failing.execute(&world.database.pool).await.unwrap();
+    let url = format!("http://{}{csv}", console.address);
+    if let Ok(response) = console.client.post(url).bearer_auth("annann").send().await {
+        assert!(response.bytes().await.is_err());
+    }
+    process.stop().await;
+}
+
+#[tokio::test]
+async fn lists_show_their_total_and_the_quarantine_its_reasons() {
+    let world = World::new().await;
+    let mut process = world.start_with_roles(&config(&world, ""), "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    send_campaign(&world.database.pool, "spring", 250).await;
+    let fixture = sqlx::raw_sql(
+        "update entry set recipient = '+442079460018' where key <> 'spring/1';
+         insert into quarantine (queue, reason, detail, body, body_size, body_sha256, digest)
+         select 'q', case when n <= 120 then 'not_json' else 'wrong_shape' end, '', 'x', 1, sha256('x'),
+            sha256(n::text::bytea)
+         from generate_series(1, 123) n",
+    );
+    fixture.execute(&world.database.pool).await.unwrap();
+    for (path, total) in [
+        ("/list?phase=sent&since=1d", "250 notifications"),
+        ("/find?q=%2B442079460018", "249 notifications"),
+        ("/quarantine", "123 messages"),
+        ("/quarantine?reason=not_json", "120 messages"),
+    ] {
+        // A busy machine may give up counting.
+        wait_until(total, async || {
+            let page = console.get(path, &[]).await;
+            page.text.contains(total).then_some(())
+        })
+        .await;
+    }
+    let page = console.get("/quarantine.json?reason=not_json", &[]).await;
+    assert_eq!(
+        page.json()["reasons"],
+        json!([
+            { "reason": "not_json", "count": 120, "href": "/quarantine?reason=not_json" },
+            { "reason": "wrong_shape", "count": 3, "href": "/quarantine?reason=wrong_shape" },
+        ])
+    );
+    process.stop().await;
+}
