@@ -94,7 +94,7 @@ impl RunningProcess {
     /// Evaluates the health rules. Only a worker knows the depths of its queues.
     async fn evaluate_health(&self) -> Duration {
         let (names, gauges, began) = (&self.config.names, &self.metrics.health, Instant::now());
-        let sections = [StatusSection::Outages, StatusSection::Health];
+        let sections = StatusSection::ALL;
         match StatusSnapshot::read(&self.ledger, names, &Filter::default(), &sections).await {
             Ok(mut status) => {
                 status.queues = self.queues.borrow().clone();

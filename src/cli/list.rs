@@ -14,8 +14,7 @@ use crate::config::ConfiguredNames;
 use crate::ledger::Ledger;
 use crate::ledger::status::backlog::Backlog;
 use crate::ledger::status::missing_template::MissingTemplate;
-use crate::ledger::status::orphans::{self, Orphans};
-use crate::ledger::status::waiting::{WaitingCounts, capped};
+use crate::ledger::status::orphans::Orphans;
 use crate::ops::json::RowJson;
 use crate::ops::list::{self, Listing, NOT_CONFIGURED, row_table};
 use crate::ops::status::StatusSnapshot;
@@ -30,9 +29,9 @@ use crate::output::{format, json};
 /// List notifications, such as those that are stuck, without their content.
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
-    /// Only stuck notifications: parked, past their lease, or on a channel that is not configured. Lists the oldest
-    /// first and counts them by cause. Also reports delivery health: undelivered, refused and bounced messages, missing
-    /// receipts, backlogs that will expire, late events, and the last reconciliation.
+    /// Only stuck notifications: parked, past their lease, in doubt for five minutes, or on a channel that is not
+    /// configured. Lists the oldest first and counts them by cause. Also reports every finding: whatever keeps messages
+    /// from their recipients, and evidence that has stopped.
     #[arg(long, conflicts_with_all = ["phase", "delivery"])]
     pub stuck: bool,
     /// Show at most this many.
@@ -76,84 +75,41 @@ pub async fn run(
             report: ListJson::new(&listing, names, args.stuck),
             warnings,
         }),
-        false => render(&listing, names, args.stuck),
+        false => render(&listing, args.stuck),
     })?;
     Ok(DONE)
 }
 
-/// Renders the list as paragraphs: system problems first, then the notifications.
-fn render(listing: &Listing, names: &ConfiguredNames, stuck: bool) -> String {
+/// Renders the list as paragraphs: findings first, then the notifications.
+fn render(listing: &Listing, stuck: bool) -> String {
     let Listing { rows, status, .. } = listing;
-    let mut out = render_outages(status, names);
-    out.extend(listing.findings.iter().map(render_finding));
-    let crash_loops = crash_loops(&status.processes);
-    out.extend(crash_loops.iter().map(|host| format!("{host}\n")));
-    out.extend(render_table(
-        "No request can be built for these notifications; `nuncio explain` says what is missing:\n",
-        ["COUNT", "CHANNEL", "PROVIDER", "SINCE (UTC)", "EXAMPLE"],
-        status.missing_templates.iter().map(|group| {
-            [
-                group.rows.to_string(),
-                format::name(&group.channel),
-                format::name(&group.provider),
-                format::since(group.since, group.now),
-                format::key(&group.key),
-            ]
-        }),
-    ));
-    out.extend(match &listing.dead_letters {
-        Some(dead) => render_table(
-            "Dead letters: RabbitMQ gave up on these before a worker could record them in the ledger. \
-             `nuncio redrive --channel CHANNEL` moves them back:\n",
-            ["COUNT", "CHANNEL", "QUEUE"],
-            dead.iter().map(|one| {
-                let count = one.messages.to_string();
-                [count, format::name(&one.channel), format::name(&one.queue)]
-            }),
-        ),
-        None => (status.queues.error.as_ref())
-            .map(|error| format!("Dead letters could not be counted: {error}\n")),
-    });
-    out.extend(status.events.iter().map(|late| {
-        format!(
-            "Events are late: {} waiting for the {}, the oldest for {}. `nuncio events list` shows why.\n",
-            format::number(late.events),
-            late.destination.as_str(),
-            format::duration(late.oldest)
-        )
-    }));
-    let has_other_problems = !out.is_empty();
-    out.extend(render_table(
-        "",
+    let mut out: Vec<_> = listing.findings.iter().map(render_finding).collect();
+    let mut causes = table([
+        "CHANNEL",
+        "PROVIDER",
+        "CAUSE",
+        "PARKED",
+        "RESOLVING",
+        "OLDEST (UTC)",
+    ]);
+    causes.add_rows(groups(status).map(|group| {
         [
-            "CHANNEL",
-            "PROVIDER",
-            "CAUSE",
-            "PARKED",
-            "RESOLVING",
-            "OLDEST (UTC)",
-        ],
-        groups(status).map(|group| {
-            [
-                format::name(group.channel),
-                format::name(group.provider),
-                match group.queued {
-                    0 => format::name(group.cause),
-                    queued => format!("{} ({queued} queued)", group.cause),
-                },
-                group.parked.to_string(),
-                group.past_lease.to_string(),
-                format::since(group.oldest, group.now),
-            ]
-        }),
-    ));
+            format::name(group.channel),
+            format::name(group.provider),
+            match group.queued {
+                0 => format::name(group.cause),
+                queued => format!("{} ({queued} queued)", group.cause),
+            },
+            group.parked.to_string(),
+            group.past_lease.to_string(),
+            format::since(group.oldest, group.now),
+        ]
+    }));
+    out.extend((!causes.is_empty()).then(|| indented(&causes)));
     out.extend((!rows.is_empty()).then(|| indented(&row_table(rows, stuck))));
-    out.extend(status.backlogs.iter().map(|backlog| format!("{backlog}\n")));
-    let orphans = orphans::summarize(&status.orphans);
-    out.extend(orphans.iter().map(|summary| format!("{summary}\n")));
 
     let mut footer = match rows.len() {
-        0 if stuck && has_other_problems => "Nothing else is stuck.".to_owned(),
+        0 if stuck && !listing.findings.is_empty() => "Nothing else is stuck.".to_owned(),
         0 if stuck => "Nothing is stuck.".to_owned(),
         0 => "No notifications.".to_owned(),
         1 if listing.more => "The first notification; --limit shows more.".to_owned(),
@@ -180,93 +136,6 @@ fn render_finding(finding: &HealthFinding) -> String {
         finding.command,
         finding.runbook
     )
-}
-
-fn render_outages(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<String> {
-    let (outages, queues) = (&status.outages, &status.queues);
-    let mut out = Vec::new();
-    out.extend(render_table(
-        "",
-        ["PAUSED", "SINCE (UTC)", "BY", "WHY", "UNTIL (UTC)"],
-        outages.pauses.iter().map(|pause| {
-            let until = pause.until.map(|until| format::ago(until, pause.now));
-            [
-                format!("{} {}", pause.part.as_str(), format::name(&pause.name)),
-                format::since(pause.since, pause.now),
-                format::name(&pause.by),
-                format::name(&pause.reason),
-                until.unwrap_or_else(|| "nuncio resume".to_owned()),
-            ]
-        }),
-    ));
-    out.extend(render_table(
-        "",
-        ["UNAVAILABLE PROVIDER", "SINCE (UTC)", "WHY", "NEXT"],
-        outages.unavailable.iter().map(|provider| {
-            let outage = ProviderOutage::from(provider);
-            let since = format::since(provider.since, provider.now);
-            [
-                format::name(outage.provider),
-                since,
-                outage.why,
-                outage.next,
-            ]
-        }),
-    ));
-    let has_messages =
-        |one: &&WaitingCounts| one.rows > 0 || queues.waiting(&one.channel) > Some(0);
-    let waiting = render_table(
-        "Waiting on stopped channels:\n",
-        [
-            "CHANNEL",
-            "IN LEDGER",
-            "OLDEST (UTC)",
-            "EXPIRE IN 1 H",
-            "IN QUEUE",
-        ],
-        status.blocked.iter().filter(has_messages).map(|one| {
-            [
-                format::name(&one.channel),
-                capped(one.rows),
-                (one.oldest).map_or_else(String::new, |at| format::since(at, one.now)),
-                match status.expiring_in_queue(names, &one.channel) {
-                    0 => capped(one.expire),
-                    in_queue => format!("up to {}", format::number(one.expire + in_queue)),
-                },
-                match queues.waiting(&one.channel) {
-                    Some(messages) => format::number(messages),
-                    None if queues.is_without_broker() => "-".to_owned(),
-                    None => "?".to_owned(),
-                },
-            ]
-        }),
-    );
-    let expiries = status.blocked.iter();
-    let expiries = expiries.filter_map(|one| queues.get(&one.channel)?.describe_expiry());
-    out.extend(waiting.map(|table| expiries.fold(table, |text, line| text + &line + "\n")));
-    if let Some(error) = queues.error.as_ref().filter(|_| !status.blocked.is_empty()) {
-        out.push(format!(
-            "Messages in RabbitMQ could not be counted: {error}\n"
-        ));
-    }
-    if let Some(one) = (outages.unavailable.iter()).find(|one| one.cause.needs_probe()) {
-        let name = format::name(&one.provider);
-        out.push(format!(
-            "To test a provider immediately after a fix: nuncio providers try {name}\n"
-        ));
-    }
-    out
-}
-
-/// Renders a table below its title; `None` if it has no rows.
-fn render_table<const N: usize>(
-    title: &str,
-    header: [&str; N],
-    rows: impl Iterator<Item = [String; N]>,
-) -> Option<String> {
-    let mut table = table(header);
-    table.add_rows(rows);
-    (!table.is_empty()).then(|| format!("{title}{}", indented(&table)))
 }
 
 /// Stuck notifications with the same channel, provider and cause.

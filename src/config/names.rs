@@ -28,6 +28,8 @@ pub struct ConfiguredNames {
     pub regions: HashMap<String, Region>,
     /// The channels that have a budget.
     pub budgets: Vec<(String, Quota)>,
+    /// The channels whose policy prefers a duplicate to a loss.
+    pub at_least_once: Vec<String>,
     /// Each provider's capability, where it is known.
     pub capabilities: HashMap<String, Capability>,
     /// The providers whose log is reconciled continuously.
@@ -63,6 +65,9 @@ impl ConfiguredNames {
         let category = text("category").map(str::to_owned);
         let region = text("default_region").and_then(recipient::region);
         let budget = text("budget").and_then(parse_quota);
+        if text("policy") == Some("at-least-once") {
+            self.at_least_once.push(name.to_owned());
+        }
         self.channels.push(name.to_owned());
         self.channel_providers.insert(name.to_owned(), providers);
         self.queues.insert(name.to_owned(), queue);

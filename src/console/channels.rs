@@ -12,8 +12,7 @@ use super::chart::Chart;
 use super::figures::FigureRow;
 use super::page::{ConsoleError, ConsolePage, NoticeQuery};
 use super::period::Period;
-use super::problem_card::StatusProblem;
-use super::problems::{self, CHECKS};
+use super::problem_card::{StatusProblem, checks};
 use super::samples::{MinuteSeries, backlog_chart};
 use super::stats::DeliveryView;
 use crate::config::ConfiguredNames;
@@ -47,7 +46,7 @@ struct StartPage<'a> {
     notice: Option<RichText>,
     urgent: usize,
     troubles: Vec<StatusProblem>,
-    looked_at: &'static [&'static str],
+    looked_at: Vec<&'static str>,
     has_broker: bool,
     channels: Vec<ChannelView<'a>>,
     delivery: DeliveryView,
@@ -164,28 +163,13 @@ impl Console {
         notice: Option<RichText>,
         period: Period,
     ) -> Result<ConsolePage, LedgerError> {
-        use StatusSection::{
-            Backlogs, Channels, Events, Health, MissingTemplates, Orphans, Outages, Processes,
-            Quarantined, Stuck,
-        };
-        let sections = [
-            Outages,
-            Channels,
-            Processes,
-            Backlogs,
-            Stuck,
-            MissingTemplates,
-            Orphans,
-            Quarantined,
-            Events,
-            Health,
-        ];
-        let status = self.status(&sections).await?;
+        let status = self.status(&StatusSection::ALL).await?;
         let minutes = self.ledger.channel_samples(OVERVIEW_RANGE).await?;
         let all = GroupKey::default();
         let mut delivery = self.delivery(&all, &BY_PROVIDER, period).await?;
         delivery.periods = period.tabs("/", &[]);
-        let problems = problems::find(&status, &self.names);
+        let findings = status.findings(&self.names).into_iter();
+        let problems: Vec<_> = findings.map(StatusProblem::from).collect();
         let urgent = problems.iter().filter(|problem| problem.urgent).count();
         let title = match urgent {
             0 if problems.is_empty() => "No problems".to_owned(),
@@ -200,7 +184,7 @@ impl Console {
             notice,
             urgent,
             troubles: problems,
-            looked_at: &CHECKS,
+            looked_at: checks(self.queues.broker.is_enabled()),
             has_broker: self.queues.broker.is_enabled(),
             channels: status.channels.iter().map(view).collect(),
             groups: provider_rows(&delivery, &self.names.channels, &self.names),

@@ -27,7 +27,6 @@ mod paging;
 mod pause;
 mod period;
 mod problem_card;
-mod problems;
 mod quarantine;
 mod queues;
 mod reconciliation;

@@ -191,8 +191,8 @@ impl From<LedgerError> for ConsoleError {
     fn from(error: LedgerError) -> Self {
         tracing::warn!(%error, "a console query failed");
         let detail = format!(
-            "The ledger query failed: {error}. While the database is unreachable, workers consume no new messages. \
-             Nothing is lost: messages wait in RabbitMQ."
+            "The ledger query failed: {error}. While the database is unreachable, workers accept no new messages. \
+             Those already accepted are not lost."
         );
         Self::new(StatusCode::SERVICE_UNAVAILABLE, detail)
     }

@@ -51,8 +51,8 @@ pub enum Outcome {
     },
 }
 
-/// Defines an enum of causes with their names in the ledger and the metrics.
-macro_rules! causes {
+/// Defines an enum of codes with their names in the ledger and the metrics.
+macro_rules! codes {
     ($(#[$doc:meta])* $kind:ident { $($(#[$why:meta])* $cause:ident = $name:literal,)* }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -75,8 +75,9 @@ macro_rules! causes {
         }
     };
 }
+pub(super) use codes;
 
-causes! {
+codes! {
     /// Why an attempt certainly had no effect.
     NotSent {
         /// DNS, connect or the TLS handshake failed: no byte of the request was sent.
@@ -134,7 +135,7 @@ causes! {
     }
 }
 
-causes! {
+codes! {
     /// Why an attempt's effect is not known.
     Doubt {
         /// No complete response within the request timeout.

@@ -35,7 +35,7 @@ pub(crate) struct Listing {
     /// The default time range was applied.
     pub is_recent: bool,
     pub status: StatusSnapshot,
-    /// The health findings that match the filter. Only a list of stuck notifications has them.
+    /// The findings that match the filter. Only a list of stuck notifications has every kind.
     pub findings: Vec<HealthFinding>,
     /// `None` if they belong on the list and the broker could not be queried.
     pub dead_letters: Option<Vec<QueueDepth>>,
@@ -49,7 +49,7 @@ pub(crate) async fn read(
     mut filter: Filter,
     limit: u32,
 ) -> Result<Listing, LedgerError> {
-    use StatusSection::{Backlogs, Blocked, MissingTemplates, Outages, Processes, Stuck};
+    use StatusSection::{Backlogs, Blocked, Channels, MissingTemplates, Outages, Processes, Stuck};
 
     // Open rows are few and have their own indexes, as do keys.
     let is_open = !filter.phases.is_empty() && filter.phases.iter().all(|phase| !phase.is_final());
@@ -66,16 +66,12 @@ pub(crate) async fn read(
         sections.extend([Stuck, Backlogs, Processes]);
     }
     if with_orphans {
-        sections.extend([StatusSection::Orphans, StatusSection::Health]);
+        sections.extend([Channels, StatusSection::Orphans, StatusSection::Health]);
     }
     if with_dead_letters && filter.channel.is_none() {
-        sections.push(StatusSection::Events);
+        sections.extend([StatusSection::Events, StatusSection::Quarantined]);
     }
     let mut status = StatusSnapshot::read(ledger, names, &filter, &sections).await?;
-    status.events.retain(|backlog| backlog.is_late());
-    status.backlogs.retain(|backlog| {
-        (status.stuck.iter()).any(|one| one.provider == backlog.provider && one.past_lease > 0)
-    });
 
     let mut rows = ledger.rows(&filter, limit + 1).await?;
     if with_orphans {
@@ -85,20 +81,22 @@ pub(crate) async fn read(
     let more = rows.len() > limit as usize;
     rows.truncate(limit as usize);
 
-    let lists_dead_letters_of = |channel: &str| {
-        with_dead_letters && filter.channel.as_deref().is_none_or(|only| only == channel)
-    };
+    let is_selected = |channel: &str| filter.channel.as_deref().is_none_or(|only| only == channel);
     let mut channels = status.outages.stopped_channels(names);
     let configured = names.channels.iter().map(String::as_str);
-    channels.extend(configured.filter(|name| lists_dead_letters_of(name)));
+    channels.extend(configured.filter(|name| with_orphans && is_selected(name)));
     if with_dead_letters || !channels.is_empty() {
         status.queues = queues(&channels).await.into();
     }
-    let dead = status.queues.dead_letters();
-    let dead = dead.filter(|dead| lists_dead_letters_of(&dead.channel));
-    let is_known = !with_dead_letters || status.queues.error.is_none();
     let mut findings = status.findings(names);
     findings.retain(|finding| concerns(finding, names, &filter));
+    status.events.retain(|backlog| backlog.is_late());
+    status.backlogs.retain(|backlog| {
+        (status.stuck.iter()).any(|one| one.provider == backlog.provider && one.past_lease > 0)
+    });
+    let dead = status.queues.dead_letters();
+    let dead = dead.filter(|dead| with_dead_letters && is_selected(&dead.channel));
+    let is_known = !with_dead_letters || status.queues.error.is_none();
     Ok(Listing {
         findings,
         rows,
@@ -112,8 +110,10 @@ pub(crate) async fn read(
 /// Whether a finding concerns the filter's channel and provider, directly or because the channel uses the provider.
 fn concerns(finding: &HealthFinding, names: &ConfiguredNames, filter: &Filter) -> bool {
     let uses = |channel: &Option<String>, provider: &Option<String>| {
-        (channel.as_ref().zip(provider.as_ref()))
-            .is_none_or(|(channel, provider)| names.providers_of(channel).contains(provider))
+        (channel.as_ref().zip(provider.as_ref())).is_none_or(|(channel, provider)| {
+            // The providers of a channel that is not configured are unknown.
+            !names.channels.contains(channel) || names.providers_of(channel).contains(provider)
+        })
     };
     let has_channel = match (&finding.channel, &filter.channel) {
         (Some(own), Some(wanted)) => own == wanted,

@@ -15,6 +15,7 @@ mod describe;
 pub mod listener;
 pub mod parse;
 pub mod record;
+mod rejections;
 mod side_effects;
 mod unsubscribe;
 pub mod writer;
@@ -25,17 +26,20 @@ pub use listener::REJECTION_REASONS;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 use crate::http::limits::ClientRateLimit;
 use crate::http::server::HttpListener;
 use crate::ledger::Ledger;
+use crate::periodic::repeat;
 use crate::provider::client::Client;
 use crate::telemetry::metrics::Metrics;
 use listener::{MAX_PER_SECOND, Permits, ReceiptState};
 use parse::ReceiptParser;
 use record::ReceiptRecorder;
+use rejections::RejectionReporter;
 use writer::ReceiptWriter;
 
 /// How often unmatched receipts are retried, such as one that arrives before its row has the provider's id.
@@ -70,6 +74,17 @@ impl ReceiptService {
     ) -> std::io::Result<()> {
         let (writer, writing) = ReceiptWriter::new(self.recorder.clone());
         let rate_limit = ClientRateLimit::per_second(MAX_PER_SECOND);
+        let reporter = RejectionReporter {
+            recorder: self.recorder.clone(),
+            reported: self
+                .parser
+                .providers()
+                .map(|name| (name.clone(), 0))
+                .collect(),
+        };
+        let reporting = repeat(stop.clone(), Duration::ZERO, reporter, |reporter| {
+            reporter.run_once().boxed()
+        });
         let state = ReceiptState {
             permits: self
                 .parser
@@ -84,7 +99,7 @@ impl ReceiptService {
         let serving = listener.serve(routes, stop.clone());
         let maintenance = maintain(self.recorder, rate_limit, stop);
         // The writer ends with the last request.
-        let (served, (), ()) = tokio::join!(serving, writing, maintenance);
+        let (served, ..) = tokio::join!(serving, writing, maintenance, reporting);
         served
     }
 }

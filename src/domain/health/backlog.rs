@@ -97,7 +97,7 @@ impl WaitingMessages {
     /// channel, or it rests on the observed lifetime alone.
     #[must_use]
     pub fn expiring(&self, progress: Progress) -> Option<(Level, u64)> {
-        let count = self.loss(progress, self.queue_lifetime(progress));
+        let count = self.expected_loss(progress);
         let is_critical = match progress {
             Progress::Stopped { is_pause, .. } => !is_pause,
             Progress::Sending(_) => self.loss(progress, self.configured_lifetime) >= MIN_EXPIRING,
@@ -107,6 +107,12 @@ impl WaitingMessages {
             false => Level::Warning,
         };
         (count >= MIN_EXPIRING).then_some((level, count))
+    }
+
+    /// How many messages will expire.
+    #[must_use]
+    pub fn expected_loss(&self, progress: Progress) -> u64 {
+        self.loss(progress, self.queue_lifetime(progress))
     }
 
     /// The largest excess, at any time, of the messages that have expired by then over those that can be sent by then.

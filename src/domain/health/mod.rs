@@ -6,85 +6,86 @@ pub mod outbox;
 pub mod rates;
 #[cfg(test)]
 mod rates_tests;
+pub mod receipts;
 pub mod runs;
+
+use std::fmt;
 
 use serde::{Serialize, Serializer};
 
-/// What a finding is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FindingCode {
-    /// A provider's log has messages that the ledger says were certainly not sent.
-    BrokenGuarantee,
-    /// A provider's log does not show messages that it accepted, so it cannot settle doubt.
-    LogUnreliable,
-    /// An outbox cannot be read, wholly or in part.
-    OutboxUnreadable,
-    /// Rows have waited too long in an outbox.
-    OutboxDelayed,
-    /// A high share of sent messages is reported undelivered.
-    Undelivered,
-    /// A provider refuses most messages.
-    Refusals,
-    /// A channel has used most or all of its budget.
-    Budget,
-    /// Waiting messages will expire before they can be sent.
-    BacklogExpiring,
-    /// The hard bounce rate endangers the account.
-    Bounces,
-    /// The spam complaint rate endangers the account.
-    Complaints,
-    /// A provider that used to post receipts no longer does.
-    ReceiptsStopped,
-    /// A provider's log and the ledger differ in another way.
-    LogDiscrepancies,
-    /// Continuous reconciliation has not finished a run for too long.
-    ReconcileStale,
-    /// The last continuous reconciliation could not compare its whole period.
-    ReconcileIncomplete,
-    /// No process has collected statistics recently, so the rates are unknown.
-    StatsStale,
-}
+use super::outcome::codes;
 
-impl FindingCode {
-    /// Every code, in the order in which findings of one level are listed.
-    pub const ALL: [Self; 15] = [
-        Self::BrokenGuarantee,
-        Self::LogUnreliable,
-        Self::OutboxUnreadable,
-        Self::OutboxDelayed,
-        Self::Undelivered,
-        Self::Refusals,
-        Self::Budget,
-        Self::BacklogExpiring,
-        Self::Bounces,
-        Self::Complaints,
-        Self::ReceiptsStopped,
-        Self::LogDiscrepancies,
-        Self::ReconcileStale,
-        Self::ReconcileIncomplete,
-        Self::StatsStale,
-    ];
-
-    /// The name in JSON and in the metrics.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::BrokenGuarantee => "broken_guarantee",
-            Self::LogUnreliable => "log_unreliable",
-            Self::OutboxUnreadable => "outbox_unreadable",
-            Self::OutboxDelayed => "outbox_delayed",
-            Self::Undelivered => "undelivered",
-            Self::Refusals => "refusals",
-            Self::Budget => "budget",
-            Self::BacklogExpiring => "backlog_expiring",
-            Self::Bounces => "bounces",
-            Self::Complaints => "complaints",
-            Self::ReceiptsStopped => "receipts_stopped",
-            Self::LogDiscrepancies => "log_discrepancies",
-            Self::ReconcileStale => "reconcile_stale",
-            Self::ReconcileIncomplete => "reconcile_incomplete",
-            Self::StatsStale => "stats_stale",
-        }
+codes! {
+    /// What a finding is about. Findings of one level are listed in this order.
+    FindingCode {
+        /// Notifications are parked for an operator's decision.
+        Parked = "parked",
+        /// A provider's circuit breaker is open, or it is rate limiting requests.
+        ProviderUnavailable = "provider_unavailable",
+        /// The processes of one host keep crashing.
+        CrashLoop = "crash_loop",
+        /// A provider's log has messages that the ledger says were certainly not sent.
+        BrokenGuarantee = "broken_guarantee",
+        /// A provider's log does not show messages that it accepted, so it cannot settle doubt.
+        LogUnreliable = "log_unreliable",
+        /// An outbox cannot be read, wholly or in part.
+        OutboxUnreadable = "outbox_unreadable",
+        /// Rows have waited too long in an outbox.
+        OutboxDelayed = "outbox_delayed",
+        /// A high share of sent messages is reported undelivered.
+        Undelivered = "undelivered",
+        /// A provider refuses most messages.
+        Refusals = "refusals",
+        /// A channel has used most or all of its budget.
+        Budget = "budget",
+        /// Waiting messages will expire before they can be sent.
+        BacklogExpiring = "backlog_expiring",
+        /// The hard bounce rate endangers the account.
+        Bounces = "bounces",
+        /// The spam complaint rate endangers the account.
+        Complaints = "complaints",
+        /// Receipts fail authentication, and no valid ones arrive.
+        ReceiptsRejected = "receipts_rejected",
+        /// A provider that used to post receipts no longer does.
+        ReceiptsStopped = "receipts_stopped",
+        /// A provider's log and the ledger differ in another way.
+        LogDiscrepancies = "log_discrepancies",
+        /// Continuous reconciliation has not finished a run for too long.
+        ReconcileStale = "reconcile_stale",
+        /// The last continuous reconciliation could not compare its whole period.
+        ReconcileIncomplete = "reconcile_incomplete",
+        /// No process has collected statistics recently, so the rates are unknown.
+        StatsStale = "stats_stale",
+        /// RabbitMQ cannot be queried.
+        BrokerUnreachable = "broker_unreachable",
+        /// Messages wait, and no worker is running or consumes their queue.
+        NoWorker = "no_worker",
+        /// Notifications have been due for too long.
+        Overdue = "overdue",
+        /// Notifications have been failing and waiting for retries for too long.
+        Retrying = "retrying",
+        /// Notifications are in doubt, and no resolver checks them.
+        ResolverStalled = "resolver_stalled",
+        /// Many notifications are in doubt, or some have been for long.
+        InDoubt = "in_doubt",
+        /// A provider's log cannot be searched.
+        LookupsFailing = "lookups_failing",
+        /// No request can be built for accepted notifications.
+        Unrenderable = "unrenderable",
+        /// Open notifications belong to a channel or provider that is not configured.
+        NotConfigured = "not_configured",
+        /// A channel's dead-letter queue has messages.
+        DeadLetters = "dead_letters",
+        /// A send limit suppresses messages of an at-least-once channel.
+        Dropped = "dropped",
+        /// Many notifications have expired or run out of attempts.
+        Unsent = "unsent",
+        /// An operator has paused a channel or provider.
+        Paused = "paused",
+        /// Messages were quarantined recently.
+        Quarantined = "quarantined",
+        /// A destination does not accept events.
+        EventsLate = "events_late",
     }
 }
 

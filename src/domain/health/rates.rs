@@ -14,7 +14,7 @@ pub const MAX_WINDOW: TimeDelta = TimeDelta::hours(24);
 pub const RECEIPT_GRACE: TimeDelta = TimeDelta::minutes(10);
 
 /// A country is expected to have receipts once it has had this many.
-const MIN_RECEIPTS: u64 = 20;
+pub(super) const MIN_RECEIPTS: u64 = 20;
 
 /// More affected countries than this have a common cause, and are one finding. This also bounds the metrics' labels.
 pub const MAX_COUNTRIES: usize = 5;
@@ -240,6 +240,10 @@ impl RateRule {
 
     /// How many messages went wrong, how many went well, and how many there are. Messages without a receipt count in
     /// the total, because some routes report only failures.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "only these codes have a rule"
+    )]
     fn measure(&self, one: &Cohort, now: DateTime<Utc>) -> (u64, u64, u64) {
         let is_recent = one.start + TimeDelta::minutes(1) + RECEIPT_GRACE > now;
         match self.code {
@@ -253,16 +257,7 @@ impl RateRule {
                 one.reported,
                 one.sent,
             ),
-            FindingCode::BrokenGuarantee
-            | FindingCode::LogUnreliable
-            | FindingCode::OutboxUnreadable
-            | FindingCode::OutboxDelayed
-            | FindingCode::Budget
-            | FindingCode::BacklogExpiring
-            | FindingCode::LogDiscrepancies
-            | FindingCode::ReconcileStale
-            | FindingCode::ReconcileIncomplete
-            | FindingCode::StatsStale => (0, 0, 0),
+            _ => (0, 0, 0),
         }
     }
 }

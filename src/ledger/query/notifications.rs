@@ -46,7 +46,7 @@ pub struct Filter {
     pub ids: Option<Vec<Uuid>>,
     /// One of these keys. For messages, which have no id yet.
     pub keys: Option<HashSet<String>>,
-    /// Parked or past its lease. Sorts the oldest doubt first.
+    /// Parked, past its lease, or in doubt for five minutes. Sorts the oldest doubt first.
     pub stuck: bool,
     /// In one of these phases.
     pub phases: Vec<Phase>,
@@ -143,7 +143,7 @@ macro_rules! filtered {
             $select + "
                 and ($1::uuid[] is null or id = any($1))
                 and (not $2::bool or phase = 'parked'
-                    or (phase = 'sending' and lease_end(due_at, last_request_at) <= now()))
+                    or (phase = 'sending' and is_stuck(lease_end(due_at, last_request_at), doubt_since)))
                 and ($3::text is null or n.channel = $3)
                 and ($4::text is null or provider = $4)
                 and ($5::text is null or $5 = coalesce(doubt_cause,
@@ -323,7 +323,7 @@ impl Ledger {
             select id as "id!" from (
                 select id, channel, provider, phase, attempt, accepted_at, doubt_since, doubt_cause,
                     due_at, null::timestamptz as last_request_at, key, recipient, stream, send_at, content
-                from entry where due_at is not null and (not $2 or due_at <= now())
+                from entry where due_at is not null and (not $2 or attempt > 0)
                 union all
                 select id, channel, provider, phase, attempt, accepted_at, doubt_since, doubt_cause,
                     null, null, key, recipient, stream, send_at, content

@@ -48,7 +48,7 @@ impl Ledger {
                 min(coalesce(doubt_since, look_at)) as "oldest!", now() as "now!"
             from (
                 select id, channel, provider, phase, accepted_at, doubt_since, doubt_cause, due_at as look_at
-                from entry where due_at <= now() and attempt > 0 and phase = 'sending'
+                from entry where due_at is not null and attempt > 0 and phase = 'sending' and is_stuck(due_at, doubt_since)
                 union all
                 select id, channel, provider, phase, accepted_at, doubt_since, doubt_cause, null
                 from entry where parked_at is not null

@@ -30,6 +30,9 @@ pub struct ChannelCounts {
     /// Those whose check is more than two minutes overdue.
     #[serde(skip)]
     pub neglected: i64,
+    /// Notifications that wait for a retry, 15 minutes or more after they first came due.
+    #[serde(skip)]
+    pub retrying: i64,
     /// Notifications parked for an operator.
     pub parked: i64,
     /// When the oldest doubt began, including parked notifications.
@@ -69,6 +72,8 @@ impl Ledger {
                     count(*) filter (where phase = 'sending' and doubtful) as in_doubt,
                     count(*) filter (where phase = 'sending' and look_at < now() - interval '2 minutes')
                         as neglected,
+                    count(*) filter (where phase = 'queued' and sends > 0 and due_at > now()
+                        and greatest(accepted_at, send_at) < now() - interval '15 minutes') as retrying,
                     count(*) filter (where phase = 'parked') as parked,
                     count(*) filter (where phase = 'sending' and due_at > now()) as later,
                     min(coalesce(doubt_since, look_at)) filter (where phase <> 'queued' and doubtful) as since
@@ -79,7 +84,7 @@ impl Ledger {
             select c.name as "channel!", w.waiting as "waiting!", w.since as "waiting_since?",
                 w.expiring as "expiring!", l.later as "later!", coalesce(t.in_flight, 0) as "in_flight!",
                 coalesce(t.in_doubt, 0) as "in_doubt!", coalesce(t.neglected, 0) as "neglected!", coalesce(t.parked, 0) as "parked!",
-                t.since as "doubt_since?", now() as "now!"
+                coalesce(t.retrying, 0) as "retrying!", t.since as "doubt_since?", now() as "now!"
             from unnest($1::text[]) with ordinality c(name, ordinal)
             left join tried t on t.channel = c.name
             cross join lateral (

@@ -3,8 +3,10 @@
 pub mod backlog;
 pub mod channel_stats;
 pub mod cohorts;
+pub mod evidence;
 pub mod expiry;
 pub mod health;
+pub mod losses;
 pub mod missing_template;
 pub mod orphans;
 pub mod outboxes;

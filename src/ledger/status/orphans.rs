@@ -108,7 +108,7 @@ impl Orphans {
 pub(crate) struct OrphanSummary<'a> {
     pub channel: &'a str,
     /// `None` if the channel itself is missing.
-    provider: Option<&'a str>,
+    pub provider: Option<&'a str>,
     groups: &'a [Orphans],
 }
 
@@ -126,11 +126,21 @@ pub(crate) fn summarize(orphans: &[Orphans]) -> Vec<OrphanSummary<'_>> {
 }
 
 impl OrphanSummary<'_> {
-    pub(crate) fn has_queued(&self) -> bool {
-        self.groups.iter().any(|group| group.queued > 0)
+    pub(crate) fn count(&self) -> i64 {
+        let groups = self.groups.iter();
+        groups
+            .map(|one| one.queued + one.sending + one.parked)
+            .sum()
     }
 
-    /// The problem and its remedy, without a final period. `Display` appends the command that lists the orphans.
+    /// The command that lists the orphans.
+    pub(crate) fn command(&self) -> String {
+        let (flag, name) =
+            (self.provider).map_or(("channel", self.channel), |name| ("provider", name));
+        format!("nuncio list --stuck --{flag} {}", format::name(name))
+    }
+
+    /// The problem and its remedy, without a final period. `Display` appends the command.
     pub(crate) fn message(&self) -> String {
         let counts = [Phase::Queued, Phase::Sending, Phase::Parked].map(|phase| {
             let rows: i64 = self.groups.iter().map(|one| one.of_phase(phase)).sum();
@@ -155,10 +165,7 @@ impl OrphanSummary<'_> {
 
 impl fmt::Display for OrphanSummary<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (flag, name) =
-            (self.provider).map_or(("channel", self.channel), |name| ("provider", name));
-        let (message, name) = (self.message(), format::name(name));
-        write!(f, "{message}: nuncio list --stuck --{flag} {name}")
+        write!(f, "{}: {}", self.message(), self.command())
     }
 }
 

@@ -1,20 +1,18 @@
-//! Applies the rules of [`crate::domain::health`] to a status snapshot, and describes each finding.
+//! The list of everything that is wrong. If accepted messages are not reaching people, or evidence that was configured
+//! has stopped, there is a finding; on a healthy day there is none.
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
-use super::{StatusSnapshot, outboxes};
+use super::{StatusSnapshot, evidence, losses, outboxes};
 use crate::config::ConfiguredNames;
 use crate::domain::capability::ReceiptSupport;
-use crate::domain::health::backlog::Progress;
 use crate::domain::health::rates::{self, RateFinding, Sample};
 use crate::domain::health::runs::{self, STATS_STALE_AFTER};
 use crate::domain::health::{FindingCode, Level};
-use crate::domain::quota::Quota;
 use crate::domain::reconciliation::Reconciliation;
-use crate::ledger::claim::quota::BudgetUsage;
-use crate::ledger::control::log_controls::MissingControl;
 use crate::output::format::{self, number};
+use crate::output::rich_text::RichText;
 
 /// A health rule that applies.
 #[derive(Clone, Debug, Serialize)]
@@ -26,13 +24,24 @@ pub(crate) struct HealthFinding {
     pub country: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outbox: Option<String>,
+    /// The cause of the doubt, of the provider's outage, or of the loss.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+    /// The key of one affected notification.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub example: Option<String>,
+    /// For an exhausted budget: the messages that wait, and those of them that will expire before it resets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expiring: Option<u64>,
     /// The affected messages, out of `total`.
     pub count: u64,
     pub total: u64,
     /// The start of the period that the counts cover.
     pub since: Option<DateTime<Utc>>,
     pub headline: String,
-    pub details: String,
+    pub details: RichText,
     /// The command to run next.
     pub command: String,
     pub runbook: &'static str,
@@ -44,6 +53,17 @@ impl HealthFinding {
         level: Level,
         [headline, details, command]: [String; 3],
     ) -> Self {
+        Self::with_times(code, level, headline, details.into(), command)
+    }
+
+    /// For details with times, which the console also shows in the operator's time zone.
+    pub(super) fn with_times(
+        code: FindingCode,
+        level: Level,
+        headline: String,
+        details: RichText,
+        command: String,
+    ) -> Self {
         Self {
             code,
             level,
@@ -51,6 +71,10 @@ impl HealthFinding {
             provider: None,
             country: None,
             outbox: None,
+            cause: None,
+            example: None,
+            waiting: None,
+            expiring: None,
             count: 0,
             total: 0,
             since: None,
@@ -58,6 +82,16 @@ impl HealthFinding {
             details,
             command,
             runbook: runbook(code),
+        }
+    }
+
+    /// Attributes the finding to `count` messages of a channel.
+    pub(super) fn on_channel(self, channel: &str, count: u64) -> Self {
+        Self {
+            channel: Some(channel.to_owned()),
+            count,
+            total: count,
+            ..self
         }
     }
 }
@@ -83,12 +117,44 @@ const fn runbook(code: FindingCode) -> &'static str {
         }
         FindingCode::LogUnreliable => "runbook.md#task-a-log-does-not-show-accepted-messages",
         FindingCode::StatsStale => "runbook.md#task-statistics-are-stale",
+        FindingCode::Parked => "runbook.md#task-settle-a-parked-notification",
+        FindingCode::ProviderUnavailable => "runbook.md#task-a-provider-is-unavailable",
+        FindingCode::CrashLoop => "runbook.md#task-a-worker-is-crash-looping",
+        FindingCode::BrokerUnreachable => "runbook.md#task-the-broker-is-unreachable",
+        FindingCode::NoWorker => "runbook.md#task-a-worker-is-not-ready",
+        FindingCode::Overdue => "runbook.md#task-a-backlog-drains-slowly",
+        FindingCode::ResolverStalled => "runbook.md#task-the-resolver-is-stalled",
+        FindingCode::InDoubt | FindingCode::LookupsFailing => {
+            "runbook.md#task-why-is-it-still-in-doubt"
+        }
+        FindingCode::Retrying | FindingCode::Unsent => {
+            "runbook.md#task-messages-are-retried-or-end-unsent"
+        }
+        FindingCode::Unrenderable => "runbook.md#task-no-request-can-be-built-for-messages",
+        FindingCode::NotConfigured => {
+            "runbook.md#task-a-channel-or-provider-is-not-configured-any-more"
+        }
+        FindingCode::DeadLetters => "runbook.md#task-messages-in-a-dead-letter-queue",
+        FindingCode::Dropped => "runbook.md#task-a-limit-drops-messages",
+        FindingCode::ReceiptsRejected => "runbook.md#task-receipts-are-missing",
+        FindingCode::Paused => "runbook.md#task-pause-a-channel",
+        FindingCode::Quarantined => "runbook.md#task-messages-in-quarantine",
+        FindingCode::EventsLate => "runbook.md#task-events-are-delayed",
     }
 }
 
 impl StatusSnapshot {
-    /// All findings, critical ones first. Empty unless the section `Health` was loaded.
+    /// The findings of the sections that were loaded, critical ones first.
     pub(crate) fn findings(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
+        let mut all = self.interruptions(names);
+        all.extend(self.stalls(names));
+        all.extend(self.delivery_findings(names));
+        all.sort_by_key(|one| (one.level, one.code));
+        all
+    }
+
+    /// The findings of the section `Health`.
+    fn delivery_findings(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
         let Some(now) = self.health.now else {
             return Vec::new();
         };
@@ -100,9 +166,20 @@ impl StatusSnapshot {
         let channels = names.channels.iter();
         all.extend(channels.filter_map(|channel| self.backlog(names, channel, now)));
         let budgets = self.health.budgets.iter();
-        all.extend(
-            budgets.filter_map(|(channel, quota, usage)| budget(channel, *quota, *usage, now)),
-        );
+        all.extend(budgets.filter_map(|(channel, quota, usage)| {
+            self.budget(names, channel, *quota, *usage, now)
+        }));
+        all.extend((self.health.losses.iter()).filter_map(|loss| losses::finding(loss, names)));
+        for status in &self.health.evidence {
+            all.extend(evidence::failing_lookups(status));
+            if posts_receipts(&status.provider) {
+                all.extend(evidence::missing_receipts(
+                    status,
+                    &self.health.cohorts,
+                    now,
+                ));
+            }
+        }
         for provider in &names.providers {
             let found = self.health.history_of(names, provider).evaluate(now);
             all.extend(
@@ -110,73 +187,15 @@ impl StatusSnapshot {
             );
         }
         all.extend(self.health.outboxes.iter().filter_map(outboxes::finding));
-        all.extend(self.health.missing_controls.iter().map(unreliable_log));
+        all.extend(
+            self.health
+                .missing_controls
+                .iter()
+                .map(evidence::unreliable_log),
+        );
         let stale = (self.health.counted_until).filter(|at| now - *at > STATS_STALE_AFTER);
         all.extend(stale.map(|at| stale_stats(at, now)));
-        all.sort_by_key(|one| (one.level, one.code));
         all
-    }
-
-    fn backlog(
-        &self,
-        names: &ConfiguredNames,
-        channel: &str,
-        now: DateTime<Utc>,
-    ) -> Option<HealthFinding> {
-        let progress = self.progress(names, channel, now)?;
-        let waiting = self.waiting_messages(channel);
-        let (level, count) = waiting.expiring(progress)?;
-        let in_ledger: u64 = waiting.in_ledger.iter().map(|(_, count)| count).sum();
-        let mut parts = Vec::new();
-        if let Some(first) = waiting.in_ledger.iter().map(|(left, _)| *left).min() {
-            let (count, first) = (number(in_ledger), format::span(first));
-            parts.push(format!(
-                "{count} wait in the ledger, and the first expires in {first}."
-            ));
-        }
-        if let Some(left) = (waiting.queue_lifetime(progress)).filter(|_| waiting.in_queue > 0) {
-            let (count, left) = (number(waiting.in_queue), format::span(left));
-            parts.push(format!(
-                "{count} wait in RabbitMQ, and may have only {left} left."
-            ));
-        }
-        let stop = self.outages.stop_of(names, channel);
-        let (cause, command) = match (progress, stop.map(|stop| stop.pause)) {
-            (_, None) if self.health.exhausted_budget(channel).is_some() => {
-                ("Its budget is exhausted.".into(), usage_command(channel))
-            }
-            (Progress::Sending(rate), _) => (
-                format!("The channel sends {} a minute.", number(rate)),
-                format!("nuncio stats --since 15m --channel {channel} --by provider"),
-            ),
-            (_, Some(Some(pause))) => (
-                format!("The {} is paused.", pause.part.as_str()),
-                format!("nuncio resume --{} {}", pause.part.as_str(), pause.name),
-            ),
-            (
-                Progress::Stopped {
-                    remaining: Some(_), ..
-                },
-                None,
-            ) => (
-                "Its providers are rate limiting requests.".into(),
-                format!("nuncio list --channel {channel}"),
-            ),
-            (_, Some(None)) => ("No provider is available.".into(), "nuncio check".into()),
-            (_, None) => (
-                "No worker consumes the queue.".into(),
-                "nuncio workers".into(),
-            ),
-        };
-        parts.push(cause);
-        let headline = format!("Up to {} will expire on {channel}", number(count));
-        let text = [headline, parts.join(" "), command];
-        Some(HealthFinding {
-            channel: Some(channel.to_owned()),
-            count,
-            total: in_ledger + waiting.in_queue,
-            ..HealthFinding::new(FindingCode::BacklogExpiring, level, text)
-        })
     }
 }
 
@@ -328,60 +347,6 @@ fn reconciliation(
     }
 }
 
-fn unreliable_log(MissingControl { provider, since }: &MissingControl) -> HealthFinding {
-    let text = [
-        format!("The log of {provider} does not show messages that it accepted"),
-        "Notifications in doubt cannot be proved unsent, so after `resolve_within` their policy decides. Likely causes: \
-         the lookup reads another account, stream or domain; the provider changed its filter; the log lags by more than \
-         `settle`; or it keeps records for less than `retention`."
-            .to_owned(),
-        format!("nuncio check --provider {provider} --send-to ADDRESS"),
-    ];
-    HealthFinding {
-        provider: Some(provider.clone()),
-        since: Some(*since),
-        ..HealthFinding::new(FindingCode::LogUnreliable, Level::Critical, text)
-    }
-}
-
-fn budget(
-    channel: &str,
-    quota: Quota,
-    usage: BudgetUsage,
-    now: DateTime<Utc>,
-) -> Option<HealthFinding> {
-    let (count, total) = (usage.used.unsigned_abs(), u64::from(quota.limit));
-    let level = quota.level(count, usage.is_exhausted)?;
-    let headline = match level {
-        Level::Critical => format!("The budget of {channel} is exhausted"),
-        Level::Warning => format!(
-            "{} of the budget of {channel} is used",
-            percent(count, total)
-        ),
-    };
-    let details = format!(
-        "{} of {} are used, and it resets in {}. Messages that do not fit wait until then, or until workers restart with a higher `budget`.",
-        number(count),
-        number(total),
-        format::span(usage.resets_at - now)
-    );
-    Some(HealthFinding {
-        channel: Some(channel.to_owned()),
-        count,
-        total,
-        since: Some(usage.resets_at - quota.period),
-        ..HealthFinding::new(
-            FindingCode::Budget,
-            level,
-            [headline, details, usage_command(channel)],
-        )
-    })
-}
-
-fn usage_command(channel: &str) -> String {
-    format!("nuncio stats --since 24h --channel {channel} --by country")
-}
-
 fn stale_stats(counted_until: DateTime<Utc>, now: DateTime<Utc>) -> HealthFinding {
     let at = format::ago(counted_until, now);
     let text = [
@@ -393,7 +358,7 @@ fn stale_stats(counted_until: DateTime<Utc>, now: DateTime<Utc>) -> HealthFindin
 }
 
 /// A value for `--since` that includes `since`, with a margin for the time it takes to run the command.
-fn age(since: DateTime<Utc>, now: DateTime<Utc>) -> String {
+pub(super) fn age(since: DateTime<Utc>, now: DateTime<Utc>) -> String {
     match (now - since).num_minutes().max(0) + 5 {
         minutes @ ..120 => format!("{minutes}m"),
         minutes => format!("{}h", minutes / 60 + 1),
@@ -401,7 +366,7 @@ fn age(since: DateTime<Utc>, now: DateTime<Utc>) -> String {
 }
 
 /// "100 %", "4.2 %", "0.08 %".
-fn percent(count: u64, total: u64) -> String {
+pub(super) fn percent(count: u64, total: u64) -> String {
     let percent = 100.0 * count as f64 / total.max(1) as f64;
     let decimals = usize::from(percent < 10.0) + usize::from(percent < 1.0);
     format!("{percent:.decimals$} %")

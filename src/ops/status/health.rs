@@ -13,7 +13,9 @@ use crate::domain::quota::Quota;
 use crate::domain::reconciliation::Reconciliation;
 use crate::ledger::claim::quota::BudgetUsage;
 use crate::ledger::control::log_controls::MissingControl;
+use crate::ledger::status::evidence::EvidenceStatus;
 use crate::ledger::status::expiry::ChannelExpiry;
+use crate::ledger::status::losses::Loss;
 use crate::ledger::{Ledger, LedgerError};
 
 /// Recent outcomes and reconciliations of the configured channels and providers.
@@ -29,6 +31,8 @@ pub(crate) struct HealthData {
     contradictions: Vec<Reconciliation>,
     unresolved: Vec<Reconciliation>,
     pub budgets: Vec<(String, Quota, BudgetUsage)>,
+    pub evidence: Vec<EvidenceStatus>,
+    pub losses: Vec<Loss>,
     pub outboxes: Vec<OutboxStatus>,
     pub missing_controls: Vec<MissingControl>,
 }
@@ -46,6 +50,8 @@ impl HealthData {
         let budgets = budgets.map(|((channel, budget), usage)| (channel.clone(), *budget, usage));
         Ok(Self {
             budgets: budgets.collect(),
+            evidence: ledger.evidence_statuses(&names.providers).await?,
+            losses: ledger.recent_losses(&names.channels).await?,
             outboxes: ledger.outbox_statuses(&names.outboxes).await?,
             missing_controls: ledger.missing_controls(&names.providers).await?,
             now: Some(recent.now),

@@ -1,12 +1,18 @@
 //! The system's status: one snapshot for `nuncio list`, the console and the metrics.
 //!
-//! Each consumer names the sections it needs, and only their queries run.
+//! Each consumer names the sections it needs, and only their queries run. `StatusSnapshot::findings` alone decides
+//! what is wrong; the consumers render its result.
 
+mod capacity;
+mod evidence;
 pub(crate) mod findings;
 pub(crate) mod health;
+mod interruptions;
+mod losses;
 pub(crate) mod outages;
 mod outboxes;
 pub mod queues;
+mod stalls;
 
 use std::time::Duration;
 
@@ -34,7 +40,7 @@ use crate::ledger::{Ledger, LedgerError};
 pub(crate) const OVERDUE_AFTER: TimeDelta = TimeDelta::minutes(5);
 
 /// Quarantined messages are counted up to this number.
-pub(crate) const MAX_QUARANTINED: u32 = 1000;
+const MAX_QUARANTINED: u32 = 1000;
 
 /// How far back quarantined messages are reported.
 const QUARANTINE_WINDOW: Duration = Duration::from_secs(3600);
@@ -53,8 +59,24 @@ pub(crate) enum StatusSection {
     Processes,
     Quarantined,
     Events,
-    /// The data for [`StatusSnapshot::findings`]. Depends on `Outages`, which must be loaded first.
+    /// Depends on `Outages`, which must be loaded first.
     Health,
+}
+
+impl StatusSection {
+    pub(crate) const ALL: [Self; 11] = [
+        Self::Outages,
+        Self::Blocked,
+        Self::Channels,
+        Self::Stuck,
+        Self::Backlogs,
+        Self::MissingTemplates,
+        Self::Orphans,
+        Self::Processes,
+        Self::Quarantined,
+        Self::Events,
+        Self::Health,
+    ];
 }
 
 /// The status at one moment. Sections that were not loaded are empty.

@@ -107,13 +107,13 @@ impl Outages {
 /// An unavailable provider, with the cause and the next step spelled out.
 #[derive(Serialize)]
 pub(crate) struct ProviderOutage<'a> {
-    pub provider: &'a str,
+    provider: &'a str,
     cause: &'static str,
     detail: &'a str,
     since: DateTime<Utc>,
     times: u32,
-    pub why: String,
-    pub next: String,
+    why: String,
+    next: String,
 }
 
 impl<'a> From<&'a UnavailableProvider> for ProviderOutage<'a> {

@@ -61,7 +61,11 @@ async fn the_forms_accept_proof_file_options_and_national_numbers() {
         ("reason", "wrong"),
     ];
     let plan = console.post("/decisions", &ann, &cancel).await;
-    assert!(plan.text.contains("still in RabbitMQ"), "{}", plan.text);
+    assert!(
+        plan.text.contains("not reached the ledger"),
+        "{}",
+        plan.text
+    );
     for (to, response) in [
         ("07700 900001", "gets no more messages"),
         ("-ann@example.org", "a bullet"),

@@ -1,0 +1,128 @@
+//! Missing receipts that the rate rule cannot see, because it needs valid ones within its window.
+
+use chrono::{DateTime, TimeDelta, Utc};
+
+use super::FindingCode;
+use super::rates::{Cohort, MIN_RECEIPTS, RECEIPT_GRACE};
+
+/// Fewer rejected requests are a scanner's.
+const MIN_REJECTED: u64 = 10;
+
+/// Shorter than [`RECEIPT_GRACE`], because the rejections show that the provider is already calling.
+const REJECTED_GRACE: TimeDelta = TimeDelta::minutes(1);
+
+/// What is known about a provider's receipts, apart from its cohorts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReceiptHistory {
+    /// On some day of the last month, most of its messages had a receipt.
+    pub has_worked: bool,
+    /// The latest run of requests that failed authentication. Anyone can cause these, so alone they prove nothing.
+    pub rejected: u64,
+    pub last_rejected_at: Option<DateTime<Utc>>,
+}
+
+/// The messages that were sent after the last one with a receipt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MissingReceipts {
+    pub count: u64,
+    pub since: DateTime<Utc>,
+}
+
+impl ReceiptHistory {
+    /// Judges the cohorts of one provider that is configured to post receipts.
+    #[must_use]
+    pub fn evaluate(
+        &self,
+        cohorts: &[&Cohort],
+        now: DateTime<Utc>,
+    ) -> Option<(FindingCode, MissingReceipts)> {
+        let rejected = missing(cohorts, now - REJECTED_GRACE).filter(|missing| {
+            self.rejected >= MIN_REJECTED && self.last_rejected_at >= Some(missing.since)
+        });
+        if let Some(missing) = rejected {
+            return Some((FindingCode::ReceiptsRejected, missing));
+        }
+        let reported: u64 = cohorts.iter().map(|one| one.reported).sum();
+        let missing = missing(cohorts, now - RECEIPT_GRACE)?;
+        (self.has_worked && reported < MIN_RECEIPTS)
+            .then_some((FindingCode::ReceiptsStopped, missing))
+    }
+}
+
+/// Counts only the cohorts whose first minute ended by `until`.
+fn missing(cohorts: &[&Cohort], until: DateTime<Utc>) -> Option<MissingReceipts> {
+    let with_receipts = cohorts.iter().filter(|one| one.reported > 0);
+    let latest = with_receipts.map(|one| one.start).max();
+    let without = cohorts.iter().filter(|one| {
+        one.sent > 0 && Some(one.start) > latest && one.start + TimeDelta::minutes(1) <= until
+    });
+    let count: u64 = without.clone().map(|one| one.sent).sum();
+    let since = without.map(|one| one.start).min()?;
+    (count >= MIN_RECEIPTS).then_some(MissingReceipts { count, since })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::FindingCode::{ReceiptsRejected, ReceiptsStopped};
+    use super::*;
+
+    /// Each cohort is its age in minutes, its messages, and those with a receipt.
+    fn judge(history: ReceiptHistory, cohorts: &[(i64, u64, u64)]) -> Option<(FindingCode, u64)> {
+        let cohort = |&(age, sent, reported): &(i64, u64, u64)| Cohort {
+            start: ago(age),
+            sent,
+            reported,
+            ..Cohort::default()
+        };
+        let cohorts: Vec<Cohort> = cohorts.iter().map(cohort).collect();
+        let found = history.evaluate(&cohorts.iter().collect::<Vec<_>>(), ago(0));
+        found.map(|(code, missing)| (code, missing.count))
+    }
+
+    fn ago(minutes: i64) -> DateTime<Utc> {
+        DateTime::UNIX_EPOCH - TimeDelta::minutes(minutes)
+    }
+
+    fn rejected(count: u64, minutes_ago: i64) -> ReceiptHistory {
+        ReceiptHistory {
+            has_worked: false,
+            rejected: count,
+            last_rejected_at: Some(ago(minutes_ago)),
+        }
+    }
+
+    #[test]
+    fn rejections_are_reported_while_sent_messages_get_no_receipts() {
+        let expected = Some((ReceiptsRejected, 995));
+        assert_eq!(judge(rejected(995, 0), &[(2, 995, 0)]), expected);
+        assert_eq!(
+            judge(rejected(10, 0), &[(9, 5000, 5000), (2, 995, 0)]),
+            expected
+        );
+        assert_eq!(judge(rejected(995, 0), &[(2, 995, 0), (0, 1, 1)]), None);
+    }
+
+    #[test]
+    fn junk_alone_is_not_reported() {
+        for cohorts in [&[][..], &[(5, 900, 700)], &[(5, 19, 0)], &[(1, 900, 0)]] {
+            assert_eq!(judge(rejected(1_000_000, 0), cohorts), None, "{cohorts:?}");
+        }
+        for junk in [rejected(9, 0), rejected(995, 6)] {
+            assert_eq!(judge(junk, &[(5, 900, 0)]), None, "{junk:?}");
+        }
+    }
+
+    #[test]
+    fn receipts_that_stopped_before_the_window_are_still_reported() {
+        let worked = ReceiptHistory {
+            has_worked: true,
+            ..ReceiptHistory::default()
+        };
+        assert_eq!(
+            judge(worked, &[(600, 30, 0), (5, 7, 0)]),
+            Some((ReceiptsStopped, 30))
+        );
+        assert_eq!(judge(worked, &[(600, 30, 0), (5, 7, 7)]), None);
+        assert_eq!(judge(ReceiptHistory::default(), &[(600, 30, 0)]), None);
+    }
+}

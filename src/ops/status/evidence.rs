@@ -1,0 +1,83 @@
+//! Findings about receipts and logs that no longer provide evidence.
+
+use chrono::{DateTime, Utc};
+
+use super::OVERDUE_AFTER;
+use super::findings::{HealthFinding, age};
+use crate::domain::health::rates::Cohort;
+use crate::domain::health::{FindingCode, Level};
+use crate::ledger::control::log_controls::MissingControl;
+use crate::ledger::status::evidence::EvidenceStatus;
+use crate::output::format::{self, number};
+
+/// A warning even if receipts are rejected, because anyone can cause rejections.
+pub(super) fn missing_receipts(
+    status: &EvidenceStatus,
+    cohorts: &[Cohort],
+    now: DateTime<Utc>,
+) -> Option<HealthFinding> {
+    let provider = &status.provider;
+    let own: Vec<&Cohort> = (cohorts.iter().filter(|one| one.provider == *provider)).collect();
+    let (code, missing) = status.receipts.evaluate(&own, now)?;
+    let (headline, cause) = match code == FindingCode::ReceiptsRejected {
+        true => (
+            format!("Receipts from {provider} are rejected"),
+            format!(
+                "{} requests failed authentication: compare the secret and the URL with the provider's settings.",
+                number(status.receipts.rejected)
+            ),
+        ),
+        false => (
+            format!("Receipts from {provider} have stopped"),
+            "They arrived on earlier days.".to_owned(),
+        ),
+    };
+    let details = format!(
+        "{} messages sent since {} have no receipt. {cause} Failed deliveries and opt-outs go unnoticed.",
+        number(missing.count),
+        format::since(missing.since, now)
+    );
+    let command = format!(
+        "nuncio reconcile --full --since {} --provider {provider}",
+        age(missing.since, now)
+    );
+    Some(HealthFinding {
+        provider: Some(provider.clone()),
+        count: missing.count,
+        total: missing.count,
+        since: Some(missing.since),
+        ..HealthFinding::new(code, Level::Warning, [headline, details, command])
+    })
+}
+
+pub(super) fn failing_lookups(status: &EvidenceStatus) -> Option<HealthFinding> {
+    let (provider, time) = (&status.provider, status.log_failing_for?);
+    let text = [
+        format!("The log of {provider} cannot be searched"),
+        format!(
+            "Lookups have been failing for {}. After `resolve_within`, the policy decides about notifications in doubt.",
+            format::duration(time)
+        ),
+        "nuncio check".to_owned(),
+    ];
+    (time.as_secs_f64() >= OVERDUE_AFTER.as_seconds_f64()).then(|| HealthFinding {
+        provider: Some(provider.clone()),
+        ..HealthFinding::new(FindingCode::LookupsFailing, Level::Warning, text)
+    })
+}
+
+pub(super) fn unreliable_log(MissingControl { provider, since }: &MissingControl) -> HealthFinding {
+    let text = [
+        format!("The log of {provider} does not show messages that it accepted"),
+        "Notifications in doubt cannot be proved unsent, so after `resolve_within` their policy decides. Likely causes: \
+         the lookup reads another account, stream or domain; the provider changed its filter; the log lags by more than \
+         `settle`; or it keeps records for less than `retention`."
+            .to_owned(),
+        format!("nuncio check --provider {provider} --send-to ADDRESS"),
+    ];
+    HealthFinding {
+        provider: Some(provider.clone()),
+        since: Some(*since),
+        ..HealthFinding::new(FindingCode::LogUnreliable, Level::Critical, text)
+    }
+}

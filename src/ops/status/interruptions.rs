@@ -1,0 +1,195 @@
+//! Findings about parts of the system that do not work: providers, pauses, processes, the broker, intake and events.
+
+use super::findings::HealthFinding;
+use super::outages::{describe_pause, describe_provider};
+use super::{MAX_QUARANTINED, StatusSnapshot};
+use crate::broker::queue_depth::QueueDepth;
+use crate::config::ConfiguredNames;
+use crate::domain::health::FindingCode;
+use crate::domain::health::Level::{Critical, Warning};
+use crate::ledger::control::breakers::UnavailableProvider;
+use crate::ledger::control::pauses::{Pause, PauseTarget};
+use crate::ledger::event::EventBacklog;
+use crate::ledger::quarantine::review::QuarantinedRow;
+use crate::ledger::status::waiting::capped;
+use crate::ops::workers::crash_loops;
+use crate::output::format::{self, number};
+use crate::output::rich_text::{RichText, text};
+
+impl StatusSnapshot {
+    pub(super) fn interruptions(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
+        let providers = self.outages.unavailable.iter();
+        let mut all: Vec<_> = providers.map(|one| self.unavailable(names, one)).collect();
+        all.extend((self.outages.pauses.iter()).map(|one| self.paused(names, one)));
+        all.extend(crash_loops(&self.processes).iter().map(|host| {
+            let text = [
+                "A worker is crash-looping".to_owned(),
+                host.to_string(),
+                "nuncio workers".to_owned(),
+            ];
+            HealthFinding::new(FindingCode::CrashLoop, Critical, text)
+        }));
+        all.extend(self.queues.error.as_deref().map(broker_unreachable));
+        all.extend(self.queues.dead_letters().map(dead_letters));
+        all.extend(quarantined(&self.quarantined));
+        all.extend((self.events.iter().filter(|one| one.is_late())).map(late_events));
+        all
+    }
+
+    fn unavailable(
+        &self,
+        names: &ConfiguredNames,
+        provider: &UnavailableProvider,
+    ) -> HealthFinding {
+        let name = format::name(&provider.provider);
+        let (level, command) = match provider.cause.needs_probe() {
+            true => (Critical, format!("nuncio providers try {name}")),
+            false => (
+                Warning,
+                format!("nuncio list --phase queued --provider {name}"),
+            ),
+        };
+        let (count, blocked) = self.blocked_by(names, PauseTarget::Provider, &provider.provider);
+        let (code, headline) = (
+            FindingCode::ProviderUnavailable,
+            format!("Provider {name} is unavailable"),
+        );
+        let details = describe_provider(provider).then(blocked);
+        HealthFinding {
+            provider: Some(provider.provider.clone()),
+            cause: Some(provider.cause.as_str().to_owned()),
+            count,
+            total: count,
+            ..HealthFinding::with_times(code, level, headline, details, command)
+        }
+    }
+
+    fn paused(&self, names: &ConfiguredNames, pause: &Pause) -> HealthFinding {
+        let name = format::name(&pause.name);
+        let (count, blocked) = self.blocked_by(names, pause.part, &pause.name);
+        let (headline, details) = (
+            format!("{name} is paused"),
+            describe_pause(pause).then(blocked),
+        );
+        let command = format!("nuncio resume --{} {name}", pause.part.as_str());
+        HealthFinding {
+            channel: (pause.part == PauseTarget::Channel).then(|| pause.name.clone()),
+            provider: (pause.part == PauseTarget::Provider).then(|| pause.name.clone()),
+            count,
+            total: count,
+            ..HealthFinding::with_times(FindingCode::Paused, Warning, headline, details, command)
+        }
+    }
+
+    /// Counts and describes what waits on the stopped channels that an outage affects.
+    fn blocked_by(
+        &self,
+        names: &ConfiguredNames,
+        part: PauseTarget,
+        name: &String,
+    ) -> (u64, String) {
+        let (mut count, mut text) = (0, String::new());
+        for one in &self.blocked {
+            let channel = &one.channel;
+            let is_affected = match part {
+                PauseTarget::Channel => channel == name,
+                PauseTarget::Provider => names.providers_of(channel).contains(name),
+            };
+            let in_queue = u64::from(self.queues.waiting(channel).unwrap_or_default());
+            if !is_affected || (one.rows == 0 && in_queue == 0) {
+                continue;
+            }
+            count += one.rows as u64 + in_queue;
+            text += &format!(
+                " Waiting on {channel}: {} in the ledger{}.",
+                capped(one.rows),
+                self.describe_queued(in_queue)
+            );
+            if let expiring @ 1.. = one.expire + self.expiring_in_queue(names, channel) {
+                text += &format!(" Up to {} expire within an hour.", number(expiring));
+            }
+        }
+        (count, text)
+    }
+
+    /// ", and 50 in RabbitMQ", or nothing.
+    pub(super) fn describe_queued(&self, in_queue: u64) -> String {
+        match (in_queue, &self.queues.error) {
+            (_, Some(_)) => ", and an unknown number in RabbitMQ".to_owned(),
+            (0, None) => String::new(),
+            (_, None) => format!(", and {} in RabbitMQ", number(in_queue)),
+        }
+    }
+}
+
+fn broker_unreachable(error: &str) -> HealthFinding {
+    let text = [
+        "RabbitMQ is unreachable".to_owned(),
+        format!(
+            "Queues and dead letters cannot be counted: {error}. Workers that cannot reach it either receive no new messages."
+        ),
+        "nuncio check".to_owned(),
+    ];
+    HealthFinding::new(FindingCode::BrokerUnreachable, Critical, text)
+}
+
+fn dead_letters(dead: &QueueDepth) -> HealthFinding {
+    let (channel, queue) = (format::name(&dead.channel), format::name(&dead.queue));
+    let text = [
+        format!("{} dead-lettered on {channel}", number(dead.messages)),
+        format!(
+            "RabbitMQ moved them to {queue} before a worker could record them in the ledger. Find out what stopped the workers first."
+        ),
+        format!("nuncio redrive --channel {channel}"),
+    ];
+    HealthFinding::new(FindingCode::DeadLetters, Critical, text)
+        .on_channel(&dead.channel, dead.messages.into())
+}
+
+fn quarantined(rows: &[QuarantinedRow]) -> Option<HealthFinding> {
+    let last = rows.first()?;
+    let messages = match rows.len() {
+        1 => "1 message".to_owned(),
+        all if all < MAX_QUARANTINED as usize => format!("{all} messages"),
+        all => format!("{} or more messages", number(all)),
+    };
+    let details = text![
+        format!("{messages} quarantined within the last hour. The latest, at "),
+        RichText::since(last.last_at, last.now),
+        format!(", has the reason {}.", format::name(&last.reason)),
+    ];
+    let (headline, command) = (
+        format!("{messages} quarantined"),
+        "nuncio quarantine list".to_owned(),
+    );
+    Some(HealthFinding {
+        count: rows.len() as u64,
+        total: rows.len() as u64,
+        ..HealthFinding::with_times(
+            FindingCode::Quarantined,
+            Warning,
+            headline,
+            details,
+            command,
+        )
+    })
+}
+
+fn late_events(waiting: &EventBacklog) -> HealthFinding {
+    let details = format!(
+        "The {} is not accepting events: {} waiting, the oldest for {}. The application receives status changes late.",
+        waiting.destination.as_str(),
+        number(waiting.events),
+        format::duration(waiting.oldest)
+    );
+    let text = [
+        "Events are late".to_owned(),
+        details,
+        "nuncio events list".to_owned(),
+    ];
+    HealthFinding {
+        count: waiting.events.unsigned_abs(),
+        total: waiting.events.unsigned_abs(),
+        ..HealthFinding::new(FindingCode::EventsLate, Warning, text)
+    }
+}

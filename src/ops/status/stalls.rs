@@ -1,0 +1,225 @@
+//! Findings about open notifications that make no progress.
+
+use chrono::TimeDelta;
+
+use super::findings::HealthFinding;
+use super::{OVERDUE_AFTER, StatusSnapshot};
+use crate::config::ConfiguredNames;
+use crate::domain::health::FindingCode;
+use crate::domain::health::Level::{Critical, Warning};
+use crate::domain::outcome::{Doubt, describe_doubt};
+use crate::ledger::query::stuck::StuckGroup;
+use crate::ledger::status::channel_stats::{ChannelCounts, MAX_COUNTED};
+use crate::ledger::status::missing_template::MissingTemplate;
+use crate::ledger::status::orphans::{self, OrphanSummary};
+use crate::ledger::status::processes::ProcessRecord;
+use crate::output::format::{self, number};
+use crate::output::rich_text::{RichText, text};
+
+/// Workers of the first release do not register, but would have claimed a due notification by then.
+const UNCLAIMED_AFTER: TimeDelta = TimeDelta::seconds(30);
+
+/// Fewer notifications in doubt are reported only after [`OVERDUE_AFTER`]: a healthy day has some timeouts.
+const MANY_IN_DOUBT: i64 = 20;
+
+impl StatusSnapshot {
+    pub(super) fn stalls(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
+        let mut all: Vec<_> = self.stuck.iter().filter_map(parked).collect();
+        let stopped = self.outages.stopped_channels(names);
+        for counts in &self.channels {
+            let channel = counts.channel.as_str();
+            // An outage or a budget has its own finding, which says what waits.
+            if !stopped.contains(&channel) && self.health.exhausted_budget(channel).is_none() {
+                all.extend(self.no_worker(counts).or_else(|| overdue(counts)));
+                all.extend(retrying(counts));
+            }
+            all.extend(self.in_doubt(counts));
+        }
+        all.extend(self.missing_templates.iter().map(unrenderable));
+        all.extend(orphans::summarize(&self.orphans).iter().map(not_configured));
+        all
+    }
+
+    fn no_worker(&self, counts: &ChannelCounts) -> Option<HealthFinding> {
+        let channel = &counts.channel;
+        let queue = self.queues.get(channel).map(|queue| &queue.own);
+        let in_queue = u64::from(queue.map_or(0, |queue| queue.messages));
+        let is_unclaimed =
+            (counts.waiting_since).is_some_and(|since| counts.now - since > UNCLAIMED_AFTER);
+        let is_unread = in_queue > 0 && queue.is_some_and(|queue| queue.consumers == 0);
+        let (applies, headline) = match self.processes.iter().any(ProcessRecord::is_running_worker)
+        {
+            true => (
+                is_unread && counts.in_flight == 0,
+                "No worker consumes the queue of",
+            ),
+            false => (in_queue > 0 || is_unclaimed, "No worker is running for"),
+        };
+        let details = format!(
+            "Waiting: {} in the ledger{}. They are sent when a worker starts, unless they expire first.",
+            notifications(counts.waiting),
+            self.describe_queued(in_queue)
+        );
+        let text = [
+            format!("{headline} {channel}"),
+            details,
+            "nuncio workers".to_owned(),
+        ];
+        let finding = HealthFinding::new(FindingCode::NoWorker, Critical, text);
+        applies.then(|| finding.on_channel(channel, counts.waiting.unsigned_abs() + in_queue))
+    }
+
+    fn in_doubt(&self, counts: &ChannelCounts) -> Option<HealthFinding> {
+        let (channel, since) = (&counts.channel, counts.doubt_since?);
+        let backlogs = (self.backlogs.iter()).filter(|one| one.channels.contains(channel));
+        let is_neglected = counts.neglected > 0 && backlogs.clone().all(|one| one.rate.is_none());
+        let is_lasting = counts.in_doubt > 0 && counts.now - since >= OVERDUE_AFTER;
+        let (code, level, outlook, command) = if is_neglected {
+            let outlook =
+                ". They are not being checked. Is a process with the role `resolver` running?";
+            (
+                FindingCode::ResolverStalled,
+                Critical,
+                outlook,
+                "nuncio workers".to_owned(),
+            )
+        } else if is_lasting || counts.in_doubt >= MANY_IN_DOUBT {
+            let outlook = ". The resolver is checking them, and parks what it cannot settle.";
+            (
+                FindingCode::InDoubt,
+                Warning,
+                outlook,
+                format!("nuncio list --phase sending --channel {channel}"),
+            )
+        } else {
+            return None;
+        };
+        let details = text![
+            "The oldest doubt began at ",
+            RichText::since(since, counts.now),
+            outlook
+        ];
+        let details = backlogs.fold(details, |text, backlog| text.then(format!(" {backlog}")));
+        let count = counts.in_doubt.max(counts.neglected).unsigned_abs();
+        let headline = format!("{} in doubt on {channel}", number(count));
+        Some(
+            HealthFinding::with_times(code, level, headline, details, command)
+                .on_channel(channel, count),
+        )
+    }
+}
+
+fn parked(group: &StuckGroup) -> Option<HealthFinding> {
+    let cause = Doubt::from_name(&group.cause).map_or("for an unknown cause", describe_doubt);
+    let channel = format::name(&group.channel);
+    let details = text![
+        format!(
+            "{} parked for your decision, in doubt since ",
+            notifications(group.parked)
+        ),
+        RichText::since(group.oldest, group.now),
+        format!(": {cause}."),
+    ];
+    let headline = format!("{} parked on {channel}", number(group.parked));
+    let command = format!("nuncio list --phase parked --channel {channel}");
+    let finding =
+        HealthFinding::with_times(FindingCode::Parked, Critical, headline, details, command);
+    (group.parked > 0).then(|| HealthFinding {
+        provider: Some(group.provider.clone()),
+        cause: Some(group.cause.clone()),
+        ..finding.on_channel(&group.channel, group.parked.unsigned_abs())
+    })
+}
+
+fn overdue(counts: &ChannelCounts) -> Option<HealthFinding> {
+    let channel = &counts.channel;
+    let since = (counts.waiting_since).filter(|since| counts.now - *since > OVERDUE_AFTER)?;
+    let (level, cause) = match counts.in_flight {
+        0 => (
+            Critical,
+            ". Nothing is being sent. Is a worker running for this channel?",
+        ),
+        _ => (
+            Warning,
+            ". Workers are sending, but the providers cannot keep up.",
+        ),
+    };
+    let details = text![
+        "The oldest has been due since ",
+        RichText::since(since, counts.now),
+        cause
+    ];
+    let headline = format!("{} overdue on {channel}", notifications(counts.waiting));
+    let finding = HealthFinding::with_times(
+        FindingCode::Overdue,
+        level,
+        headline,
+        details,
+        list_queued(channel),
+    );
+    Some(finding.on_channel(channel, counts.waiting.unsigned_abs()))
+}
+
+fn retrying(counts: &ChannelCounts) -> Option<HealthFinding> {
+    let (channel, count) = (&counts.channel, counts.retrying.unsigned_abs());
+    let text = [
+        format!("{} waiting for a retry on {channel}", number(count)),
+        "They came due over 15 minutes ago, and no provider has accepted them yet.".to_owned(),
+        list_queued(channel),
+    ];
+    (count > 0).then(|| {
+        HealthFinding::new(FindingCode::Retrying, Warning, text).on_channel(channel, count)
+    })
+}
+
+fn unrenderable(group: &MissingTemplate) -> HealthFinding {
+    let (channel, provider) = (format::name(&group.channel), format::name(&group.provider));
+    let details = text![
+        format!("No request can be built for provider {provider} since "),
+        RichText::since(group.since, group.now),
+        format!(
+            ". The history of {} shows what is missing.",
+            format::key(&group.key)
+        ),
+    ];
+    let headline = format!("{} cannot be sent on {channel}", number(group.rows));
+    let command = format!("nuncio explain --channel {channel} KEY");
+    let finding = HealthFinding::with_times(
+        FindingCode::Unrenderable,
+        Critical,
+        headline,
+        details,
+        command,
+    );
+    HealthFinding {
+        provider: Some(group.provider.clone()),
+        example: Some(group.key.clone()),
+        ..finding.on_channel(&group.channel, group.rows.unsigned_abs())
+    }
+}
+
+fn not_configured(summary: &OrphanSummary<'_>) -> HealthFinding {
+    let headline = format!(
+        "Missing configuration for {}",
+        format::name(summary.channel)
+    );
+    let text = [headline, summary.message() + ".", summary.command()];
+    let finding = HealthFinding::new(FindingCode::NotConfigured, Critical, text);
+    HealthFinding {
+        provider: summary.provider.map(str::to_owned),
+        ..finding.on_channel(summary.channel, summary.count().unsigned_abs())
+    }
+}
+
+fn list_queued(channel: &str) -> String {
+    format!("nuncio list --phase queued --channel {channel}")
+}
+
+/// "1 notification", "10,000 or more notifications".
+pub(super) fn notifications(count: i64) -> String {
+    match count {
+        1 => "1 notification".to_owned(),
+        many if many > MAX_COUNTED => format!("{} or more notifications", number(MAX_COUNTED)),
+        many => format!("{} notifications", number(many)),
+    }
+}

@@ -1,0 +1,42 @@
+//! Copies the count of unauthenticated requests to the ledger, where the health rules read it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::record::ReceiptRecorder;
+use crate::telemetry::metrics::ByProviderReason;
+
+/// However many requests strangers make, they cause at most one update per provider in this time.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+pub(super) struct RejectionReporter {
+    pub(super) recorder: ReceiptRecorder,
+    /// By provider: how much of its counter the ledger has.
+    pub(super) reported: HashMap<Arc<str>, u64>,
+}
+
+impl RejectionReporter {
+    /// Returns the pause before the next pass.
+    pub(super) async fn run_once(&mut self) -> Duration {
+        let ReceiptRecorder { ledger, metrics } = &self.recorder;
+        for (provider, reported) in &mut self.reported {
+            let label = ByProviderReason {
+                provider: provider.into(),
+                reason: "forged".into(),
+            };
+            let total = metrics.receipts_refused.get_or_create_owned(&label).get();
+            if total == *reported {
+                continue;
+            }
+            match ledger
+                .record_rejected_receipts(provider, total - *reported)
+                .await
+            {
+                Ok(()) => *reported = total,
+                Err(error) => tracing::warn!(%error, "cannot record rejected receipts"),
+            }
+        }
+        INTERVAL
+    }
+}
