@@ -23,6 +23,9 @@ const NO_TIMELINES: &str = "the database reports no usable WAL timeline, as on A
     keeps running through them: run `nuncio restored --since TIME` before you start the workers. A restored dump is \
     detected";
 
+const NO_SUPPRESSION_KEY: &str = "`keep_content` is set without `suppression.key`, so anyone with a copy of the database \
+    can find an erased code by hashing every possible one: see docs/guides/suppression.md";
+
 /// The output of `nuncio check`.
 #[derive(Default, Serialize)]
 pub struct CheckReport {
@@ -99,6 +102,10 @@ pub async fn run(config: &Config, offline: bool) -> CheckReport {
         tzdata_source: &time_zone::database().source,
         ..CheckReport::default()
     };
+    let erases = (config.channels.iter()).any(|channel| channel.keep_content.is_some());
+    if erases && config.suppression_key.is_none() {
+        report.warnings.push(NO_SUPPRESSION_KEY.into());
+    }
     if offline {
         return report;
     }
@@ -207,6 +214,9 @@ async fn database(config: &Config, report: &mut CheckReport) -> Result<(), Strin
         }
     }
     report.warnings.extend(time_zones::warning(&ledger).await);
+    report
+        .warnings
+        .extend(unused_opt_outs(config, &ledger).await);
     let providers: Vec<_> = config
         .providers
         .iter()
@@ -229,4 +239,31 @@ async fn database(config: &Config, report: &mut CheckReport) -> Result<(), Strin
         report.warnings.push(format!("the ledger lacks the index {missing}: `nuncio migrate` builds it while workers keep running"));
     }
     Ok(())
+}
+
+/// Warns about opt-outs that stop nothing, usually because their category was renamed.
+async fn unused_opt_outs(config: &Config, ledger: &Ledger) -> Vec<String> {
+    let mut opt_outs = match ledger.opt_outs_by_category().await {
+        Ok(opt_outs) => opt_outs,
+        // The pending migration has its own warning.
+        Err(error) if error.is_schema_missing() => Vec::new(),
+        Err(error) => {
+            return vec![format!(
+                "opt-outs could not be counted by category: {error}"
+            )];
+        }
+    };
+    opt_outs.retain(|(kind, category, _)| {
+        !config.channels.iter().any(|channel| {
+            channel.kind.as_str() == kind
+                && channel.consent.category.as_deref() == Some(category.as_str())
+        })
+    });
+    let warnings = opt_outs.iter().map(|(kind, category, count)| {
+        format!(
+            "no {kind} channel has the category {category:?}, so its opt-outs ({count}) stop nothing: if it was renamed, \
+             restore the name"
+        )
+    });
+    warnings.collect()
 }

@@ -1,5 +1,6 @@
 //! Lists notifications together with the status that explains why they are not being sent.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use comfy_table::Table;
@@ -76,6 +77,9 @@ pub(crate) async fn read(
     let mut rows = ledger.rows(&filter, limit + 1).await?;
     if with_orphans {
         rows.extend(orphaned_rows(ledger, &filter, &status.orphans, limit + 1).await?);
+        // An orphan in lasting doubt is in both results.
+        let mut seen = HashSet::new();
+        rows.retain(|row| seen.insert(row.id));
         rows.sort_by_key(|row| row.in_doubt_since().unwrap_or(row.accepted_at));
     }
     let more = rows.len() > limit as usize;

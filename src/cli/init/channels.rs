@@ -30,7 +30,7 @@ ignores_suppression = true      # an opt-out must not lock anyone out
         purpose: "transactional",
         comment: "Orders, invoices and warnings. A rare duplicate is better than a loss.",
         settings: r#"policy = "at-least-once"
-per_recipient = "20/h"
+# per_recipient = "500/h"       # stops a producer's loop, but drops the excess for good
 "#,
         sms: "budget = \"5000/d\"\n",
         email: "max_attachments = \"7MB\"\n",

@@ -29,6 +29,12 @@ const HEADER: &str = "\
 decode_ce_headers = true        # the HTTP API percent-decodes ce-id, as the CloudEvents binding requires
 ";
 
+const SUPPRESSION: &str = "\
+# Without this secret, a copy of the database reveals erased codes. Back it up: it can never be changed.
+[suppression]
+key = \"env:NUNCIO_SUPPRESSION_KEY\"
+";
+
 const WITHOUT_BROKER: &str = "\
 # No RabbitMQ: applications use the HTTP API, or an outbox (docs/guides/outbox.md).
 [broker]
@@ -103,7 +109,7 @@ fn write(path: &Path, text: &str, replace: bool) -> io::Result<()> {
 }
 
 fn render(args: &InitArgs) -> String {
-    let mut parts = vec![HEADER.to_owned()];
+    let mut parts = vec![HEADER.to_owned(), SUPPRESSION.to_owned()];
     if args.no_broker {
         parts.extend([WITHOUT_BROKER, INTAKE].map(str::to_owned));
     }
@@ -135,6 +141,9 @@ fn next_steps(path: &Path, args: &InitArgs, text: &str) -> String {
     if !args.no_broker {
         lines.push("  export NUNCIO_AMQP_URL=amqp://USER:PASSWORD@HOST".into());
     }
+    lines.push(
+        "  export NUNCIO_SUPPRESSION_KEY=...    # from `openssl rand -hex 32`; keep it".into(),
+    );
     let secrets = args
         .provider
         .iter()
@@ -185,6 +194,7 @@ mod tests {
                 "NUNCIO_DATABASE_URL" => {
                     Some("postgres://localhost/nuncio?sslmode=disable".to_owned())
                 }
+                "NUNCIO_SUPPRESSION_KEY" => Some("k".repeat(32)),
                 "NUNCIO_AMQP_URL" => Some("amqp://localhost".to_owned()),
                 name => variables.contains(&name).then(|| "bk_eu1_key".to_owned()),
             };
@@ -203,7 +213,10 @@ mod tests {
             assert!(text.contains("\ndecode_ce_headers = true"));
             assert_eq!(config.broker.is_enabled(), !no_broker, "{text}");
             assert!(matches!(config.channels.len(), 3 | 6), "{text}");
+            assert!(config.suppression_key.is_some(), "{text}");
             for channel in &config.channels {
+                let may_drop = channel.limits.per_recipient.is_some();
+                assert_eq!(may_drop, !channel.name.ends_with("transactional"), "{text}");
                 let body = match channel.kind {
                     Kind::Sms => r#"{"key":"k","to":"+442079460018","text":"a"}"#,
                     Kind::Email => r#"{"key":"k","to":"ann@example.org","subject":"a","text":"a"}"#,

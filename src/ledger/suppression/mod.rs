@@ -207,6 +207,17 @@ impl Ledger {
         Ok(self.fetch_one(query).await?.unsigned_abs())
     }
 
+    /// The number of opt-outs of each kind and category.
+    pub async fn opt_outs_by_category(&self) -> Result<Vec<(String, String, i64)>, LedgerError> {
+        let query = sqlx::query!(
+            r#"select kind, category, count(*) as "count!" from category_suppression group by 1, 2 order by 1, 2"#
+        );
+        let rows = self.fetch_all(query).await?.into_iter();
+        Ok(rows
+            .map(|row| (row.kind, row.category, row.count))
+            .collect())
+    }
+
     /// How many of these canonical addresses have opted out of each category.
     pub async fn count_category_opt_outs(
         &self,

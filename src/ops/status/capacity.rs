@@ -94,7 +94,7 @@ impl StatusSnapshot {
             Level::Critical => (
                 format!("The budget of {channel} is exhausted"),
                 format!(
-                    "Waiting: {}{}. Up to {} will expire before then.",
+                    "Waiting: {} in the ledger{}. Up to {} will expire before then.",
                     notifications(in_ledger),
                     self.describe_queued(messages.in_queue),
                     number(expiring)

@@ -26,6 +26,7 @@ async fn create_orphans(h: &Harness) {
     .await;
     let asked = h.accept(notification("old", "asked")).await;
     h.defer_check(asked, 1).await;
+    h.set(asked, "doubt_since = now() - interval '6 min'").await;
     // Not an orphan: its channel is configured.
     let later = Notification {
         send_at: Some(Utc::now() + TimeDelta::days(1)),
