@@ -22,6 +22,7 @@ use crate::provider::Provider;
 use crate::resolver::Resolver;
 use crate::resolver::reconcile::{
     ExportPages, ReconcileError, ReconcileProgress, ReconcileRequest, Reconciler, RecordSource,
+    listable_from,
 };
 use crate::signals::stop_on_signal;
 
@@ -34,7 +35,7 @@ const DISCREPANCIES: u8 = 1;
 #[derive(clap::Args)]
 #[command(next_help_heading = "With --full")]
 pub(super) struct FullArgs {
-    /// The start of the period: an age (24h), or a time in UTC. [default: 24h]
+    /// The start of the period: an age (24h), or a time in UTC. [default: 24h, or as much as the log keeps]
     #[arg(long, value_name = "WHEN", requires = "full", value_parser = time::parse_past)]
     since: Option<Moment>,
     /// The end of the period. [default: now]
@@ -139,7 +140,6 @@ async fn compare(
         return Err((USAGE, message.to_owned()));
     }
     let name = format!("{:?}", (since, args.until, &args.proof_file, dry_run));
-    let request = ReconcileRequest::manual(period, dry_run).named(name);
     let reconciler = Reconciler::new(
         ledger.clone(),
         resolver.client.clone(),
@@ -150,11 +150,17 @@ async fn compare(
     let mut reports = Vec::new();
     for provider in providers {
         let show = |step| progress.set_message(describe(&provider.name, step));
+        let (mut period, listable) = (period.clone(), listable_from(provider, now));
+        if args.since.is_none() && args.proof_file.is_none() && period.contains(&listable) {
+            period.start = listable;
+            print_stderr(&format_args!(
+                "{}: the period starts later, because its log does not keep more (`retention`).",
+                provider.name
+            ));
+        }
+        let request = ReconcileRequest::manual(period, dry_run).named(name.clone());
         let source = open(config, provider, args).await?;
-        match reconciler
-            .run(provider, request.clone(), source, &show)
-            .await
-        {
+        match reconciler.run(provider, request, source, &show).await {
             Ok(result) => {
                 reports.extend(result.map(|(report, findings)| ProviderReport { report, findings }))
             }

@@ -1,5 +1,6 @@
 //! The report for people.
 
+use std::cmp::Reverse;
 use std::fmt::Write as _;
 
 use chrono::{DateTime, Utc};
@@ -18,7 +19,9 @@ const SHOWN: usize = 10;
 const SHOWN_IDS: usize = 3;
 
 pub(super) fn render(full: &FullReport) -> String {
-    let reports: Vec<String> = full.providers.iter().map(provider).collect();
+    let mut worst_first: Vec<&ProviderReport> = full.providers.iter().collect();
+    worst_first.sort_by_key(|it| Reverse(it.report.status));
+    let reports: Vec<String> = worst_first.into_iter().map(provider).collect();
     reports.join("\n")
 }
 
@@ -35,41 +38,17 @@ fn provider(ProviderReport { report, findings }: &ProviderReport) -> String {
         if report.resumed { " (resumed)" } else { "" },
         conclusion(report),
     );
-    if !report.totals.is_empty() {
-        let _ = write!(text, "\n{}", totals(&report.totals));
-    }
-    let counts = &report.counts;
-    let lines = [
-        ("In ledger and log", counts.matched),
-        ("Delivery states without a receipt", counts.deliveries),
-        ("Extra copies, counted or not", counts.extra_copies),
-        ("Still in doubt", counts.in_doubt),
-        (
-            "Sent by another provider on this account",
-            counts.other_provider,
-        ),
-    ];
-    let lines = lines.iter().filter(|(_, count)| *count > 0);
-    let lines: Vec<String> = lines
-        .map(|(label, count)| format!("{label}: {}\n", number(count)))
-        .collect();
-    if !lines.is_empty() {
-        let _ = write!(text, "\n{}", lines.concat());
-    }
     for of_kind in findings.chunk_by(|a, b| a.kind == b.kind) {
         let kind = of_kind[0].kind;
-        let count = match kind {
-            FindingKind::Contradicted => counts.contradicted,
-            FindingKind::UncountedCopies => counts.uncounted_copies,
-            FindingKind::Missing => counts.missing,
-            FindingKind::OnlyInLog => counts.only_in_log,
-            FindingKind::Settled => counts.settled,
-        };
         let note = match kind == FindingKind::Contradicted {
             true => " (a broken guarantee)",
             false => "",
         };
-        let _ = write!(text, "\n{kind}{note}: {}\n{}", number(count), list(of_kind));
+        let _ = writeln!(text, "\n{kind}{note}: {}", number(report.counts.of(kind)));
+        if let Some(step) = kind.next_step() {
+            let _ = writeln!(text, "  Next step: {step}");
+        }
+        text += &list(of_kind);
         if let more @ 1.. = of_kind.len().saturating_sub(SHOWN) {
             let _ = writeln!(
                 text,
@@ -94,10 +73,58 @@ fn provider(ProviderReport { report, findings }: &ProviderReport) -> String {
             count => writeln!(text, "  - {} ({})", limitation.detail, number(count)),
         };
     }
+    text += &segment_differences(&report.totals);
+    if !report.totals.is_empty() {
+        let _ = write!(text, "\n{}", totals(&report.totals));
+    }
+    text += &other_counts(report);
     if report.dry_run {
         text += "\nDry run: no notification was changed.\n";
     }
     text
+}
+
+/// The counts that are not findings.
+fn other_counts(report: &Reconciliation) -> String {
+    let counts = &report.counts;
+    let lines = [
+        ("In ledger and log", counts.matched),
+        ("Delivery states without a receipt", counts.deliveries),
+        ("Extra copies, counted or not", counts.extra_copies),
+        ("Still in doubt", counts.in_doubt),
+        (
+            "Sent by another provider on this account",
+            counts.other_provider,
+        ),
+        ("Sent by `other_senders`", counts.other_senders),
+        ("Test messages of `nuncio check`", counts.test_messages),
+    ];
+    let lines = lines.iter().filter(|(_, count)| *count > 0);
+    let lines: Vec<String> = lines
+        .map(|(label, count)| format!("{label}: {}\n", number(count)))
+        .collect();
+    match lines.is_empty() {
+        true => String::new(),
+        false => format!("\n{}", lines.concat()),
+    }
+}
+
+fn segment_differences(totals: &[ReconciliationTotal]) -> String {
+    let differs = |total: &&ReconciliationTotal| total.segments_over + total.segments_under > 0;
+    if !totals.iter().any(|total| differs(&total)) {
+        return String::new();
+    }
+    let mut table = table(["CHANNEL", "COUNTRY", "MORE IN LOG", "FEWER IN LOG"]);
+    for total in totals.iter().filter(differs) {
+        table.add_row([
+            total.channel.clone().unwrap_or_default(),
+            total.country.clone().unwrap_or_default(),
+            number(total.segments_over),
+            number(total.segments_under),
+        ]);
+    }
+    align_right(&mut table, 2);
+    format!("\nSegments that differ:\n{}", indented(&table))
 }
 
 fn conclusion(report: &Reconciliation) -> String {
@@ -185,7 +212,7 @@ fn list(findings: &[Finding]) -> String {
     };
     if findings[0].kind == FindingKind::OnlyInLog {
         let mut largest: Vec<&Finding> = findings.iter().collect();
-        largest.sort_by_key(|group| std::cmp::Reverse(group.messages));
+        largest.sort_by_key(|group| Reverse(group.messages));
         let mut table = table([
             "HOUR (UTC)",
             "SENDER",

@@ -14,9 +14,7 @@ use crate::output::terminal::{print_stderr, sanitize_lines};
 use crate::provider::client::Client;
 use crate::signals::stop_on_signal;
 
-const SIDE_EFFECTS: &str = "\
-The provider may charge for test messages. They are not in the ledger, so reconciliation reports them as
-\"only in the log\".";
+const SIDE_EFFECTS: &str = "The provider may charge for test messages.";
 
 // A doc comment here would become the command's help text.
 #[derive(clap::Args, Debug)]

@@ -50,7 +50,7 @@ struct ReportView<'a> {
     #[serde(skip_serializing_if = "is_json")]
     verdict: (&'static str, String),
     #[serde(skip_serializing_if = "is_json")]
-    kinds: [KindCount; 5],
+    kinds: [KindCount; FindingKind::ALL.len()],
     /// An earlier run of the last day that found a broken guarantee, which this one may not cover.
     #[serde(skip_serializing_if = "is_json")]
     contradiction: Option<&'a Reconciliation>,
@@ -64,6 +64,7 @@ struct KindCount {
     kind: FindingKind,
     label: String,
     count: u64,
+    next_step: Option<&'static str>,
 }
 
 pub(super) async fn list(State(console): State<Arc<Console>>) -> Result<ConsolePage, ConsoleError> {
@@ -133,17 +134,11 @@ fn view<'a>(
     unresolved: &'a [Reconciliation],
     now: DateTime<Utc>,
 ) -> ReportView<'a> {
-    let counts = &report.counts;
     let kinds = FindingKind::ALL.map(|kind| KindCount {
         kind,
         label: kind.to_string(),
-        count: match kind {
-            FindingKind::Contradicted => counts.contradicted,
-            FindingKind::UncountedCopies => counts.uncounted_copies,
-            FindingKind::Missing => counts.missing,
-            FindingKind::OnlyInLog => counts.only_in_log,
-            FindingKind::Settled => counts.settled,
-        },
+        count: report.counts.of(kind),
+        next_step: kind.next_step(),
     });
     let is_earlier = |one: &&Reconciliation| one.provider == report.provider && *one != report;
     ReportView {

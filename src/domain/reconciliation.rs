@@ -7,6 +7,8 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::matching::Period;
+
 /// The report of one run for one provider.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -36,6 +38,9 @@ pub struct Reconciliation {
     pub totals: Vec<ReconciliationTotal>,
     /// Findings beyond the limit of their kind, which are counted but not listed.
     pub findings_omitted: u64,
+    /// What a later run must compare to clear the discrepancies. Broken guarantees do not count: no run clears them.
+    #[serde(skip)]
+    pub discrepancy_period: Option<Period>,
 }
 
 /// The summary of a run, from best to worst.
@@ -78,13 +83,36 @@ pub struct ReconciliationCounts {
     pub only_in_log: u64,
     /// Messages of another configured provider that uses the same account.
     pub other_provider: u64,
+    /// Messages of the provider's `other_senders`.
+    pub other_senders: u64,
+    /// Messages of `nuncio check --send-to`.
+    pub test_messages: u64,
+    /// Notifications for which the log has more SMS segments than their text needs.
+    pub extra_segments: u64,
 }
 
 impl ReconciliationCounts {
     /// The sum of everything that an operator should investigate.
     #[must_use]
     pub const fn discrepancies(&self) -> u64 {
-        self.missing + self.contradicted + self.uncounted_copies + self.only_in_log
+        self.missing
+            + self.contradicted
+            + self.uncounted_copies
+            + self.only_in_log
+            + self.extra_segments
+    }
+
+    /// The count of one kind of finding.
+    #[must_use]
+    pub const fn of(&self, kind: FindingKind) -> u64 {
+        match kind {
+            FindingKind::Contradicted => self.contradicted,
+            FindingKind::UncountedCopies => self.uncounted_copies,
+            FindingKind::Missing => self.missing,
+            FindingKind::OnlyInLog => self.only_in_log,
+            FindingKind::ExtraSegments => self.extra_segments,
+            FindingKind::Settled => self.settled,
+        }
     }
 }
 
@@ -98,7 +126,7 @@ pub struct Limitation {
     pub detail: String,
 }
 
-/// Why something could not be compared.
+/// Why something could not be compared. Earlier releases read stored results, and fail on a new variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LimitationReason {
@@ -139,6 +167,10 @@ pub struct ReconciliationTotal {
     pub log_messages: u64,
     /// Their SMS segments. `None` if the log has none.
     pub log_segments: Option<u64>,
+    /// The segments that the log has beyond the ledger's, summed over the notifications that have more.
+    pub segments_over: u64,
+    /// The same for those that have fewer, as after the provider has replaced characters.
+    pub segments_under: u64,
     /// Their cost by currency, in millionths.
     pub cost_micros: BTreeMap<String, i64>,
     /// The messages in the log that have a price.
@@ -161,7 +193,7 @@ pub struct Finding {
     pub sender: Option<String>,
     /// The recipients' country.
     pub country: Option<String>,
-    /// Messages in the log.
+    /// Messages in the log. For [`FindingKind::ExtraSegments`], this and `expected` count segments.
     pub messages: u64,
     /// Messages that the ledger accounts for.
     pub expected: u64,
@@ -181,17 +213,20 @@ pub enum FindingKind {
     Missing,
     /// Messages of one sender, country and hour that belong to no notification.
     OnlyInLog,
+    /// More SMS segments in the log than its text needs.
+    ExtraSegments,
     /// In doubt, and proved sent by the log. Not a discrepancy.
     Settled,
 }
 
 impl FindingKind {
     /// Every kind, in order.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Contradicted,
         Self::UncountedCopies,
         Self::Missing,
         Self::OnlyInLog,
+        Self::ExtraSegments,
         Self::Settled,
     ];
 
@@ -203,8 +238,32 @@ impl FindingKind {
             Self::UncountedCopies => "uncounted_copies",
             Self::Missing => "missing",
             Self::OnlyInLog => "only_in_log",
+            Self::ExtraSegments => "extra_segments",
             Self::Settled => "settled",
         }
+    }
+
+    /// What an operator should do about it. `None` if it is no discrepancy.
+    #[must_use]
+    pub const fn next_step(self) -> Option<&'static str> {
+        Some(match self {
+            Self::Contradicted => {
+                "Do not resend these. Correct the response rule that treated them as refused, or report the bug."
+            }
+            Self::UncountedCopies => {
+                "Disable retries in any proxy before the provider, or give the provider these ids."
+            }
+            Self::Missing => {
+                "Check that this is the right account's log, then ask the provider about these ids."
+            }
+            Self::OnlyInLog => {
+                "Add senders that you recognize to the provider's `other_senders`. Otherwise rotate the key now."
+            }
+            Self::ExtraSegments => {
+                "Check whether the provider adds text or changes the encoding, and compare its bill."
+            }
+            Self::Settled => return None,
+        })
     }
 }
 
@@ -216,6 +275,7 @@ impl fmt::Display for FindingKind {
             Self::UncountedCopies => "Copies that the ledger did not count",
             Self::Missing => "Sent, but not in the log",
             Self::OnlyInLog => "Only in the log",
+            Self::ExtraSegments => "More segments in the log",
             Self::Settled => "Settled as sent",
         })
     }

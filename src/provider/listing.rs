@@ -29,6 +29,29 @@ pub trait LogListing: Send + Sync {
     fn repeats_ids(&self) -> bool {
         false
     }
+
+    /// The provider's queue, if accepted messages are not listed while they wait in it.
+    fn send_queue(&self) -> Option<&dyn SendQueue> {
+        None
+    }
+}
+
+/// The protocol for fetching one message by the provider's id, which finds it even while it is queued.
+pub trait SendQueue: Send + Sync {
+    /// The longest time that a message can wait.
+    fn max_wait(&self) -> Duration;
+
+    /// The request for one message.
+    ///
+    /// # Errors
+    /// If the id cannot be one of the provider's.
+    fn message_request(&self, provider_id: &str) -> Result<Request, String>;
+
+    /// Parses the response to [`SendQueue::message_request`]. `None` if the provider has no such message.
+    ///
+    /// # Errors
+    /// If it says neither. The message contains no recipient or content.
+    fn message(&self, response: &Response) -> Result<Option<LogRecord>, String>;
 }
 
 /// What a caller must know to plan a listing and to interpret it.

@@ -258,6 +258,8 @@ pub struct Provider {
     pub lookup_rate: Option<Rate>,
     /// When `nuncio run` reconciles its log, if at all.
     pub reconcile: Option<listing::ReconcileSchedule>,
+    /// The senders of other applications on its account.
+    pub other_senders: Arc<[String]>,
     /// Whether it accepts email addresses with non-ASCII local parts.
     pub smtputf8: bool,
     /// The regions that it sends SMS to. `None`: all.

@@ -14,7 +14,8 @@ use crate::domain::capability::Capability;
 use crate::domain::mailbox;
 use crate::domain::notification::Kind;
 use crate::section::values::{
-    boolean, choice, duration, format_duration, line, name as check_name, rate, regions, string,
+    boolean, choice, duration, format_duration, line, name as check_name, one_or_more, rate,
+    regions, string,
 };
 #[cfg(test)]
 use crate::section::{self, ConfigErrors, ParseContext};
@@ -148,6 +149,7 @@ pub(super) fn read(
     }
     let adapter = own.as_ref().and_then(|own| own.adapter.as_deref());
     let reconcile = read_reconcile(&mut section, adapter);
+    let other_senders = section.optional("other_senders", |value| one_or_more(value, line));
     if service.is_some() {
         section.finish(); // The valid keys depend on the kind.
     }
@@ -164,6 +166,7 @@ pub(super) fn read(
             request_timeout: common.request_timeout,
             rate,
             reconcile,
+            other_senders: other_senders.unwrap_or_default().into(),
             smtputf8,
             regions,
             from,

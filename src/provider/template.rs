@@ -30,6 +30,7 @@ const EXCLUDED_KEYS: &[&str] = &[
     "lookup",
     "lookup_rate",
     "max_email_size",
+    "other_senders",
     "rate",
     "receipts",
     "reconcile_every",

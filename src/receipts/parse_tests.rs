@@ -64,6 +64,7 @@ async fn set_up() -> (ReceiptParser, Url, Arc<AtomicUsize>) {
         rate: None,
         lookup_rate: None,
         reconcile: None,
+        other_senders: Arc::default(),
         template: Arc::default(),
     };
     let hooks: Url = "https://hooks.example.com/receipts/p".parse().unwrap();

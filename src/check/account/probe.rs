@@ -14,6 +14,8 @@ use crate::domain::capability::ReceiptSupport;
 use crate::domain::matching::MAX_CLOCK_SKEW;
 use crate::domain::outcome::{Doubt, LookupResult, NotSent, Outcome};
 use crate::ledger::Ledger;
+use crate::ledger::reconcile::test_messages::TestMessageIds;
+use crate::output::terminal::print_stderr;
 use crate::provider::client::Client;
 use crate::provider::listing::PageQuery;
 use crate::provider::{LookupQuery, log};
@@ -132,6 +134,7 @@ impl Probe<'_> {
             };
             let result = attempt(self.client, provider, request, self.metrics).await;
             let outcome = result.outcome.redacted(&self.message.notification);
+            self.record(&outcome).await;
             let pause = match outcome {
                 Outcome::NotSent {
                     cause: NotSent::Throttled,
@@ -151,6 +154,23 @@ impl Probe<'_> {
             retries += 1;
             let pause = pause.unwrap_or(RETRY_PAUSE).min(MAX_INTERVAL);
             stop.run_until_cancelled(sleep(pause)).await;
+        }
+    }
+
+    /// Lets a reconciliation recognize the message. The test goes on without that, as on a ledger that is not migrated.
+    async fn record(&self, outcome: &Outcome) {
+        let ids = TestMessageIds {
+            send_key: self.message.message().send_key,
+            provider_id: match outcome {
+                Outcome::Accepted { provider_id, .. } => provider_id.clone(),
+                Outcome::Unknown { .. } => None,
+                Outcome::Refused { .. } | Outcome::NotSent { .. } => return,
+            },
+        };
+        if let Err(error) = self.ledger.record_test_message(&ids).await {
+            print_stderr(&format_args!(
+                "cannot record the test message, so a reconciliation will report it: {error}"
+            ));
         }
     }
 

@@ -3,9 +3,7 @@
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::{FindingCode, Level};
-use crate::domain::reconciliation::{
-    Finding, FindingKind, Limitation, LimitationReason, Reconciliation,
-};
+use crate::domain::reconciliation::{Limitation, LimitationReason, Reconciliation};
 
 /// How long a reconciliation's discrepancies are reported, unless a later run covers them.
 const DISCREPANCY_WINDOW: TimeDelta = TimeDelta::hours(24);
@@ -26,6 +24,8 @@ pub struct ReconciliationHistory<'a> {
     pub is_continuous: bool,
     /// Its last result.
     pub last: Option<&'a Reconciliation>,
+    /// Its last continuous result. A manual run may cover any period, and says nothing about those.
+    pub continuous: Option<&'a Reconciliation>,
     /// Its last result with a broken guarantee, if that is recent.
     pub contradicted: Option<&'a Reconciliation>,
     /// Its last result with other discrepancies that no later run has covered.
@@ -38,12 +38,13 @@ impl<'a> ReconciliationHistory<'a> {
         self,
         now: DateTime<Utc>,
     ) -> impl Iterator<Item = (FindingCode, Level, Option<&'a Reconciliation>)> {
-        let differing = self.last.into_iter().chain(self.unresolved).find(|run| {
+        let differing = self.unresolved.into_iter().chain(self.last).find(|run| {
             run.counts.discrepancies() > run.counts.contradicted
                 && now - run.finished_at < DISCREPANCY_WINDOW
         });
-        let is_stale = self.is_continuous && self.last.is_none_or(|last| is_overdue(last, now));
-        let is_incomplete = self.is_continuous && self.last.and_then(limitation).is_some();
+        let is_stale =
+            self.is_continuous && self.continuous.is_none_or(|last| is_overdue(last, now));
+        let is_incomplete = self.is_continuous && self.continuous.and_then(limitation).is_some();
         let warnings = [
             (FindingCode::ReconcileStale, is_stale),
             (FindingCode::ReconcileIncomplete, is_incomplete && !is_stale),
@@ -54,26 +55,8 @@ impl<'a> ReconciliationHistory<'a> {
         let differs =
             differing.map(|run| (FindingCode::LogDiscrepancies, Level::Warning, Some(run)));
         (broken.into_iter().chain(differs))
-            .chain(warnings.map(move |(code, _)| (code, Level::Warning, self.last)))
+            .chain(warnings.map(move |(code, _)| (code, Level::Warning, self.continuous)))
     }
-}
-
-/// The part of a run's period that a later run must cover to clear its discrepancies. `None` if it has none, apart from
-/// broken guarantees, which no run clears.
-#[must_use]
-pub fn discrepancy_period(
-    run: &Reconciliation,
-    findings: &[Finding],
-) -> Option<(DateTime<Utc>, DateTime<Utc>)> {
-    let periods = findings.iter().filter_map(|one| match one.kind {
-        FindingKind::Contradicted | FindingKind::Settled => None,
-        _ if run.findings_omitted > 0 => Some((run.since, run.until)),
-        FindingKind::OnlyInLog => Some((one.at, one.at + TimeDelta::hours(1))),
-        FindingKind::UncountedCopies | FindingKind::Missing => Some((one.at, one.at)),
-    });
-    let (from, until) = periods.reduce(|all, one| (all.0.min(one.0), all.1.max(one.1)))?;
-    let within_run = |at: DateTime<Utc>| at.max(run.since).min(run.until);
-    Some((within_run(from), within_run(until)))
 }
 
 /// Why a run is incomplete. Messages that are too recent for the log are routine: the next run compares them.
@@ -106,6 +89,7 @@ mod tests {
         let history = ReconciliationHistory {
             is_continuous,
             last,
+            continuous: last,
             ..ReconciliationHistory::default()
         };
         (history.evaluate(NOW).map(|(code, ..)| code.as_str())).collect()
@@ -134,6 +118,19 @@ mod tests {
         let failed = limited(LimitationReason::ListingFailed);
         assert_eq!(codes(true, Some(&failed)), ["reconcile_incomplete"]);
         assert!(codes(false, Some(&failed)).is_empty());
+    }
+
+    #[test]
+    fn a_manual_run_does_not_hide_that_continuous_runs_have_stopped() {
+        let (manual, continuous) = (run(1), run(31));
+        let history = ReconciliationHistory {
+            is_continuous: true,
+            last: Some(&manual),
+            continuous: Some(&continuous),
+            ..ReconciliationHistory::default()
+        };
+        let found: Vec<_> = history.evaluate(NOW).map(|(code, ..)| code).collect();
+        assert_eq!(found, [FindingCode::ReconcileStale]);
     }
 
     #[test]

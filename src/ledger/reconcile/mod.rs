@@ -7,3 +7,4 @@ pub mod pages;
 pub mod results;
 pub mod runs;
 pub mod staging;
+pub mod test_messages;

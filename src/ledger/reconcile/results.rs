@@ -26,6 +26,18 @@ impl Ledger {
         reports.iter().map(|report| Ok(decode(report)?)).collect()
     }
 
+    /// The last continuous result of each provider.
+    pub async fn last_continuous_reconciliations(
+        &self,
+    ) -> Result<Vec<Reconciliation>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select distinct on (provider) report::text as "report!" from reconciliation
+               where is_continuous order by provider, finished_at desc"#
+        );
+        let reports = self.fetch_all(query).await?;
+        reports.iter().map(|report| Ok(decode(report)?)).collect()
+    }
+
     /// Each provider's last result with a broken guarantee, if it is less than a day old. Later runs may cover other
     /// periods, and must not hide it.
     pub async fn recent_contradictions(&self) -> Result<Vec<Reconciliation>, LedgerError> {
@@ -39,14 +51,22 @@ impl Ledger {
     }
 
     /// Each provider's last result with other discrepancies that no later run has covered, if it is less than a day old.
+    /// Its period is extended back to the oldest of all such discrepancies, so that one run can clear them.
     pub async fn unresolved_reconciliations(&self) -> Result<Vec<Reconciliation>, LedgerError> {
-        let query = sqlx::query_scalar!(
-            r#"select distinct on (provider) report::text as "report!" from reconciliation
+        let query = sqlx::query!(
+            r#"select distinct on (provider) report::text as "report!",
+                    min(discrepancies_from) over (partition by provider) as "oldest!"
+               from reconciliation
                where finished_at > now() - interval '1 day' and discrepancies_from is not null
                order by provider, finished_at desc"#
         );
-        let reports = self.fetch_all(query).await?;
-        reports.iter().map(|report| Ok(decode(report)?)).collect()
+        let mut reports = Vec::new();
+        for row in self.fetch_all(query).await? {
+            let mut report: Reconciliation = decode(&row.report)?;
+            report.since = report.since.min(row.oldest);
+            reports.push(report);
+        }
+        Ok(reports)
     }
 
     /// A page of the findings of a provider's last result, sorted by kind and time.
@@ -58,7 +78,8 @@ impl Ledger {
         limit: u32,
     ) -> Result<Vec<Finding>, LedgerError> {
         let query = sqlx::query!(
-            r#"select finding::text as "finding!", (select key from entry where id = page.notification_id) as key
+            r#"select (finding::jsonb || jsonb_build_object('kind', kind))::text as "finding!",
+                    (select key from entry where id = page.notification_id) as key
                from (
                     select * from reconciliation_finding
                     where reconciliation_id = (

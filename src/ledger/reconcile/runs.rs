@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 use sqlx::Connection as _;
 use uuid::Uuid;
 
-use crate::domain::health::runs::{discrepancy_period, limitation};
+use crate::domain::health::runs::limitation;
 use crate::domain::reconciliation::{Finding, Reconciliation};
 use crate::ledger::{Ledger, LedgerError, seconds};
 
@@ -138,38 +138,51 @@ impl Ledger {
         // Serializing strings and numbers cannot fail.
         let report = result.map(|it| serde_json::to_string(it.report).unwrap_or_default());
         let findings = result.map(|it| serde_json::to_string(it.findings).unwrap_or_default());
-        let discrepancies = result.and_then(|it| discrepancy_period(it.report, it.findings));
+        let discrepancies = result.and_then(|it| it.report.discrepancy_period);
         let complete = result.filter(|it| limitation(it.report).is_none());
         let query = sqlx::query_scalar!(
             r#"
             with ended as (
                 update reconcile_run set name = '' where id = $1 and owner = $2 returning provider
+            ), earlier as (
+                select r.*, (report->'counts'->>'contradicted')::bigint > 0 as is_contradicted,
+                    discrepancies_from is not null and finished_at > now() - interval '1 day'
+                        and (discrepancies_from >= $9 and discrepancies_until <= $10
+                            and ($11 or coalesce(report->'counts'->>'extra_segments', '0') = '0')) is not true
+                        as is_unresolved,
+                    -- A continuous run with discrepancies takes over the previous one's, so that results do not pile up.
+                    is_continuous and $5 and $7::timestamptz is not null as is_taken_over
+                from reconciliation r join ended using (provider) where $3::text is not null
+            ), taken_over as (
+                select min(greatest(discrepancies_from, ($3::text::json->>'since')::timestamptz - interval '1 day')) as since,
+                    max(discrepancies_until) as until
+                from earlier where is_unresolved and is_taken_over
+            ), kept as (
+                select id from earlier where is_unresolved and not is_taken_over
             ), stored as (
                 insert into reconciliation (
                     id, provider, is_continuous, scan_from, report, discrepancies_from, discrepancies_until)
-                select $1, provider, $5, $6, $3::text::json, $7, $8 from ended where $3 is not null
+                select $1, provider, $5, $6, $3::text::json, least($7, since), greatest($8, until)
+                from ended, taken_over where $3 is not null
                 returning provider
             ), listed as (
                 insert into reconciliation_finding (reconciliation_id, number, kind, notification_id, finding)
-                select $1, number, finding->>'kind', (finding->>'notification_id')::uuid, (finding - 'key')::json
+                select $1, number, finding->>'kind', (finding->>'notification_id')::uuid,
+                    -- Earlier releases read the kind from the JSON, and fail on one that they do not know.
+                    ((finding - 'key') || case finding->>'kind'
+                        when 'extra_segments' then '{"kind": "uncounted_copies"}' else '{}' end::jsonb)::json
                 from stored, jsonb_array_elements($4::text::jsonb) with ordinality as f(finding, number)
-            ), earlier as (
-                select r.*, (report->'counts'->>'contradicted')::bigint > 0 as is_contradicted,
-                    -- A continuous run continues the previous one, although its window has moved on.
-                    discrepancies_from is not null and finished_at > now() - interval '1 day'
-                        and not (is_continuous and $5)
-                        and (discrepancies_from >= $9 and discrepancies_until <= $10) is not true as is_unresolved
-                from reconciliation r join stored using (provider)
             ), outdated as (
                 delete from reconciliation_finding where reconciliation_id = any(array(select id from earlier))
             ), replaced as (
                 delete from reconciliation where id = any(array(
-                    select id from earlier where is_continuous = $5 and not is_unresolved and id is distinct from (
-                        select id from earlier where is_contradicted order by finished_at desc limit 1)))
+                    select id from earlier where is_continuous = $5 and id is distinct from (
+                        select id from earlier where is_contradicted order by finished_at desc limit 1)
+                    except select id from kept))
                 returning id
             ), resolved as (
                 update reconciliation set discrepancies_from = null, discrepancies_until = null
-                where id = any(array(select id from earlier where not is_unresolved except select id from replaced))
+                where id = any(array(select id from earlier except select id from kept except select id from replaced))
             )
             select exists (select from ended) as "is_valid!"
             "#,
@@ -183,6 +196,7 @@ impl Ledger {
             discrepancies.map(|(_, until)| until),
             complete.map(|it| it.report.since),
             complete.map(|it| it.report.until),
+            complete.is_some_and(|it| it.report.totals.iter().any(|it| it.log_segments.is_some())),
         );
         self.fetch_one(query).await
     }
@@ -215,12 +229,14 @@ impl Ledger {
         self.fetch_one(query).await
     }
 
-    /// Deletes results that are older than `age`, and the working state of runs that are over.
+    /// Deletes results and test messages that are older than `age`, and the working state of runs that are over.
     pub async fn prune_reconciliations(&self, age: Duration) -> Result<(), LedgerError> {
         while self.prune_runs().await? {}
         let query = sqlx::query!(
             "with old as (
                 delete from reconciliation where finished_at < now() - make_interval(secs => $1) returning id
+             ), tests as (
+                delete from test_message where sent_at < now() - make_interval(secs => $1)
              )
              delete from reconciliation_finding where reconciliation_id = any(array(select id from old))",
             seconds(age),

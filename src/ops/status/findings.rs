@@ -310,13 +310,18 @@ fn reconciliation(
         ),
         FindingCode::LogDiscrepancies => {
             let count = counts.discrepancies() - counts.contradicted;
-            let [only_in_log, copies, missing] =
-                [counts.only_in_log, counts.uncounted_copies, counts.missing].map(number);
+            let [only_in_log, copies, missing, segments] = [
+                counts.only_in_log,
+                counts.uncounted_copies,
+                counts.missing,
+                counts.extra_segments,
+            ]
+            .map(number);
             (
                 count,
                 format!("{} unexplained in the log of {provider}", number(count)),
                 format!(
-                    "Only in the log: {only_in_log}. Uncounted copies: {copies}. Sent, but not in the log: {missing}."
+                    "Only in the log: {only_in_log}. Uncounted copies: {copies}. Sent, but not in the log: {missing}. With more segments: {segments}."
                 ),
             )
         }

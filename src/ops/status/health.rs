@@ -28,6 +28,7 @@ pub(crate) struct HealthData {
     pub counted_until: Option<DateTime<Utc>>,
     /// The last result of each provider.
     pub reconciliations: Vec<Reconciliation>,
+    continuous: Vec<Reconciliation>,
     contradictions: Vec<Reconciliation>,
     unresolved: Vec<Reconciliation>,
     pub budgets: Vec<(String, Quota, BudgetUsage)>,
@@ -58,6 +59,7 @@ impl HealthData {
             cohorts: recent.cohorts,
             counted_until: recent.counted_until,
             reconciliations,
+            continuous: ledger.last_continuous_reconciliations().await?,
             contradictions: ledger.recent_contradictions().await?,
             unresolved: ledger.unresolved_reconciliations().await?,
         })
@@ -78,6 +80,7 @@ impl HealthData {
         ReconciliationHistory {
             is_continuous: names.reconciled.iter().any(|name| name == provider),
             last: self.reconciliations.iter().find(is_for_provider),
+            continuous: self.continuous.iter().find(is_for_provider),
             contradicted: self.contradictions.iter().find(is_for_provider),
             unresolved: self.unresolved.iter().find(is_for_provider),
         }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use uuid::Uuid;
 
 use super::assign::{Basis, Link, assign};
-use super::judge::{Judgement, judge};
+use super::judge::{Judgement, Presence, judge};
 use super::scope::Scope;
 use super::tally::Tally;
 use super::{Purpose, Run};
@@ -28,6 +28,7 @@ impl Run<'_> {
     pub(super) async fn compare(
         &self,
         mut page: StagedPage,
+        unconfirmed: &HashSet<Uuid>,
         scope: &Scope,
         recorder: &ReceiptRecorder,
         tally: &mut Tally<'_>,
@@ -36,6 +37,11 @@ impl Run<'_> {
         let assignment = assign(scope, &page);
         let rows = assignment.rows.into_iter();
         let mut judgements: Vec<Judgement<'_>> = rows.map(|row| judge(scope, row)).collect();
+        for judged in &mut judgements {
+            if judged.presence == Presence::Missing && unconfirmed.contains(&judged.row.id) {
+                judged.presence = Presence::MayBeQueued;
+            }
+        }
         if self.purpose == Purpose::Settle {
             // The listing replaces this provider's lookups. Others that share its account have their own rules.
             judgements.retain(|it| it.row.provider == scope.provider);

@@ -76,6 +76,8 @@ pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> 
         unassigned: Vec::new(),
     };
     let mut left = all.link_named(scope, &page.records);
+    let tests = left.extract_if(.., |record| scope.is_test_message(record));
+    all.unassigned.extend(tests.map(|it| (it, None)));
     if page.is_partial {
         let ambiguous = Some(LimitationReason::Ambiguous);
         all.unassigned
@@ -314,7 +316,7 @@ impl<'p> Assignment<'p> {
             })
         });
         let slots: Vec<Slot> = slots.collect();
-        let found = self.group(scope, &slots, records, senders);
+        let found = self.group(scope, &slots, records, senders.clone());
         let mut rest = [found.unexplained, found.foreign].concat();
         for group in found.groups {
             let has_ids = (group.records.iter()).all(|it| records[*it].provider_id.is_some());
@@ -330,7 +332,36 @@ impl<'p> Assignment<'p> {
                 _ => rest.extend(group.records),
             }
         }
-        let rest = rest.into_iter().map(|index| (records[index], None));
-        self.unassigned.extend(rest);
+        let unverifiable = self.periods_without_text(&slots);
+        let (early, late) = scope.tolerance;
+        for record in rest.into_iter().map(|index| records[index]) {
+            let has_own_sender =
+                (record.sender.as_deref()).is_some_and(|it| senders.own.contains(it));
+            let periods = record
+                .recipient
+                .as_ref()
+                .and_then(|to| unverifiable.get(to));
+            let is_in =
+                |(first, last): &Period| (*first - early..=*last + late).contains(&record.at);
+            let may_be_ours = record.reference.is_none()
+                && (has_own_sender || !scope.has_other_sender(record))
+                && periods.is_some_and(|periods| periods.iter().any(is_in));
+            let excuse = may_be_ours.then_some(LimitationReason::Ambiguous);
+            self.unassigned.push((record, excuse));
+        }
+    }
+
+    /// The request periods of the recipients whose texts cannot be compared, because `keep_content` has erased one.
+    fn periods_without_text(&self, slots: &[Slot]) -> HashMap<String, Vec<Period>> {
+        let recipient = |row: &Assigned<'_>| row.row.recipient.to_ascii_lowercase();
+        let erased = self.rows.iter().filter(|it| it.row.content_erased);
+        let mut periods: HashMap<String, Vec<Period>> =
+            erased.map(|it| (recipient(it), Vec::new())).collect();
+        for slot in slots {
+            if let Some(periods) = periods.get_mut(&recipient(&self.rows[slot.row])) {
+                periods.push(slot.period);
+            }
+        }
+        periods
     }
 }

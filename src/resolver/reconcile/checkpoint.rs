@@ -14,6 +14,9 @@ use crate::provider::Provider;
 /// The settle time of a provider that does not declare one, as for proof files.
 const DEFAULT_SETTLE: Duration = Duration::from_secs(300);
 
+/// The longest time that a run is expected to take, from its start to the end of its listing.
+const MAX_RUN_TIME: TimeDelta = TimeDelta::hours(1);
+
 /// Everything that a resumed run needs to know.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Checkpoint {
@@ -92,7 +95,8 @@ impl Checkpoint {
         let skew = (MAX_CLOCK_SKEW, MAX_CLOCK_SKEW);
         let (early, late) = self.export.map_or(skew, |export| export.tolerance);
         let mut covered = (self.listed.start + early, self.listed.end - late);
-        if let Some(export) = self.export.filter(|export| !export.is_complete) {
+        let partial_export = self.export.filter(|export| !export.covers(&self.period));
+        if let Some(export) = self.export.filter(|it| !it.is_complete).or(partial_export) {
             let (first, last) = export.lines.unwrap_or_default();
             covered = (covered.0.max(first + early), covered.1.min(last - late));
         }
@@ -111,7 +115,38 @@ impl Checkpoint {
             failure: self.failure.clone(),
             pruned_before: None,
             gaps: Vec::new(),
+            uncovered: partial_export.map(|export| export.explain(&self.period)),
+            other_senders: provider.other_senders.to_vec(),
+            test_messages: Vec::new(),
         }
+    }
+}
+
+impl ExportCoverage {
+    /// Whether it has all messages of the period. No confirmation makes the export of another day complete.
+    fn covers(&self, period: &Range<DateTime<Utc>>) -> bool {
+        let spans = |(first, last): Period| first <= period.start && period.end <= last;
+        self.lines.is_some_and(spans) || (self.is_complete && !self.is_outside(period))
+    }
+
+    fn is_outside(&self, period: &Range<DateTime<Utc>>) -> bool {
+        (self.lines).is_some_and(|(first, last)| last < period.start || period.end <= first)
+    }
+
+    /// Why it does not cover the period, and the remedy.
+    fn explain(&self, period: &Range<DateTime<Utc>>) -> String {
+        let Some((first, last)) = self.lines else {
+            return "The export has no outbound message. Use --proof-complete if the period had none."
+                .to_owned();
+        };
+        let [first, last] = [first, last].map(|at| at.format("%Y-%m-%d %H:%M:%S"));
+        let rest = match self.is_outside(period) {
+            true => "which is outside the period. Check --since, --until and --proof-zone",
+            false => {
+                "not the rest of the period. Use a longer export, a shorter period, or --proof-complete if it has every message"
+            }
+        };
+        format!("The export covers only {first} to {last} UTC, {rest}.")
     }
 }
 
@@ -123,8 +158,16 @@ pub(super) fn settle_time(provider: &Provider) -> Duration {
     settle.unwrap_or(DEFAULT_SETTLE)
 }
 
+/// The earliest start of a period whose records do not expire during a run that begins `now`.
+pub(crate) fn listable_from(provider: &Provider, now: DateTime<Utc>) -> DateTime<Utc> {
+    let retained = retained_from(provider, now);
+    retained.map_or(DateTime::UNIX_EPOCH, |at| {
+        at + MAX_RUN_TIME.min((now - at) / 10)
+    })
+}
+
 /// The time of the oldest record that the log still has.
-pub(super) fn retained_from(provider: &Provider, now: DateTime<Utc>) -> Option<DateTime<Utc>> {
+fn retained_from(provider: &Provider, now: DateTime<Utc>) -> Option<DateTime<Utc>> {
     let retention = provider.adapter.listing()?.properties().retention;
     Some(before(now, retention))
 }

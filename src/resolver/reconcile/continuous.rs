@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::checkpoint::{retained_from, settle_time};
+use super::checkpoint::{listable_from, settle_time};
 use super::scope::{LISTING_MARGIN, before};
 use super::{Purpose, ReconcileError, ReconcileRequest, Reconciler, RecordSource};
 use crate::domain::reconciliation::Reconciliation;
@@ -61,9 +61,7 @@ impl Reconciler {
         let end = before(now, settle_time(provider));
         let start = before(end, schedule.window);
         let start = previous.map_or(start, |previous| previous.until.min(start));
-        // The oldest records must not expire during the run.
-        let retained = retained_from(provider, now).map(|at| at + (now - at) / 10);
-        let start = retained.map_or(start, |at| at.max(start)).min(end);
+        let start = start.max(listable_from(provider, now)).min(end);
         let scan_from = previous.map(|it| it.scan_from.map_or(start, |at| at.min(start)));
         let request = ReconcileRequest {
             name: "continuous".to_owned(),

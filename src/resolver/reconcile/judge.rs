@@ -32,6 +32,8 @@ pub(super) enum Presence {
     Contradicted,
     /// It is sent, and should be in the log.
     Missing,
+    /// It is sent and not in the log, but may still be in the provider's queue.
+    MayBeQueued,
     /// It is in doubt, and stays so.
     InDoubt,
     /// Another provider sent it through the same account.
@@ -103,6 +105,26 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         extra_copies,
         uncounted_copies: (extra_copies + 1).saturating_sub(row.counted_messages()),
         links,
+    }
+}
+
+impl Judgement<'_> {
+    /// The segments that the ledger accounts for and those in the log, for the messages that have both.
+    pub(super) fn segments(&self) -> Option<(u64, u64)> {
+        let own = self
+            .links
+            .iter()
+            .filter(|it| it.basis != Basis::Interchangeable);
+        let logged = own.filter_map(|it| u64::try_from(it.record.segments?).ok());
+        let logged: Vec<u64> = logged.filter(|count| *count > 0).collect();
+        let (each, sum) = (u64::from(self.row.segments), logged.iter().sum::<u64>());
+        if each == 0 || sum == 0 || self.presence == Presence::OtherProvider {
+            return None;
+        }
+        // A log of segments shows a counted copy only as further segments of the same message.
+        let unlisted_copies = self.row.counted_messages().saturating_sub(self.links.len());
+        let least = each * logged.len() as u64;
+        Some((sum.clamp(least, least + each * unlisted_copies as u64), sum))
     }
 }
 

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | stage | `collect`, `pager`, `export` | the period's notifications and the log go into working tables, with a checkpoint after each page |
 //! | match | `assign` | records are assigned to notifications by [`crate::domain::matching`] |
-//! | decide | `judge`, `scope` | what each notification's records prove, and what their absence means |
+//! | decide | `judge`, `scope`, `queued` | what each notification's records prove, and what their absence means |
 //! | apply | `apply` | fenced transitions, and delivery states through the receipt recorder |
 //! | report | `tally` | counts, totals and findings |
 //!
@@ -20,6 +20,7 @@ mod export;
 mod judge;
 mod lookup;
 mod pager;
+mod queued;
 mod scope;
 mod tally;
 #[cfg(test)]
@@ -33,6 +34,7 @@ use chrono::{DateTime, Utc};
 use thiserror::Error;
 
 use self::checkpoint::Checkpoint;
+pub(crate) use self::checkpoint::listable_from;
 pub use self::export::ExportPages;
 pub(crate) use self::pager::LogPager;
 pub(crate) use self::scope::LISTING_MARGIN;
@@ -267,6 +269,7 @@ impl Run<'_> {
         let mut gaps = ledger.gaps().await?;
         gaps.retain(|gap| !gap.nothing_lost);
         let scope = Scope {
+            test_messages: ledger.test_messages(&state.listed).await?,
             pruned_before: ledger.pruned_before().await?,
             gaps: gaps
                 .iter()
@@ -280,11 +283,16 @@ impl Run<'_> {
             metrics: Arc::new(Metrics::new()),
         };
         let (mut tally, mut position) = (Tally::new(&scope), 0);
+        let mut fetches_left = queued::MAX_FETCHES;
         while position < END_POSITION {
             progress(ReconcileProgress::Compared(position * 100 / END_POSITION));
-            let page = ledger.staged_page(self.claim, position).await?;
+            let mut page = ledger.staged_page(self.claim, position).await?;
             position = page.next;
-            self.compare(page, &scope, &recorder, &mut tally).await?;
+            let unconfirmed = self
+                .fetch_queued(&mut page, &scope, &mut fetches_left)
+                .await;
+            self.compare(page, &unconfirmed, &scope, &recorder, &mut tally)
+                .await?;
         }
         report.finished_at = ledger.now().await?;
         let findings = tally.finish(&mut report);

@@ -1,14 +1,15 @@
-//! Fetches one page of a provider's log within its rate limit.
+//! Fetches a page or a message of a provider's log within its rate limit.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::domain::limit::Feedback;
+use crate::domain::log_record::LogRecord;
 use crate::output::format;
-use crate::provider::Provider;
 use crate::provider::client::Client;
-use crate::provider::listing::{LogPage, PageQuery};
+use crate::provider::listing::{LogPage, PageQuery, SendQueue};
+use crate::provider::{Provider, Request, Response};
 use crate::worker::limiter::Limiter;
 
 /// A page takes longer than a send, so `request_timeout` is raised to this.
@@ -36,13 +37,33 @@ pub(crate) struct LogPager<'a> {
 }
 
 impl LogPager<'_> {
-    /// Fetches a page with one permit per request. Throttling, server errors and timeouts are retried.
+    /// Fetches a page.
     ///
     /// # Errors
     /// Why the page cannot be read, without recipients or secrets.
     pub(crate) async fn page(&self, query: &PageQuery<'_>) -> Result<LogPage, String> {
         let listing = self.provider.adapter.listing();
         let listing = listing.ok_or("the provider's log cannot be listed")?;
+        let parse = |response: &Response| listing.page(query, response);
+        self.fetch(|| listing.request(query), parse).await
+    }
+
+    /// Fetches a message by its id. `None` if the provider has no such message.
+    pub(super) async fn message(
+        &self,
+        queue: &dyn SendQueue,
+        id: &str,
+    ) -> Result<Option<LogRecord>, String> {
+        let parse = |response: &Response| queue.message(response);
+        self.fetch(|| queue.message_request(id), parse).await
+    }
+
+    /// Takes one permit per request. Throttling, server errors and timeouts are retried.
+    async fn fetch<T>(
+        &self,
+        request: impl Fn() -> Result<Request, String>,
+        parse: impl Fn(&Response) -> Result<T, String>,
+    ) -> Result<T, String> {
         let timeout = self.provider.request_timeout.max(MIN_TIMEOUT);
         let (mut failures, mut throttled) = (0, 0);
         loop {
@@ -51,7 +72,7 @@ impl LogPager<'_> {
                 let pause = format::duration(pause);
                 return Err(format!("the provider allows no request for {pause}"));
             }
-            let request = listing.request(query)?;
+            let request = request()?;
             let permit = self.limiter.acquire().await;
             let error = match self.client.exchange(request, timeout).await {
                 Ok(response) => match (response.status, response.retry_after()) {
@@ -67,8 +88,7 @@ impl LogPager<'_> {
                     (status @ (408 | 500..), _) => format!("HTTP {status}"),
                     _ => {
                         permit.finish(Feedback::Served);
-                        let page =
-                            catch_unwind(AssertUnwindSafe(|| listing.page(query, &response)));
+                        let page = catch_unwind(AssertUnwindSafe(|| parse(&response)));
                         let panicked = "nuncio panicked while reading a page; this is a bug";
                         return page.unwrap_or_else(|_| Err(panicked.to_owned()));
                     }

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
+use crate::domain::mailbox;
 use crate::domain::matching::Period;
 use crate::domain::reconciliation::LimitationReason;
-use crate::ledger::reconcile::pages::ComparedRow;
+use crate::ledger::reconcile::pages::{ComparedRow, StagedRecord};
+use crate::ledger::reconcile::test_messages::TestMessageIds;
 
 /// How far the listing extends beyond the period, so that a message at its edge is found despite clock skew, retries
 /// and the provider's own queue.
@@ -38,6 +40,11 @@ pub(super) struct Scope {
     pub(super) truncated: bool,
     /// Why the listing ended early.
     pub(super) failure: Option<String>,
+    /// Why an export covers less than the period.
+    pub(super) uncovered: Option<String>,
+    /// The senders of other applications on the account.
+    pub(super) other_senders: Vec<String>,
+    pub(super) test_messages: Vec<TestMessageIds>,
 }
 
 impl Scope {
@@ -76,12 +83,31 @@ impl Scope {
         }
     }
 
+    /// Whether the record's sender is declared as another application's.
+    pub(super) fn has_other_sender(&self, record: &StagedRecord) -> bool {
+        // Logs differ in case, display names and the plus sign.
+        let bare = |sender: &str| {
+            let address = mailbox::split(sender.trim()).1;
+            address.trim_start_matches('+').to_lowercase()
+        };
+        let sender = record.sender.as_deref().map(bare);
+        sender.is_some_and(|sender| self.other_senders.iter().any(|it| bare(it) == sender))
+    }
+
+    pub(super) fn is_test_message(&self, record: &StagedRecord) -> bool {
+        self.test_messages.iter().any(|test| {
+            record.reference == Some(test.send_key)
+                || (test.provider_id.is_some() && record.provider_id == test.provider_id)
+        })
+    }
+
     /// The limitations that apply even if no message is known to be affected.
     pub(super) fn limitations(&self) -> impl Iterator<Item = LimitationReason> {
         let cuts_period = |at: Option<DateTime<Utc>>| at.is_some_and(|at| at > self.period.start);
         let all = [
             (self.failure.is_some(), LimitationReason::ListingFailed),
             (self.truncated, LimitationReason::Truncated),
+            (self.uncovered.is_some(), LimitationReason::NotCovered),
             (self.unreadable > 0, LimitationReason::Unreadable),
             (
                 cuts_period(self.retained_from),

@@ -7,6 +7,7 @@ use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
 use super::judge::{Judgement, Presence};
 use super::scope::{Scope, request_period, sent_at};
 use crate::domain::country;
+use crate::domain::matching::Period;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::domain::reconciliation::{
@@ -14,12 +15,19 @@ use crate::domain::reconciliation::{
     ReconciliationStatus, ReconciliationTotal,
 };
 use crate::ledger::reconcile::pages::StagedRecord;
+use crate::output::format;
 
 /// The most findings of each kind that are listed. All are counted.
 pub(super) const MAX_FINDINGS: usize = 10_000;
 
 /// The most provider ids in a finding.
 const MAX_IDS: usize = 20;
+
+/// The provider ids that are shown as examples of ambiguous messages.
+const MAX_EXAMPLES: usize = 3;
+
+const MAY_BE_QUEUED: &str = "Sent messages are not in the log, but may still be in the provider's queue and could \
+    not be fetched by id. Run it again later, through the API.";
 
 type Country = Option<&'static str>;
 
@@ -33,6 +41,9 @@ pub(super) struct Tally<'s> {
     /// By hour, sender and country.
     only_in_log: BTreeMap<(DateTime<Utc>, Option<String>, Country), Finding>,
     omitted: u64,
+    may_be_queued: u64,
+    ambiguous_ids: Vec<String>,
+    discrepancy_period: Option<Period>,
 }
 
 impl<'s> Tally<'s> {
@@ -49,6 +60,9 @@ impl<'s> Tally<'s> {
             findings: BTreeMap::new(),
             only_in_log: BTreeMap::new(),
             omitted: 0,
+            may_be_queued: 0,
+            ambiguous_ids: Vec::new(),
+            discrepancy_period: None,
         }
     }
 
@@ -86,6 +100,7 @@ impl<'s> Tally<'s> {
                 self.counts.missing += 1;
                 self.add_finding(FindingKind::Missing, judged);
             }
+            Presence::MayBeQueued => self.may_be_queued += 1,
             Presence::InDoubt => self.counts.in_doubt += 1,
             Presence::OtherProvider => self.counts.other_provider += judged.links.len() as u64,
             Presence::NotCompared(reason) => *self.limitations.entry(reason).or_default() += 1,
@@ -96,11 +111,18 @@ impl<'s> Tally<'s> {
         if judged.uncounted_copies > 0 {
             self.add_finding(FindingKind::UncountedCopies, judged);
         }
+        let (expected, logged) = judged.segments().unwrap_or_default();
+        if logged > expected {
+            self.counts.extra_segments += 1;
+            self.add_finding(FindingKind::ExtraSegments, judged);
+        }
         if !is_sent && judged.links.is_empty() {
             return;
         }
         let key = (Some(row.channel.clone()), country::of(&row.recipient));
         let total = self.totals.entry(key).or_default();
+        total.segments_over += logged.saturating_sub(expected);
+        total.segments_under += expected.saturating_sub(logged);
         if is_sent {
             total.ledger_messages += 1;
             total.ledger_segments += u64::from(row.segments);
@@ -117,11 +139,24 @@ impl<'s> Tally<'s> {
         }
         let country = record.recipient.as_deref().and_then(country::of);
         add_message(self.totals.entry((None, country)).or_default(), record);
+        if self.scope.is_test_message(record) {
+            self.counts.test_messages += 1;
+            return;
+        }
+        if excuse.is_none() && self.scope.has_other_sender(record) {
+            self.counts.other_senders += 1;
+            return;
+        }
         if let Some(reason) = excuse.or_else(|| self.scope.excuse_for_record(record.at)) {
             *self.limitations.entry(reason).or_default() += 1;
+            if reason == LimitationReason::Ambiguous && self.ambiguous_ids.len() < MAX_EXAMPLES {
+                self.ambiguous_ids
+                    .extend(record.provider_id.as_deref().map(format::name));
+            }
             return;
         }
         self.counts.only_in_log += 1;
+        self.add_discrepancy_time(record.at);
         let hour = record.at.duration_trunc(TimeDelta::hours(1));
         let key = (hour.unwrap_or(record.at), record.sender.clone(), country);
         if self.only_in_log.len() == MAX_FINDINGS && !self.only_in_log.contains_key(&key) {
@@ -148,7 +183,21 @@ impl<'s> Tally<'s> {
         }
     }
 
+    /// A run of the same period finds the same discrepancies, so times in the margins count as its ends.
+    fn add_discrepancy_time(&mut self, at: DateTime<Utc>) {
+        let at = at.max(self.scope.period.start).min(self.scope.period.end);
+        let (first, last) = self.discrepancy_period.unwrap_or((at, at));
+        self.discrepancy_period = Some((first.min(at), last.max(at)));
+    }
+
     fn add_finding(&mut self, kind: FindingKind, judged: &Judgement<'_>) {
+        if !matches!(kind, FindingKind::Contradicted | FindingKind::Settled) {
+            self.add_discrepancy_time(sent_at(judged.row));
+            // A copy may be hours younger than its request.
+            for link in &judged.links {
+                self.add_discrepancy_time(link.record.at);
+            }
+        }
         let list = self.findings.entry(kind).or_default();
         if list.len() == MAX_FINDINGS {
             self.omitted += 1;
@@ -161,6 +210,14 @@ impl<'s> Tally<'s> {
         let recorded = row.provider_id.clone().filter(|id| !ids.contains(id));
         ids.extend(recorded);
         let is_expected = judged.presence != Presence::Contradicted;
+        let copies = judged.extra_copies + usize::from(judged.extra_copies > 0);
+        let segments = judged
+            .segments()
+            .filter(|_| kind == FindingKind::ExtraSegments);
+        let (expected, messages) = segments.unwrap_or((
+            row.counted_messages() as u64 - u64::from(!is_expected),
+            judged.links.len().max(copies) as u64,
+        ));
         list.push(Finding {
             kind,
             at: sent_at(row),
@@ -170,12 +227,8 @@ impl<'s> Tally<'s> {
             phase: Some(row.phase.to_string()),
             sender: None,
             country: country::of(&row.recipient).map(str::to_owned),
-            messages: judged
-                .links
-                .len()
-                .max(judged.extra_copies + usize::from(judged.extra_copies > 0))
-                as u64,
-            expected: row.counted_messages() as u64 - u64::from(!is_expected),
+            messages,
+            expected,
             provider_ids: ids,
         });
     }
@@ -185,6 +238,7 @@ impl<'s> Tally<'s> {
         let scope = self.scope;
         (report.since, report.until) = (scope.period.start, scope.period.end);
         (report.counts, report.findings_omitted) = (self.counts, self.omitted);
+        report.discrepancy_period = self.discrepancy_period;
         for ((channel, country), total) in self.totals {
             report.counts.ledger_messages += total.ledger_messages;
             report.counts.log_messages += total.log_messages;
@@ -195,9 +249,14 @@ impl<'s> Tally<'s> {
             });
         }
         for (reason, messages) in self.limitations {
-            let detail = match (reason, &scope.failure) {
-                (LimitationReason::ListingFailed, Some(why)) => {
+            let detail = match (reason, &scope.failure, &scope.uncovered) {
+                (LimitationReason::ListingFailed, Some(why), _) => {
                     format!("{} {why}", explain(reason))
+                }
+                (LimitationReason::NotCovered, _, Some(why)) => why.clone(),
+                (LimitationReason::Ambiguous, ..) if !self.ambiguous_ids.is_empty() => {
+                    let ids = self.ambiguous_ids.join(", ");
+                    format!("{} Look them up at the provider: {ids}.", explain(reason))
                 }
                 _ => explain(reason).to_owned(),
             };
@@ -207,6 +266,13 @@ impl<'s> Tally<'s> {
                 detail,
             });
         }
+        report
+            .not_compared
+            .extend((self.may_be_queued > 0).then(|| Limitation {
+                reason: LimitationReason::NotCovered,
+                messages: self.may_be_queued,
+                detail: MAY_BE_QUEUED.to_owned(),
+            }));
         report.status = match (report.counts.discrepancies(), report.not_compared.len()) {
             (1.., _) => ReconciliationStatus::Discrepancies,
             (0, 1..) => ReconciliationStatus::Incomplete,
@@ -260,7 +326,7 @@ pub(super) const fn explain(reason: LimitationReason) -> &'static str {
             "Notifications were requested outside the time that the records cover. Use a wider period, or --proof-complete for an export that has all of it."
         }
         LimitationReason::Ambiguous => {
-            "Messages have no known key or id, and their recipient and time do not identify one notification."
+            "Messages have no known key or id, and their recipient, time and text do not identify one notification. If `keep_content` has erased the text, they may be duplicates, or be recorded as not sent."
         }
     }
 }

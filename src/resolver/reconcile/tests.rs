@@ -361,3 +361,72 @@ fn findings_are_bounded_and_counts_are_not() {
     assert_eq!(report.counts.missing, MAX_FINDINGS as u64 + 3);
     assert_eq!(report.findings_omitted, 3);
 }
+
+fn sent_by(sender: &str, id: &str) -> StagedRecord {
+    StagedRecord {
+        sender: Some(sender.into()),
+        ..record(id)
+    }
+}
+
+#[test]
+fn a_message_that_may_be_a_copy_of_an_erased_one_is_never_foreign() {
+    let erased = |phase| ComparedRow {
+        text: None,
+        content_erased: true,
+        ..row("a", phase)
+    };
+    let (sent, failed) = ([erased(Phase::Sent)], [erased(Phase::Failed)]);
+    let found = summary(&scope(), &sent, &[record("a"), record("x")]);
+    assert_eq!(found, "deliveries 1, matched 1, Ambiguous 1");
+    // No message on the page shows which of the two senders is ours.
+    let mut later = sent_by("Other", "y");
+    later.at = minute(40);
+    let records = [sent_by("Shop", "x"), later];
+    let found = summary(&scope(), &failed, &records);
+    assert_eq!(found, "only_in_log 1, Ambiguous 1");
+    let detail = &report(&scope(), &failed, &records).not_compared[0].detail;
+    assert!(detail.ends_with(": x."), "{detail}");
+}
+
+#[test]
+fn other_senders_are_counted_but_hide_no_copy_of_ours() {
+    let mut scope = scope();
+    scope.other_senders = vec!["+15005550006".into(), "Billing@example.com".into()];
+    let senders = ["15005550006", "Shop <billing@example.com>", "Thief"];
+    let found = summary(&scope, &[], &senders.map(|it| sent_by(it, it)));
+    assert_eq!(found, "only_in_log 1, other_senders 2");
+    let mut rows = [row("a", Phase::Sent)];
+    let shared = ["a", "x"].map(|id| sent_by("+15005550006", id));
+    assert!(summary(&scope, &rows, &shared).contains("uncounted_copies 1"));
+    (rows[0].text, rows[0].content_erased) = (None, true);
+    assert!(summary(&scope, &rows, &shared).contains("Ambiguous 1"));
+    let found = summary(&scope, &rows, &[sent_by("Shop", "a"), shared[1].clone()]);
+    assert_eq!(found, "deliveries 1, matched 1, other_senders 1");
+}
+
+#[test]
+fn differing_segments_are_totalled_and_only_more_are_a_discrepancy() {
+    for (logged, resends, over, under) in [
+        (None, 0, 0, 0),
+        (Some(2), 0, 0, 0),
+        (Some(4), 0, 2, 0),
+        (Some(4), 1, 0, 0),
+        (Some(1), 0, 0, 1),
+    ] {
+        let (mut row, mut record) = (row("a", Phase::Sent), record("a"));
+        (row.segments, row.possible_duplicates, record.segments) = (2, resends, logged);
+        let report = report(&scope(), &[row], &[record]);
+        let total = &report.totals[0];
+        assert_eq!((total.segments_over, total.segments_under), (over, under));
+        assert_eq!(report.status == ReconciliationStatus::Matches, over == 0);
+    }
+}
+
+#[test]
+fn a_late_copy_is_cleared_only_by_a_run_that_covers_its_time_too() {
+    let mut copy = referenced("x", "a", 1);
+    copy.at = minute(55);
+    let report = report(&scope(), &[row("a", Phase::Sent)], &[record("a"), copy]);
+    assert_eq!(report.discrepancy_period, Some((minute(30), minute(55))));
+}

@@ -160,6 +160,7 @@ impl HealthMetrics {
                 ("contradicted", counts.contradicted),
                 ("uncounted_copies", counts.uncounted_copies),
                 ("only_in_log", counts.only_in_log),
+                ("extra_segments", counts.extra_segments),
                 ("not_compared", not_compared),
             ];
             results.map(|(result, count)| {

@@ -535,17 +535,19 @@ async fn built_in_adapters_are_verified_and_name_their_own_settings() {
 }
 
 #[tokio::test]
-async fn reconciliation_reports_a_test_message_as_the_manual_says() {
-    let world = migrated(Settings::default()).await;
-    let config = world.config().channel(channel(Supports::Lookup, "1s"));
-    Report::of(&world, &config, &[]).await;
-    let arguments = ["reconcile", "--full", "--since", "1h", "--json"];
-    let ended = world.nuncio(&config, &arguments).await;
-    let report: Value = serde_json::from_str(&ended.stdout).unwrap();
-    let counts = &report["providers"][0]["counts"];
-    assert_eq!(
-        (ended.code, &counts["only_in_log"]),
-        (Some(1), &json!(1)),
-        "{report:#}"
-    );
+async fn reconciliation_recognizes_a_test_message() {
+    for supports in [Supports::Lookup, Supports::FuzzyLookup] {
+        let world = migrated(Settings::default()).await;
+        let config = world.config().channel(channel(supports, "1s"));
+        Report::of(&world, &config, &[]).await;
+        let arguments = ["reconcile", "--full", "--since", "30m", "--json"];
+        let ended = world.nuncio(&config, &arguments).await;
+        let report: Value = serde_json::from_str(&ended.stdout).unwrap();
+        let counts = &report["providers"][0]["counts"];
+        assert_eq!(
+            (ended.code, &counts["test_messages"]),
+            (Some(0), &json!(1)),
+            "{report:#}"
+        );
+    }
 }

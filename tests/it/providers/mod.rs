@@ -11,6 +11,7 @@ mod aws_role;
 mod aws_sms;
 mod bird;
 mod brevo;
+mod clean_day;
 mod client;
 mod effects;
 mod error_codes;

@@ -5,13 +5,19 @@ use chrono::{NaiveTime, TimeDelta};
 use super::{TRIAL, Twilio, TwilioMessage, receipts};
 use crate::provider::adapters::paging::*;
 use crate::provider::adapters::prelude::*;
+use crate::provider::listing::SendQueue;
 
 /// The maximum.
 const PAGE_SIZE: u32 = 1000;
 
-/// The filter applies to the time of sending, and a message waits for up to 10 hours in Twilio's queue. One more day,
-/// because the end is rounded down to midnight.
-const END_MARGIN: TimeDelta = TimeDelta::hours(10 + 24);
+/// The longest time that a message waits in Twilio's queue.
+const QUEUE_HOURS: u16 = 10;
+
+/// The filter applies to the time of sending. One more day, because the end is rounded down to midnight.
+const END_MARGIN: TimeDelta = TimeDelta::hours(QUEUE_HOURS as i64 + 24);
+
+/// The error code for a resource that does not exist.
+const NOT_FOUND: &str = "20404";
 
 #[derive(Deserialize)]
 struct TwilioListPage<'a> {
@@ -73,6 +79,37 @@ impl LogListing for Twilio {
             next,
             ..parse_records(&list.messages, TwilioListItem::record)
         })
+    }
+
+    fn send_queue(&self) -> Option<&dyn SendQueue> {
+        Some(self)
+    }
+}
+
+impl SendQueue for Twilio {
+    fn max_wait(&self) -> Duration {
+        Duration::from_secs(u64::from(QUEUE_HOURS) * 3600)
+    }
+
+    fn message_request(&self, provider_id: &str) -> Result<Request, String> {
+        let messages = self.messages.trim_end_matches(".json");
+        let url = self.base.segment(messages, &format!("{provider_id}.json"));
+        let url = url.ok_or("the id is not a message's SID")?;
+        Ok(Request::get(url).with_credentials(&self.credentials))
+    }
+
+    fn message(&self, response: &Response) -> Result<Option<LogRecord>, String> {
+        let body: Option<Value> = response.json();
+        if response.status == 404 && body.is_some_and(|it| scalar(&it["code"]) == NOT_FOUND) {
+            return Ok(None);
+        }
+        let message: &RawValue = parse_envelope(response)?;
+        let mut page = parse_records(&[message], TwilioListItem::record);
+        let record = page
+            .records
+            .pop()
+            .ok_or("the response is not an outbound message")?;
+        Ok(Some(record))
     }
 }
 

@@ -1,5 +1,6 @@
 //! `nuncio reconcile --full --file`: comparison with a provider's export.
 
+use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{Parked, Sent};
 use nuncio::domain::receipt::Delivery;
 use nuncio::simulation::sandbox::Fault;
@@ -64,4 +65,96 @@ async fn an_export_is_compared_like_a_listing() {
     let (_, report) = reconcile(&world, &config, &[file[0], file[1], "--proof-complete"]).await;
     assert_eq!(report["counts"]["missing"], 1);
     assert_eq!(report["not_compared"], json!([]));
+}
+
+#[tokio::test]
+async fn an_export_of_another_period_neither_matches_nor_clears_a_finding() {
+    let world = World::new().await;
+    let config = world.config().channel(sms());
+    let foreign = json!({"count": 1, "over": "1m"});
+    world.sandbox.add_foreign_records(foreign).await;
+    assert_eq!(reconcile(&world, &config, &[]).await.0, 1);
+    let mut channel = sms();
+    channel.provider_extra = "other_senders = [\"OtherApp\"]".into();
+    let config = world.config().channel(channel);
+    let path = world.file(&config).with_extension("csv");
+    for (minutes_ago, flag, is_covered) in [
+        ([20, 18], None, false),
+        ([1500, 1440], None, false),
+        ([1500, 1440], Some("--proof-complete"), false),
+        ([20, 18], Some("--proof-complete"), true),
+        ([40, -5], None, true),
+    ] {
+        let lines = minutes_ago.map(|minutes| {
+            let at = (Utc::now() - TimeDelta::minutes(minutes)).to_rfc3339();
+            format!(
+                "SM{:032},OtherApp,+33612345678,delivered,{at}\n",
+                minutes + 10
+            )
+        });
+        let header = "Sid,From,To,Status,SentDate\n".to_owned();
+        std::fs::write(&path, header + &lines.concat()).unwrap();
+        let mut arguments = vec!["--file", path.to_str().unwrap()];
+        arguments.extend(flag);
+        let (code, report) = reconcile(&world, &config, &arguments).await;
+        let expected = match is_covered {
+            true => (0, vec![]),
+            false => (2, vec!["not_covered"]),
+        };
+        assert_eq!((code, limitations(&report)), expected, "{report}");
+        let stuck = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
+        assert_eq!(stuck.stdout.contains("log_discrepancies"), !is_covered);
+    }
+    let (code, report) = reconcile(&world, &config, &[]).await;
+    let expected = "log_messages 1, other_senders 1";
+    assert_eq!((code, &*counts(&report)), (0, expected));
+}
+
+#[tokio::test]
+async fn extra_segments_lead_the_report_and_only_a_log_with_segments_clears_them() {
+    use nuncio::domain::reconciliation::FindingKind;
+
+    let world = World::new().await;
+    let config = world.config().channel(sms());
+    let row = send(&world, &config, "worker", &["a"]).await.remove(0);
+    let (id, at) = (
+        row.provider_id.unwrap(),
+        row.settled_at.unwrap().to_rfc3339(),
+    );
+    let path = world.file(&config).with_extension("csv");
+    let file = ["--file", path.to_str().unwrap(), "--proof-complete"];
+    let write = |segments: &str| {
+        let line = format!("{id},{},delivered,{at},{segments}\n", recipient("a"));
+        std::fs::write(&path, format!("Sid,To,Status,SentDate,NumSegments\n{line}")).unwrap();
+    };
+    write("3");
+    let ended = world.nuncio(&config, &[&FULL[..4], &file].concat()).await;
+    let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    let lines: Vec<String> = ended.stdout.lines().map(words).collect();
+    assert_eq!(
+        (ended.code, &*lines[2]),
+        (Some(1), "More segments in the log: 1")
+    );
+    assert!(lines[3].starts_with("Next step: "), "{lines:#?}");
+    assert!(lines.contains(&"sms GB 2 0".to_owned()), "{lines:#?}");
+
+    let ledger = crate::ledger::open(&world, 1);
+    let stored = ledger
+        .reconciliation_findings("sms", None, 0, 9)
+        .await
+        .unwrap();
+    let stored: Vec<_> = stored
+        .iter()
+        .map(|it| (it.kind, it.expected, it.messages))
+        .collect();
+    assert_eq!(stored, [(FindingKind::ExtraSegments, 1, 3)]);
+    let unknown_to_releases = "reconciliation_finding where finding->>'kind' = 'extra_segments'";
+    assert_eq!(count(&world, unknown_to_releases).await, 0);
+
+    for (segments, is_reported) in [("", true), ("1", false)] {
+        write(segments);
+        assert_eq!(reconcile(&world, &config, &file).await.0, 0);
+        let stuck = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
+        assert_eq!(stuck.stdout.contains("log_discrepancies"), is_reported);
+    }
 }

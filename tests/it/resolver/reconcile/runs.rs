@@ -152,7 +152,7 @@ async fn runs_are_exclusive_and_a_preempted_run_is_fenced() {
 #[tokio::test]
 async fn a_discrepancy_is_reported_until_a_complete_run_covers_its_time() {
     use chrono::{TimeDelta, Utc};
-    use nuncio::domain::reconciliation::{Finding, Limitation, LimitationReason, Reconciliation};
+    use nuncio::domain::reconciliation::{Limitation, LimitationReason, Reconciliation};
     use nuncio::ledger::reconcile::runs::{NewRun, RunResult};
 
     let world = World::new().await;
@@ -160,10 +160,7 @@ async fn a_discrepancy_is_reported_until_a_complete_run_covers_its_time() {
     let ledger = crate::ledger::open(&world, 1);
     ledger.migrate().await.unwrap();
     let now = Utc::now();
-    let missing = json!([{
-        "kind": "missing", "at": now - TimeDelta::hours(5), "messages": 0, "expected": 1, "provider_ids": [],
-    }]);
-    let missing: Vec<Finding> = serde_json::from_value(missing).unwrap();
+    let at = now - TimeDelta::hours(5);
     // Whether it is continuous, its period in hours, its result, and whether the warning is shown afterwards.
     for step @ (is_continuous, hours, result, is_reported) in [
         (false, 24, "missing", true),
@@ -175,17 +172,25 @@ async fn a_discrepancy_is_reported_until_a_complete_run_covers_its_time() {
         (false, 1, "matches", true),
         (false, 6, "matches", false),
         (true, 24, "missing", true),
-        (true, 1, "matches", false),
+        (true, 1, "matches", true),
+        (true, 24, "truncated", true),
+        (true, 6, "matches", false),
+        (true, 24, "missing", true),
+        (true, 1, "missing", true),
+        (true, 1, "missing", true),
+        (true, 1, "matches", true),
+        (true, 6, "matches", false),
     ] {
-        let findings = &missing[..usize::from(result == "missing")];
+        let at = at.max(now - TimeDelta::hours(hours));
         let mut report = Reconciliation {
             provider: "sms".into(),
             since: now - TimeDelta::hours(hours),
             until: now,
             finished_at: Utc::now(),
+            discrepancy_period: (result == "missing").then_some((at, at)),
             ..Reconciliation::default()
         };
-        report.counts.missing = findings.len() as u64;
+        report.counts.missing = u64::from(result == "missing");
         report
             .not_compared
             .extend((result == "truncated").then(|| Limitation {
@@ -204,7 +209,7 @@ async fn a_discrepancy_is_reported_until_a_complete_run_covers_its_time() {
         let (claim, _) = ledger.claim_run(new).await.unwrap().unwrap();
         let result = RunResult {
             report: &report,
-            findings,
+            findings: &[],
             is_continuous,
             scan_from: None,
         };
@@ -214,6 +219,7 @@ async fn a_discrepancy_is_reported_until_a_complete_run_covers_its_time() {
         let mut health = stuck["health"].as_array().unwrap().iter();
         let is_shown = health.any(|one| one["code"] == "log_discrepancies");
         assert_eq!(is_shown, is_reported, "{step:?}");
+        assert!(count(&world, "reconciliation where is_continuous").await <= 2);
     }
     assert_eq!(count(&world, "reconciliation").await, 2);
 }

@@ -1,0 +1,93 @@
+//! Fetches the messages that a listing lacks by their ids, because they may still be in the provider's queue.
+
+use std::collections::HashSet;
+
+use futures_util::future::join_all;
+use uuid::Uuid;
+
+use super::assign::assign;
+use super::judge::{Presence, judge};
+use super::scope::{Scope, before, sent_at};
+use super::{LogPager, Purpose, Run};
+use crate::domain::error_code;
+use crate::domain::log_record::LogRecord;
+use crate::ledger::reconcile::pages::{StagedPage, StagedRecord};
+
+/// The most messages that a run fetches. In another account's log, every notification is absent.
+pub(super) const MAX_FETCHES: usize = 10_000;
+
+/// Requests at a time.
+const CONCURRENCY: usize = 8;
+
+impl Run<'_> {
+    /// Adds the records that the provider has, and returns the notifications whose absence is unconfirmed.
+    pub(super) async fn fetch_queued(
+        &self,
+        page: &mut StagedPage,
+        scope: &Scope,
+        fetches_left: &mut usize,
+    ) -> HashSet<Uuid> {
+        let (provider, mut unconfirmed) = (self.provider, HashSet::new());
+        let queue = provider.adapter.listing().and_then(|it| it.send_queue());
+        let queue = queue.filter(|_| self.purpose != Purpose::Settle);
+        let Some((queue, limiter)) = queue.zip(self.reconciler.limiters.log(&provider.name)) else {
+            return unconfirmed;
+        };
+        let mut wanted: Vec<(Uuid, String)> = Vec::new();
+        for assigned in assign(scope, page).rows {
+            let (row, at) = (assigned.row, sent_at(assigned.row));
+            if judge(scope, assigned).presence != Presence::Missing || !scope.period.contains(&at) {
+                continue;
+            }
+            // Whoever compares an export may have no access to the API.
+            let id = row.provider_id.clone().filter(|_| !scope.from_file);
+            if id.is_some() || at > before(scope.covered.1, queue.max_wait()) {
+                unconfirmed.insert(row.id);
+            }
+            wanted.extend(id.map(|id| (row.id, id)));
+        }
+        let pager = LogPager {
+            client: &self.reconciler.client,
+            provider,
+            limiter,
+        };
+        for batch in wanted.chunks(CONCURRENCY) {
+            if *fetches_left == 0 {
+                break;
+            }
+            *fetches_left = fetches_left.saturating_sub(batch.len());
+            let fetches: Vec<_> = batch.iter().map(|it| pager.message(queue, &it.1)).collect();
+            let results = join_all(fetches).await;
+            for ((row, id), result) in batch.iter().zip(results) {
+                match result {
+                    Ok(Some(record)) if record.provider_id.as_ref() == Some(id) => {
+                        page.records.push(staged(*row, record));
+                    }
+                    Ok(None) => {
+                        unconfirmed.remove(row);
+                    }
+                    // The pager has already retried, so the next requests would fail too.
+                    Ok(Some(_)) | Err(_) => *fetches_left = 0,
+                }
+            }
+        }
+        unconfirmed
+    }
+}
+
+fn staged(owner: Uuid, record: LogRecord) -> StagedRecord {
+    StagedRecord {
+        provider_id: record.provider_id,
+        is_rejected: record.rejected,
+        owner: Some(owner),
+        at: record.at,
+        delivery: record.delivery,
+        delivery_at: record.at,
+        error_code: record.error_code.as_deref().and_then(error_code::clean),
+        opted_out_at: record.opted_out.then_some(record.at),
+        segments: record.segments.and_then(|count| count.try_into().ok()),
+        cost_micros: record.cost.as_ref().map(|cost| cost.micros),
+        currency: record.cost.map(|cost| cost.currency),
+        ..StagedRecord::default()
+    }
+}
