@@ -1,12 +1,12 @@
-//! A channel's `category`, `complaint_scope`, `stop_scope` and `one_click_unsubscribe`.
+//! A channel's `category`, `complaint_scope`, `stop_scope` and `one_click_unsubscribe`, and `suppression.stop_keywords`.
 
 use std::sync::Arc;
 
 use super::types::{Channel, Config, ReceiptsConfig};
-use crate::domain::consent::{ChannelConsent, Consent, ConsentRules};
+use crate::domain::consent::{ChannelConsent, Consent, ConsentRules, Keyword};
 use crate::domain::notification::Kind;
 use crate::section::Section;
-use crate::section::values::{boolean, choice, name, string};
+use crate::section::values::{boolean, choice, name, one_or_more, string};
 
 /// Whether a report is limited to the category.
 const SCOPES: &[(&str, bool)] = &[("all", false), ("category", true)];
@@ -63,6 +63,20 @@ pub(super) fn read(
     }
 }
 
+pub(super) fn stop_keywords(section: &mut Section<'_, '_>) -> Vec<String> {
+    let keywords = section.optional("stop_keywords", |value| {
+        one_or_more(value, |value| {
+            let word = Keyword::normalize(&string(value)?);
+            match Keyword::parse(&word) {
+                Some(Keyword::Start) => Err(format!("{word} opts in, so it cannot opt out")),
+                _ if word.is_empty() => Err("each keyword needs a letter or a digit".to_owned()),
+                _ => Ok(word),
+            }
+        })
+    });
+    keywords.unwrap_or_default()
+}
+
 impl Channel {
     /// The category whose opt-outs apply, if any.
     #[must_use]
@@ -87,6 +101,9 @@ impl Config {
             ignores_suppression: channel.ignores_suppression,
             consent: channel.consent.clone(),
         });
-        ConsentRules(channels.collect())
+        ConsentRules {
+            channels: channels.collect(),
+            stop_keywords: self.stop_keywords.clone(),
+        }
     }
 }

@@ -116,6 +116,7 @@ struct ParsedSections {
     resolver: Option<ResolverConfig>,
     shutdown_grace: Duration,
     suppression_key: Option<SecretString>,
+    stop_keywords: Vec<String>,
     retention: Retention,
     log: LogConfig,
     receipts: Option<ReceiptsConfig>,
@@ -137,7 +138,7 @@ fn read(mut file: Section<'_, '_>) -> ParsedSections {
     let broker = broker::broker(&mut file);
     let http = process::http(&mut file);
     let resolver = process::resolver(&mut file);
-    let suppression_key = process::suppression_key(&mut file);
+    let (suppression_key, stop_keywords) = process::suppression(&mut file);
     let retention = retention::retention(&mut file);
     let log = process::log(&mut file);
     let receipts = process::receipts(&mut file);
@@ -172,6 +173,7 @@ fn read(mut file: Section<'_, '_>) -> ParsedSections {
         resolver,
         shutdown_grace,
         suppression_key,
+        stop_keywords,
         retention,
         log,
         receipts,
@@ -196,6 +198,7 @@ impl ParsedSections {
             resolver: self.resolver?,
             shutdown_grace: self.shutdown_grace,
             suppression_key: self.suppression_key,
+            stop_keywords: self.stop_keywords,
             retention: self.retention,
             log: self.log,
             warnings: self.warnings.into_iter().chain(unused).collect(),

@@ -256,12 +256,16 @@ pub(super) fn resolver(file: &mut Section<'_, '_>) -> Option<ResolverConfig> {
     Some(resolver)
 }
 
-pub(super) fn suppression_key(file: &mut Section<'_, '_>) -> Option<SecretString> {
-    let mut section = file.section("suppression")?;
+/// Reads `key` and `stop_keywords`.
+pub(super) fn suppression(file: &mut Section<'_, '_>) -> (Option<SecretString>, Vec<String>) {
+    let Some(mut section) = file.section("suppression") else {
+        return (None, Vec::new());
+    };
+    let stop_keywords = super::consent::stop_keywords(&mut section);
     if !section.has("key") {
         section.take("key");
         section.finish();
-        return None;
+        return (None, stop_keywords);
     }
     let key = section.secret("key");
     if (key.as_ref()).is_some_and(|key| key.expose_secret().len() < MIN_KEY_LENGTH) {
@@ -271,7 +275,7 @@ pub(super) fn suppression_key(file: &mut Section<'_, '_>) -> Option<SecretString
         section.error("key", message);
     }
     section.finish();
-    key
+    (key, stop_keywords)
 }
 
 pub(super) fn log(file: &mut Section<'_, '_>) -> LogConfig {

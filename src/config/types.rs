@@ -40,6 +40,8 @@ pub struct Config {
     pub shutdown_grace: Duration,
     /// Encrypts the key of the suppression list.
     pub suppression_key: Option<SecretString>,
+    /// Further keywords that opt out, normalized.
+    pub stop_keywords: Vec<String>,
     /// How long notifications are kept.
     pub retention: Retention,
     pub log: LogConfig,

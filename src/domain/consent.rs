@@ -1,30 +1,12 @@
-//! Consent: which messages an opt-out applies to, and the keywords of inbound texts.
+//! Consent: which messages an opt-out applies to.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use url::Url;
 
+pub use super::keyword::{InboundText, Keyword};
 use super::notification::Kind;
-
-/// The keywords of the FCC's rule and of the major providers, without spaces and punctuation.
-const STOP_WORDS: &[&str] = &[
-    "STOP",
-    "STOPALL",
-    "UNSUBSCRIBE",
-    "CANCEL",
-    "END",
-    "QUIT",
-    "REVOKE",
-    "OPTOUT",
-    "REMOVE",
-    "ARRET",
-    "ARRÊT",
-    "TD",
-];
-
-/// Without YES, which usually answers a question.
-const START_WORDS: &[&str] = &["START", "UNSTOP"];
 
 /// Why a recipient is on the suppression list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,12 +91,16 @@ pub fn normalize_sender(sender: &str) -> String {
 
 /// The consent settings of all channels. A report that cannot be attributed applies to all messages.
 #[derive(Clone, Debug, Default)]
-pub struct ConsentRules(pub Vec<ChannelConsent>);
+pub struct ConsentRules {
+    pub channels: Vec<ChannelConsent>,
+    /// `suppression.stop_keywords`, [normalized](Keyword::normalize).
+    pub stop_keywords: Vec<String>,
+}
 
 impl ConsentRules {
     #[must_use]
     pub fn categories(&self) -> BTreeSet<&str> {
-        let channels = self.0.iter();
+        let channels = self.channels.iter();
         channels
             .filter_map(|one| one.consent.category.as_deref())
             .collect()
@@ -123,13 +109,13 @@ impl ConsentRules {
     /// Whether any channel limits a STOP to its category.
     #[must_use]
     pub fn limits_any_stop(&self) -> bool {
-        self.0.iter().any(|one| one.consent.limits_stop)
+        self.channels.iter().any(|one| one.consent.limits_stop)
     }
 
     /// [`Consent::scope`] of a channel.
     #[must_use]
     pub fn scope(&self, channel: &str, reason: SuppressionReason) -> Option<&str> {
-        let channel = self.0.iter().find(|one| *one.name == *channel)?;
+        let channel = self.channels.iter().find(|one| *one.name == *channel)?;
         channel.consent.scope(channel.kind, reason)
     }
 
@@ -169,7 +155,7 @@ impl ConsentRules {
     fn candidates(&self, origin: ReportOrigin<'_>) -> Vec<&ChannelConsent> {
         let number = origin.number.map(normalize_sender);
         let (mut all, mut from_number) = (Vec::new(), Vec::new());
-        for channel in self.0.iter().filter(|one| one.kind == origin.kind) {
+        for channel in self.channels.iter().filter(|one| one.kind == origin.kind) {
             let mut senders = channel.senders.iter();
             let Some((_, from)) = senders.find(|(provider, _)| **provider == *origin.provider)
             else {
@@ -189,61 +175,9 @@ impl ConsentRules {
         if !candidates.is_empty() {
             let texted =
                 |one: &&ChannelConsent| origin.texted_by.iter().any(|name| **name == *one.name);
-            candidates.extend(self.0.iter().filter(texted));
+            candidates.extend(self.channels.iter().filter(texted));
         }
         candidates
-    }
-}
-
-/// An inbound text that changes consent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keyword {
-    /// Opts out.
-    Stop,
-    /// Opts in again.
-    Start,
-}
-
-impl Keyword {
-    /// The keyword that makes up the whole text, ignoring case, spaces and punctuation.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        let letters = text.chars().filter(|c| c.is_alphanumeric());
-        let word: String = letters.flat_map(char::to_uppercase).collect();
-        if STOP_WORDS.contains(&&*word) {
-            return Some(Self::Stop);
-        }
-        START_WORDS.contains(&&*word).then_some(Self::Start)
-    }
-}
-
-/// A text that someone sent to one of our numbers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InboundText {
-    pub id: Option<String>,
-    /// The sender's international number, with or without a plus sign.
-    pub from: String,
-    /// Our number.
-    pub to: Option<String>,
-    pub text: String,
-    /// `None` for an ordinary reply.
-    pub keyword: Option<Keyword>,
-    /// The XML with which the provider expects it to be acknowledged.
-    pub response_xml: Option<&'static str>,
-}
-
-impl InboundText {
-    /// A text with the keyword that it consists of, if any.
-    #[must_use]
-    pub fn new(id: Option<&str>, from: &str, to: Option<&str>, text: &str) -> Self {
-        Self {
-            id: id.map(str::to_owned),
-            from: from.to_owned(),
-            to: to.map(str::to_owned),
-            text: text.to_owned(),
-            keyword: Keyword::parse(text),
-            response_xml: None,
-        }
     }
 }
 
@@ -287,10 +221,13 @@ mod tests {
 
     #[test]
     fn a_stop_applies_to_everything_unless_its_number_sends_only_categories() {
-        let rules = ConsentRules(vec![
-            channel("offers", "+15550001", Some("news")),
-            channel("orders", "+15550002", None),
-        ]);
+        let rules = ConsentRules {
+            channels: vec![
+                channel("offers", "+15550001", Some("news")),
+                channel("orders", "+15550002", None),
+            ],
+            ..ConsentRules::default()
+        };
         for (provider, number, expected) in [
             ("p", Some("15550001"), Some("news")),
             ("p", Some("+15550002"), None),
@@ -312,25 +249,5 @@ mod tests {
             let clears_all = rules.opt_in_scopes(origin).contains(&None);
             assert_eq!(clears_all, expected.is_none(), "{origin:?}");
         }
-    }
-
-    #[test]
-    fn a_keyword_is_the_whole_text_in_any_case_and_punctuation() {
-        let mut rng = fastrand::Rng::with_seed(7);
-        for (words, keyword) in [(STOP_WORDS, Keyword::Stop), (START_WORDS, Keyword::Start)] {
-            for word in words.repeat(20) {
-                let mut text = String::new();
-                for letter in word.chars() {
-                    text.extend(rng.choice([" ", "", "", "-", "!\n"]));
-                    match rng.bool() {
-                        true => text.push(letter),
-                        false => text.extend(letter.to_lowercase()),
-                    }
-                }
-                assert_eq!(Keyword::parse(&text), Some(keyword), "{text:?}");
-                assert_eq!(Keyword::parse(&format!("{text} order 7")), None, "{text:?}");
-            }
-        }
-        assert_eq!([Keyword::parse(""), Keyword::parse("yes")], [None, None]);
     }
 }

@@ -19,6 +19,7 @@ pub mod gap;
 pub mod gate;
 pub mod health;
 pub mod identity;
+mod keyword;
 pub mod limit;
 pub mod log_record;
 pub mod mailbox;

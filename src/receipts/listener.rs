@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -44,12 +44,31 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// messages per second), and bounds the cost of signature checks.
 pub(super) const MAX_PER_SECOND: NonZeroU32 = NonZeroU32::new(5000).unwrap();
 
+/// How often one cause of failed authentication is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(600);
+
 pub(super) struct ReceiptState {
     pub(super) parser: ReceiptParser,
     pub(super) writer: ReceiptWriter,
     pub(super) metrics: Arc<Metrics>,
     /// By provider.
     pub(super) permits: HashMap<Arc<str>, Permits>,
+    pub(super) auth_failures: LogThrottle,
+}
+
+/// When each cause was last logged, by provider. The causes are constants, so its size is bounded.
+#[derive(Default)]
+pub(super) struct LogThrottle(Mutex<HashMap<(String, String), Instant>>);
+
+impl LogThrottle {
+    fn is_due(&self, provider: &str, cause: &str) -> bool {
+        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        logged.retain(|_, at| at.elapsed() < LOG_INTERVAL);
+        let key = (provider.to_owned(), cause.to_owned());
+        let is_new = !logged.contains_key(&key);
+        logged.entry(key).or_insert_with(Instant::now);
+        is_new
+    }
 }
 
 /// The capacity of one provider's URL. It is not shared, so that requests to one URL cannot starve another.
@@ -99,7 +118,7 @@ async fn receive(
     };
     if let Err(error) = state.parser.check_headers(&provider, &headers) {
         let rejection = ReceiptRejection::from(error);
-        rejection.count(&state.metrics, &provider);
+        rejection.count(&state, &provider);
         return rejection.into_response();
     }
     let (body, _permits) = match read_body(permits, body).await {
@@ -119,7 +138,7 @@ async fn receive(
         }
         Err(error) => ReceiptRejection::from(error),
     };
-    rejection.count(&state.metrics, &provider);
+    rejection.count(&state, &provider);
     rejection.into_response()
 }
 
@@ -177,7 +196,7 @@ impl ReceiptRejection {
         }
     }
 
-    fn count(&self, metrics: &Metrics, provider: &str) {
+    fn count(&self, state: &ReceiptState, provider: &str) {
         // An unknown name is chosen by the client, so it must not become a label or a log line.
         if self.status == StatusCode::NOT_FOUND {
             return;
@@ -186,9 +205,13 @@ impl ReceiptRejection {
             provider: LabelValue::Configured(provider.into()),
             reason: self.reason.into(),
         };
-        metrics.receipts_refused.get_or_create_owned(&label).inc();
+        state
+            .metrics
+            .receipts_refused
+            .get_or_create_owned(&label)
+            .inc();
         // Unauthenticated clients could flood the log.
-        if self.reason != "forged" {
+        if self.reason != "forged" || state.auth_failures.is_due(provider, &self.text) {
             tracing::warn!(provider, reason = self.text, "receipt rejected");
         }
     }

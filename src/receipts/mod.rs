@@ -36,7 +36,7 @@ use crate::ledger::Ledger;
 use crate::periodic::repeat;
 use crate::provider::client::Client;
 use crate::telemetry::metrics::Metrics;
-use listener::{MAX_PER_SECOND, Permits, ReceiptState};
+use listener::{LogThrottle, MAX_PER_SECOND, Permits, ReceiptState};
 use parse::ReceiptParser;
 use record::ReceiptRecorder;
 use rejections::RejectionReporter;
@@ -93,6 +93,7 @@ impl ReceiptService {
                 .collect(),
             parser: self.parser,
             writer,
+            auth_failures: LogThrottle::default(),
             metrics: self.recorder.metrics.clone(),
         };
         let routes = listener::routes(state, self.recorder.ledger.clone(), rate_limit.clone());

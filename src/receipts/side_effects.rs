@@ -1,5 +1,7 @@
 //! Effects of receipts beyond their message: on the provider account and on the suppression list.
 
+use chrono::{DateTime, Utc};
+
 use super::record::{ReceiptRecorder, suppression_reason};
 use crate::domain::consent::{InboundText, Keyword, ReportOrigin};
 use crate::domain::identity::notification_of;
@@ -34,18 +36,20 @@ impl ReceiptRecorder {
                         (suppression_reason(receipt), canonical(address))
                     {
                         self.ledger
-                            .suppress_reported(report(incoming, &address), reason)
+                            .suppress_reported(report(provider, &address, receipt.at), reason)
                             .await?;
                     }
                 }
                 ReceiptScope::Unsuppressed(address) => {
                     if let Some(address) = canonical(address) {
                         self.ledger
-                            .unsuppress_reported(report(incoming, &address))
+                            .unsuppress_reported(report(provider, &address, receipt.at))
                             .await?;
                     }
                 }
-                ReceiptScope::Inbound(text) => self.receive_text(incoming, text).await?,
+                ReceiptScope::Inbound(text) => {
+                    self.receive_text(provider, text, receipt.at).await?
+                }
                 ReceiptScope::Nothing | ReceiptScope::SentTo(_) => {}
             }
         }
@@ -53,12 +57,17 @@ impl ReceiptRecorder {
     }
 
     /// Applies STOP and START, and passes other texts to the application. The providers confirm keywords themselves.
-    async fn receive_text(
+    /// `at` is the time that the provider reports.
+    pub(crate) async fn receive_text(
         &self,
-        incoming: &IncomingReceipt,
+        provider: &str,
         text: &InboundText,
+        at: Option<DateTime<Utc>>,
     ) -> Result<(), LedgerError> {
-        let provider = &*incoming.provider;
+        let text = &InboundText {
+            keyword: self.ledger.consent().keyword(text),
+            ..text.clone()
+        };
         let Some(from) = phone_number(&text.from) else {
             tracing::warn!(
                 provider,
@@ -66,7 +75,7 @@ impl ReceiptRecorder {
             );
             return Ok(());
         };
-        let mut report = report(incoming, &from);
+        let mut report = report(provider, &from, at);
         report.origin.number = text.to.as_deref();
         let texted_by = match text.keyword.and(report.origin.number) {
             Some(number) => self.ledger.channels_that_texted(&from, number).await?,
@@ -74,12 +83,15 @@ impl ReceiptRecorder {
         };
         report.origin.texted_by = &texted_by;
         // A redelivery is applied again, in case the first attempt failed, but keeps its time.
-        let arrival = self
-            .ledger
-            .record_inbound_text(provider, &from, text, report.at);
-        report.at = report.at.or(Some(arrival.await?));
+        let arrival = self.ledger.record_inbound_text(provider, &from, text, at);
+        let arrival = arrival.await?;
+        report.at = Some(match text.listed_at {
+            // If it was pushed before, it must not move past a removal since then, whatever the provider's clock says.
+            Some(listed_at) => listed_at.min(arrival),
+            None => at.unwrap_or(arrival),
+        });
         match text.keyword {
-            Some(Keyword::Stop) => {
+            Some(Keyword::Stop | Keyword::LeadingStop) => {
                 report.detail = "texted STOP";
                 self.ledger
                     .suppress_reported(report, SuppressionReason::OptedOut)
@@ -118,7 +130,7 @@ impl ReceiptRecorder {
                 && self.ledger.may_lack_rows().await?
             {
                 self.ledger
-                    .suppress_reported(report(incoming, &address), reason)
+                    .suppress_reported(report(&incoming.provider, &address, receipt.at), reason)
                     .await?;
             }
         }
@@ -151,16 +163,20 @@ fn phone_number(text: &str) -> Option<String> {
     number.ok().filter(|_| is_number)
 }
 
-fn report<'a>(incoming: &'a IncomingReceipt, address: &'a str) -> RecipientReport<'a> {
+fn report<'a>(
+    provider: &'a str,
+    address: &'a str,
+    at: Option<DateTime<Utc>>,
+) -> RecipientReport<'a> {
     RecipientReport {
         origin: ReportOrigin {
             kind: Kind::of(address),
-            provider: &incoming.provider,
+            provider,
             number: None,
             texted_by: &[],
         },
         address,
-        at: incoming.receipt.at,
+        at,
         detail: "said in a receipt",
     }
 }

@@ -474,3 +474,12 @@ fn a_url_with_a_placeholder_that_was_not_filled_in_is_refused() {
         "{detail}"
     );
 }
+
+#[test]
+fn stop_keywords_are_normalized_and_cannot_be_empty_or_opt_in() {
+    let with = |list: &str| format!("[suppression]\nstop_keywords = {list}\n{MINIMAL}");
+    let config = parse_valid(&with(r#"["Stopp", "no más"]"#));
+    assert_eq!(config.consent_rules().stop_keywords, ["STOPP", "NOMÁS"]);
+    assert!(errors_of(&with(r#"["start"]"#)).contains("START opts in"));
+    assert!(errors_of(&with(r#"["!"]"#)).contains("needs a letter"));
+}

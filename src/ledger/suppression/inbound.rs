@@ -5,15 +5,16 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::consent::InboundText;
+use crate::domain::consent::{InboundText, Keyword};
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// How long a redelivery is recognized. Providers retry for days, and Amazon SNS for 23 days at most.
 const KEEP_IDS: Duration = Duration::from_secs(30 * 86_400);
 
 impl Ledger {
-    /// Records a text from a canonical number, and returns when it first arrived. A text without a keyword becomes a
-    /// reply event on its first arrival. One without an id is always new. Safe to retry after an error.
+    /// Records a text from a canonical number, and returns when it first arrived, or its time in the log if it was
+    /// first read there. A text that is more than a keyword becomes a reply event on its first arrival. One without an
+    /// id is always new. Safe to retry after an error.
     pub async fn record_inbound_text(
         &self,
         provider: &str,
@@ -30,11 +31,15 @@ impl Ledger {
         let hash = (id.as_ref())
             .map(|id| key.hash_bytes(format!("\0inbound\0{provider}\0{id}").as_bytes()));
         let to = inbound.to.as_deref().map(storable);
-        let reply = inbound.keyword.is_none().then(|| storable(&inbound.text));
+        // Without an id, every reading of a log would repeat the event.
+        let is_reply = matches!(inbound.keyword, None | Some(Keyword::LeadingStop))
+            && (id.is_some() || inbound.listed_at.is_none());
+        let reply = is_reply.then(|| storable(&inbound.text));
         let query = sqlx::query_scalar!(
             r#"
             with recorded as (
-                insert into inbound_text as t (id) select $9::bytea where $9 is not null
+                insert into inbound_text as t (id, received_at)
+                select $9::bytea, coalesce($10::timestamptz, now()) where $9 is not null
                 on conflict (id) do update set arrivals = t.arrivals + 1
                 returning received_at, arrivals
             ), replied as (
@@ -57,6 +62,7 @@ impl Ledger {
             reply,
             at,
             hash.as_deref(),
+            inbound.listed_at,
         );
         self.fetch_one(query).await
     }

@@ -21,6 +21,10 @@ const API_HOST: &str = "rest.nexmo.com";
 /// Vonage retries for 24 hours, possibly with the original signature.
 const MAX_SIGNATURE_AGE: Duration = Duration::from_secs(25 * 3600);
 
+/// That API's webhooks have another format, and are signed with a JWT.
+const MESSAGES_API: &str = "this webhook has the format of the Messages API. In Vonage's dashboard, under API \
+    Settings, change the messaging API type from Messages API to SMS API";
+
 pub(crate) const SERVICE: Service = Service {
     name: "vonage-sms",
     carries: &[Kind::Sms],
@@ -180,9 +184,11 @@ fn fields(webhook: &WebhookRequest<'_>) -> Result<BTreeMap<String, String>, Webh
 
 /// The signature covers all other fields, sorted by name, with `&` and `=` replaced in values.
 fn check(fields: &BTreeMap<String, String>, secret: &SecretString) -> Result<(), WebhookError> {
-    let signature = fields
-        .get("sig")
-        .ok_or(WebhookError::Unauthenticated("no signature"))?;
+    let cause = match fields.contains_key("message_uuid") {
+        true => MESSAGES_API,
+        false => "no signature",
+    };
+    let signature = (fields.get("sig")).ok_or(WebhookError::Unauthenticated(cause))?;
     let others = fields.iter().filter(|(name, _)| *name != "sig");
     let signed = others.map(|(name, value)| format!("&{name}={}", value.replace(['&', '='], "_")));
     webhook::verify_hex_hmac(secret, &signed.collect::<String>(), signature)
@@ -194,6 +200,7 @@ fn receipt(fields: &BTreeMap<String, String>) -> Option<Receipt> {
         let mut text = InboundText::new(field("messageId"), field("msisdn")?, field("to"), body);
         // One part of a longer text.
         text.keyword = text.keyword.filter(|_| field("concat-ref").is_none());
+        text.is_continuation = field("concat-ref").is_some() && field("concat-part") != Some("1");
         // In UTC, with or without an offset.
         let at = field("message-timestamp")
             .and_then(|at| NaiveDateTime::parse_and_remainder(at, "%Y-%m-%d %H:%M:%S").ok());
