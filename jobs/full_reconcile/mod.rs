@@ -1,6 +1,7 @@
 //! `nuncio reconcile --full`: compares providers' whole logs with the ledger.
 
 mod export;
+mod export_summary;
 mod text;
 
 use std::path::PathBuf;
@@ -217,7 +218,7 @@ async fn open(
     options.region = options
         .region
         .or(regions.pop().filter(|_| regions.is_empty()));
-    let file = ExportPages::open(path.clone(), options).await;
+    let file = ExportPages::open(path.clone(), options, provider.adapter.clone()).await;
     let file = file.map_err(|why| file_failure(args, &why))?;
     print_stderr(&format_args!("Reading {}.", file.format.columns.join(", ")));
     Ok(RecordSource::Export(file))

@@ -78,6 +78,9 @@ fn provider(ProviderReport { report, findings }: &ProviderReport) -> String {
         let _ = write!(text, "\n{}", totals(&report.totals));
     }
     text += &other_counts(report);
+    if let Some(summary) = &report.export {
+        let _ = write!(text, "\n{}", super::export_summary::render(summary));
+    }
     if report.dry_run {
         text += "\nDry run: no notification was changed.\n";
     }
@@ -90,6 +93,7 @@ fn other_counts(report: &Reconciliation) -> String {
     let lines = [
         ("In ledger and log", counts.matched),
         ("Delivery states without a receipt", counts.deliveries),
+        ("STOP and START texts", counts.keywords),
         ("Extra copies, counted or not", counts.extra_copies),
         ("Still in doubt", counts.in_doubt),
         (

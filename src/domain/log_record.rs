@@ -13,6 +13,8 @@ pub struct LogRecord {
     pub provider_id: Option<String>,
     /// The send key, if the log has it.
     pub reference: Option<Uuid>,
+    /// The id of one segment, in a log with a record for each. Segments with the same `reference` are one message.
+    pub segment_id: Option<String>,
     /// The recipient: E.164 with a plus sign, or a bare email address.
     pub to: Option<String>,
     pub from: Option<String>,

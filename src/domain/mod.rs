@@ -14,6 +14,7 @@ pub mod country;
 pub mod email_headers;
 pub mod error_code;
 pub mod event;
+pub mod export_summary;
 pub mod failure;
 pub mod gap;
 pub mod gate;

@@ -7,6 +7,7 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::export_summary::ExportSummary;
 use super::matching::Period;
 
 /// The report of one run for one provider.
@@ -17,6 +18,9 @@ pub struct Reconciliation {
     pub provider: String,
     /// Whether the records came from an export instead of the provider's API.
     pub from_file: bool,
+    /// What became of the export's lines.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub export: Option<ExportSummary>,
     /// The start of the period.
     pub since: DateTime<Utc>,
     /// The end of the period, exclusive.
@@ -69,6 +73,8 @@ pub struct ReconciliationCounts {
     pub settled: u64,
     /// Delivery states that no receipt had brought.
     pub deliveries: u64,
+    /// Inbound texts that opt out or in, whether or not they were known.
+    pub keywords: u64,
     /// Notifications that are in doubt and not in the log. A listing does not prove absence.
     pub in_doubt: u64,
     /// Notifications that are `sent` and not in the log.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 
 use super::{Request, Response};
+use crate::domain::consent::InboundText;
 use crate::domain::log_record::LogRecord;
 
 /// The protocol for listing a log. Like [`super::Adapter`], it does no I/O.
@@ -30,6 +31,11 @@ pub trait LogListing: Send + Sync {
         false
     }
 
+    /// Corrects a record from the vendor's export to what [`LogListing::page`] would return for that message.
+    fn read_export(&self, _record: &mut LogRecord, _cells: &ExportCells<'_>) -> ExportedStatus {
+        ExportedStatus::Unknown
+    }
+
     /// The provider's queue, if accepted messages are not listed while they wait in it.
     fn send_queue(&self) -> Option<&dyn SendQueue> {
         None
@@ -52,6 +58,27 @@ pub trait SendQueue: Send + Sync {
     /// # Errors
     /// If it says neither. The message contains no recipient or content.
     fn message(&self, response: &Response) -> Result<Option<LogRecord>, String>;
+}
+
+/// The cells of an export's line that have a meaning of their own at each vendor.
+pub struct ExportCells<'a> {
+    /// In lower case. Empty if the operator has defined its meaning.
+    pub status: &'a str,
+    /// `None` if the file has no such column.
+    pub error_code: Option<&'a str>,
+    /// The cell under a heading, given in lower case without punctuation. Empty if there is none.
+    pub named: &'a dyn Fn(&str) -> &'a str,
+}
+
+/// What an adapter makes of the status in an export's line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExportedStatus {
+    /// The record has its status, and says whether the request was rejected.
+    Known,
+    /// The status is left to the rules for any export.
+    Unknown,
+    /// An open or a click, which the listing does not have.
+    Engagement,
 }
 
 /// What a caller must know to plan a listing and to interpret it.
@@ -95,6 +122,8 @@ pub struct PageQuery<'a> {
 pub struct LogPage {
     /// Outbound records, in any order. They may lie outside the period, and may be repeated on another page.
     pub records: Vec<LogRecord>,
+    /// Inbound texts, with [`InboundText::listed_at`].
+    pub inbound: Vec<InboundText>,
     /// The cursor of the next page, or `None` after the last. It is all the state of a listing and contains no secret,
     /// so it can be stored to resume later.
     pub next: Option<String>,

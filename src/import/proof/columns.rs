@@ -10,7 +10,7 @@ use super::times::{TimeParts, parse_time_parts};
 use crate::import::sheet::headings::squash;
 use crate::import::sheet::rows::is_rounded;
 
-const SENDERS: [&str; 9] = [
+pub(super) const SENDERS: [&str; 9] = [
     "from",
     "sender",
     "fromemail",
@@ -22,7 +22,7 @@ const SENDERS: [&str; 9] = [
     "von",
 ];
 const SUBJECTS: [&str; 3] = ["subject", "betreff", "messageheaderssubject"];
-const TEXTS: [&str; 9] = [
+pub(super) const TEXTS: [&str; 9] = [
     "body",
     "text",
     "messagebody",
@@ -147,6 +147,16 @@ impl ExportColumns {
             .unwrap_or_else(|| {
                 free.retain(|index| !statuses.indexes.contains(index) && has_ids(table, *index));
                 free.sort_by_key(|index| id_rank(&table.name(*index)));
+                // SendGrid appends a suffix to the id of its response, which is in another column.
+                if let [first, second, ..] = free[..]
+                    && table.rows.iter().all(|row| {
+                        let suffix = row.cell(first).strip_prefix(row.cell(second));
+                        suffix.is_some_and(|suffix| suffix.starts_with('.'))
+                    })
+                    && id_rank(&table.name(second)) == 0
+                {
+                    free.swap(0, 1);
+                }
                 free
             });
         let found = Self {

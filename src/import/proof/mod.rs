@@ -4,6 +4,7 @@
 //! determines what the file covers. A missing message counts as not sent only if [`controls`] or the operator show that
 //! the file is complete. [`stream`] reads the same files page by page, for the reconciliation of a whole log.
 
+mod amounts;
 mod columns;
 mod controls;
 mod coverage;

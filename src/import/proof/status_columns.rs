@@ -75,8 +75,17 @@ impl StatusColumns {
                 Err(word) => *unknown.entry(word).or_default() += 1,
             }
         }
+        self.reject_unknown(table, &unknown).map(|()| statuses)
+    }
+
+    /// Fails if there are unknown status words, which are given with their number of lines.
+    pub(super) fn reject_unknown(
+        &self,
+        table: &ExportTable,
+        unknown: &BTreeMap<&str, usize>,
+    ) -> Result<(), String> {
         let Some(first) = unknown.keys().next().map(|word| format::name(word)) else {
-            return Ok(statuses);
+            return Ok(());
         };
         let list = unknown
             .iter()
@@ -94,7 +103,11 @@ impl StatusColumns {
     }
 
     /// A failure in any column counts. The error is an unknown word.
-    fn of_row<'r>(&self, row: &'r SheetRow, hints: &ProofOptions) -> Result<ExportStatus, &'r str> {
+    pub(super) fn of_row<'r>(
+        &self,
+        row: &'r SheetRow,
+        hints: &ProofOptions,
+    ) -> Result<ExportStatus, &'r str> {
         let read = |word: &'r str| parse_status(word, &hints.statuses).ok_or(word);
         let cells = self.indexes.iter().map(|index| row.cell(*index));
         let statuses: Vec<ExportStatus> = cells
@@ -146,7 +159,7 @@ fn may_be_status(table: &ExportTable, index: usize, hints: &ProofOptions) -> boo
             .any(|value| parse_status(value, &hints.statuses).is_some())
 }
 
-/// Removes the rows of inbound messages. Returns the direction column, if there is one.
+/// Moves the rows of inbound messages to [`ExportTable::inbound`]. Returns the direction column, if there is one.
 pub(super) fn remove_inbound(
     table: &mut ExportTable,
     hints: &ProofOptions,
@@ -170,9 +183,8 @@ pub(super) fn remove_inbound(
             format::name(value)
         ));
     }
-    table
-        .rows
-        .retain(|row| is_inbound(row.cell(index)) != Some(true));
+    let inbound = (table.rows).extract_if(.., |row| is_inbound(row.cell(index)) == Some(true));
+    table.inbound.extend(inbound);
     Ok(column)
 }
 

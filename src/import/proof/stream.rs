@@ -1,28 +1,36 @@
 //! Reads an export of any length as pages of log records. The columns are detected on the first page.
 
+use std::collections::BTreeMap;
 use std::io::BufRead;
+use std::mem;
 
-use chrono::TimeDelta;
+use chrono::{DateTime, TimeDelta, Utc};
 
-use super::columns::ExportColumns;
+use super::columns::{ExportColumns, SENDERS, TEXTS};
 use super::recipients::KnownRecipients;
 use super::status_columns::remove_inbound;
 use super::table::{ExportTable, RemainingRows, send_key};
 use super::times::parse_time_parts;
 use super::verdicts::DELIVERED_WITHIN;
-use super::{ExportStatus, ProofOptions, TimeReader, describe_columns};
+use super::{ExportStatus, ProofOptions, TimeReader, amounts, describe_columns};
+use crate::domain::consent::InboundText;
 use crate::domain::error_code;
-use crate::domain::log_record::{Cost, LogRecord};
+use crate::domain::export_summary::{CellCounts, ExportSummary};
+use crate::domain::log_record::LogRecord;
 use crate::domain::matching::{MAX_CLOCK_SKEW, plain};
 use crate::domain::receipt::Delivery;
+use crate::import::sheet::headings::{is_digits, squash};
 use crate::import::sheet::rows::{SheetRow, is_rounded};
-use crate::provider::listing::LogPage;
+use crate::provider::listing::{ExportCells, ExportedStatus, LogListing, LogPage};
 
 /// Lines per page.
 const PAGE_LINES: usize = 2000;
 
-/// The ISO 4217 code for "no currency".
-const UNKNOWN_CURRENCY: &str = "XXX";
+/// The unreadable lines whose numbers are reported.
+const MAX_LINE_NUMBERS: usize = 10;
+
+/// A sender with more digits than a short code is a phone number.
+const MAX_SHORT_CODE_DIGITS: usize = 8;
 
 /// What the first page shows about a file.
 #[derive(Clone, Debug)]
@@ -36,7 +44,13 @@ pub(crate) struct ExportFormat {
 /// An export that is being read.
 pub(crate) struct ExportStream<'a> {
     pub(crate) format: ExportFormat,
+    /// Counts the pages so far.
+    pub(crate) summary: ExportSummary,
     hints: &'a ProofOptions,
+    /// Knows the vendor's ids and statuses.
+    vendor: Option<&'a dyn LogListing>,
+    /// [Squashed](squash).
+    headings: Vec<String>,
     table: ExportTable,
     rest: RemainingRows<'a>,
     columns: ExportColumns,
@@ -45,7 +59,16 @@ pub(crate) struct ExportStream<'a> {
     id: Option<usize>,
     /// The columns of segments, price, currency and error code.
     details: [Option<usize>; 4],
+    /// The columns of an inbound message's sender and text, which outbound lines may leave empty.
+    inbound: Option<(usize, usize)>,
     is_finished: bool,
+}
+
+/// Why a line gives no record.
+enum NoRecord<'r> {
+    Unreadable,
+    Engagement,
+    UnknownStatus(&'r str),
 }
 
 impl<'a> ExportStream<'a> {
@@ -54,6 +77,7 @@ impl<'a> ExportStream<'a> {
     pub(crate) fn open(
         file: Box<dyn BufRead + 'a>,
         hints: &'a ProofOptions,
+        vendor: Option<&'a dyn LogListing>,
     ) -> Result<Self, String> {
         let (mut table, mut rest) = ExportTable::open(file, hints.encoding, PAGE_LINES)
             .map_err(|error| error.to_string())?;
@@ -63,8 +87,12 @@ impl<'a> ExportStream<'a> {
             refilled.map_err(|error| error.to_string())?;
             remove_inbound(&mut table, hints)?;
         }
+        let is_inbound_only = table.rows.is_empty();
+        if is_inbound_only {
+            mem::swap(&mut table.rows, &mut table.inbound);
+        }
         if table.rows.is_empty() {
-            return Err("has no lines about outbound messages".to_owned());
+            return Err("has no lines about messages".to_owned());
         }
         let known_recipients = KnownRecipients::of(std::iter::empty(), hints.region);
         let mut columns = ExportColumns::of(&table, hints, &known_recipients, direction)?;
@@ -77,10 +105,10 @@ impl<'a> ExportStream<'a> {
             return Err(format!("has no usable send times: {problem}"));
         }
         let details = [
-            table.find(&["numsegments", "segments", "parts", "messagecount"]),
-            table.find(&["price", "totalprice", "cost", "preis", "kosten"]),
-            table.find(&["priceunit", "currency", "währung"]),
-            table.find(&["errorcode", "fehlercode"]),
+            table.find_sparse(&["numsegments", "segments", "parts", "messagecount"]),
+            table.find_sparse(&["price", "totalprice", "cost", "preis", "kosten"]),
+            table.find_sparse(&["priceunit", "currency", "währung"]),
+            table.find_sparse(&["errorcode", "fehlercode"]),
         ];
         let mut described = describe_columns(&table, &columns);
         let roles = ["segments", "price", "currency", "error code"];
@@ -92,7 +120,17 @@ impl<'a> ExportStream<'a> {
             true => early.max(DELIVERED_WITHIN),
             false => early,
         };
+        if is_inbound_only {
+            mem::swap(&mut table.rows, &mut table.inbound);
+        }
+        let sender = columns.from.or_else(|| table.find_sparse(&SENDERS));
+        let text = columns.text.or_else(|| table.find_sparse(&TEXTS));
+        let headings = (0..table.columns.len()).map(|index| squash(&table.name(index)));
         Ok(Self {
+            summary: ExportSummary::default(),
+            vendor,
+            headings: headings.collect(),
+            inbound: sender.zip(text),
             format: ExportFormat {
                 columns: described,
                 tolerance: (early, late),
@@ -117,15 +155,31 @@ impl<'a> ExportStream<'a> {
         if self.is_finished {
             return Ok(None);
         }
-        let statuses = self.columns.statuses.read(&self.table, self.hints)?;
-        let mut page = LogPage::default();
-        for (row, status) in self.table.rows.iter().zip(statuses) {
-            let is_broken = self.table.broken.binary_search(&row.line).is_ok();
-            match self.record(row, status).filter(|_| !is_broken) {
-                Some(record) => page.records.push(record),
-                None => page.unreadable += 1,
+        let (mut page, mut summary) = (LogPage::default(), mem::take(&mut self.summary));
+        let mut unknown: BTreeMap<&str, usize> = BTreeMap::new();
+        for row in &self.table.rows {
+            match self.record(row, &mut summary) {
+                Ok(record) => {
+                    summary.read += 1;
+                    page.records.push(record);
+                }
+                Err(NoRecord::Unreadable) => count_unreadable(&mut summary, row),
+                Err(NoRecord::Engagement) => summary.skipped.engagement += 1,
+                Err(NoRecord::UnknownStatus(word)) => *unknown.entry(word).or_default() += 1,
             }
         }
+        (self.columns.statuses).reject_unknown(&self.table, &unknown)?;
+        for row in mem::take(&mut self.table.inbound) {
+            match self.inbound_text(&row) {
+                Ok(text) => {
+                    summary.skipped.inbound += 1;
+                    page.inbound.extend(text);
+                }
+                Err(_) => count_unreadable(&mut summary, &row),
+            }
+        }
+        summary.skipped.headings = self.table.headings;
+        self.summary = summary;
         self.is_finished = self.rest.is_finished;
         if !self.is_finished {
             self.table
@@ -136,16 +190,99 @@ impl<'a> ExportStream<'a> {
         Ok(Some(page))
     }
 
-    /// `None` if the line has no time, or identifies neither a message nor a recipient.
-    fn record(&self, row: &SheetRow, status: ExportStatus) -> Option<LogRecord> {
+    /// A line is unreadable without a time, or if it identifies neither a message nor a recipient.
+    fn record<'r>(
+        &self,
+        row: &'r SheetRow,
+        summary: &mut ExportSummary,
+    ) -> Result<LogRecord, NoRecord<'r>> {
         let cell = |index: Option<usize>| Some(row.cell(index?)).filter(|cell| !cell.is_empty());
         let columns = &self.columns;
         let [segments, price, currency, code] = self.details.map(cell);
+        let id = cell(self.id).filter(|id| !is_rounded(id));
+        let mut record = LogRecord {
+            provider_id: id.map(str::to_owned),
+            reference: cell(columns.key).and_then(send_key),
+            to: cell(columns.to).and_then(|to| self.known_recipients.resolve(to)),
+            from: cell(columns.from).map(str::to_owned),
+            text: cell(columns.subject.or(columns.text)).map(str::to_owned),
+            at: self.time(row)?,
+            error_code: code.filter(|code| *code != "0").and_then(error_code::clean),
+            segments: segments.and_then(amounts::segments),
+            cost: price.and_then(|price| amounts::price(price, currency.unwrap_or_default())),
+            ..LogRecord::default()
+        };
+        if record.provider_id.is_none() && record.reference.is_none() && record.to.is_none() {
+            return Err(NoRecord::Unreadable);
+        }
+        let parsed = [record.segments.is_some(), record.cost.is_some()];
+        // Twilio has 0 until it has chosen a sender.
+        record.segments = record.segments.filter(|count| *count > 0);
+        match self.vendor_status(row, &mut record) {
+            ExportedStatus::Known => {}
+            ExportedStatus::Engagement => return Err(NoRecord::Engagement),
+            ExportedStatus::Unknown => {
+                self.generic_status(row, &mut record)?;
+                summary.has_unclassified_failures |= record.delivery == Some(Delivery::Undelivered);
+            }
+        }
+        let counts = [&mut summary.segments, &mut summary.prices];
+        for ((counts, column), is_parsed) in counts.into_iter().zip(self.details).zip(parsed) {
+            let Some(column) = column else { continue };
+            let counts = counts.get_or_insert_with(CellCounts::default);
+            match (is_parsed, row.cell(column)) {
+                (true, _) => counts.read += 1,
+                (false, "") => counts.empty += 1,
+                (false, _) => {
+                    counts.unreadable += 1;
+                    add_line_number(&mut summary.unreadable_lines, row);
+                }
+            }
+        }
+        Ok(record)
+    }
+
+    fn vendor_status(&self, row: &SheetRow, record: &mut LogRecord) -> ExportedStatus {
+        let Some(vendor) = self.vendor else {
+            return ExportedStatus::Unknown;
+        };
+        let status = (self.columns.statuses.indexes.first()).map(|index| row.cell(*index));
+        let status = status.filter(|word| !self.hints.statuses.contains_key(&plain(word)));
+        let named = |name: &str| {
+            let index = self.headings.iter().position(|heading| heading == name);
+            index.map_or("", |index| row.cell(index))
+        };
+        let [.., code] = self.details;
+        let cells = ExportCells {
+            status: &status.unwrap_or_default().to_lowercase(),
+            error_code: code.map(|index| row.cell(index)),
+            named: &named,
+        };
+        vendor.read_export(record, &cells)
+    }
+
+    /// Sets the status by the words that all exports share.
+    fn generic_status<'r>(
+        &self,
+        row: &'r SheetRow,
+        record: &mut LogRecord,
+    ) -> Result<(), NoRecord<'r>> {
+        let statuses = &self.columns.statuses;
+        let is_last = self.rest.is_finished && self.table.rows.last() == Some(row);
+        let status = match statuses.of_row(row, self.hints) {
+            Ok(status) => status,
+            // The download was cut off.
+            Err(_) if is_last && row.cells.len() < self.table.width => {
+                return Err(NoRecord::Unreadable);
+            }
+            Err(word) => return Err(NoRecord::UnknownStatus(word)),
+        };
         let has_status = |words: &[&str]| {
-            let mut indexes = columns.statuses.indexes.iter();
+            let mut indexes = statuses.indexes.iter();
             indexes.any(|index| words.contains(&&*plain(row.cell(*index))))
         };
-        let delivery = match status {
+        record.opted_out = status == ExportStatus::Arrived && has_status(&["unsubscribed"]);
+        record.delivery = Some(match status {
             ExportStatus::Accepted => Delivery::Accepted,
             // A plain "bounced" may be a soft bounce, which must not suppress its recipient.
             ExportStatus::Failed if has_status(&["hard bounce", "hard bounced"]) => {
@@ -154,71 +291,52 @@ impl<'a> ExportStream<'a> {
             ExportStatus::Failed => Delivery::Undelivered,
             ExportStatus::Arrived if has_status(&["complained"]) => Delivery::Complained,
             ExportStatus::Arrived => Delivery::Delivered,
+        });
+        Ok(())
+    }
+
+    /// `None` if it cannot be an opt-out, because it has no text or is not from a phone number.
+    fn inbound_text(&self, row: &SheetRow) -> Result<Option<InboundText>, NoRecord<'static>> {
+        let Some((sender, text)) = self.inbound else {
+            return Ok(None);
         };
-        let id = cell(self.id).filter(|id| !is_rounded(id));
-        let record = LogRecord {
-            provider_id: id.map(str::to_owned),
-            reference: cell(columns.key).and_then(send_key),
-            to: cell(columns.to).and_then(|to| self.known_recipients.resolve(to)),
-            from: cell(columns.from).map(str::to_owned),
-            text: cell(columns.subject.or(columns.text)).map(str::to_owned),
-            at: self
-                .times
-                .of_row(|index| parse_time_parts(row.cell(index)))?,
-            delivery: Some(delivery),
-            error_code: code.filter(|code| *code != "0").and_then(error_code::clean),
-            opted_out: status == ExportStatus::Arrived && has_status(&["unsubscribed"]),
-            rejected: false,
-            segments: segments.and_then(|segments| segments.parse().ok()),
-            cost: price.and_then(|price| {
-                let currency = currency.unwrap_or(UNKNOWN_CURRENCY);
-                Cost::parse(&price.replace(',', "."), currency)
-            }),
+        let (sender, at) = (row.cell(sender), self.time(row)?);
+        // Such as an email address or `whatsapp:+44…`.
+        if sender.contains(char::is_alphabetic) && !is_rounded(sender) {
+            return Ok(None);
+        }
+        let Some(from) = self.known_recipients.resolve(sender) else {
+            let is_short_code = (1..=MAX_SHORT_CODE_DIGITS).contains(&sender.len());
+            return match is_short_code && is_digits(sender) {
+                true => Ok(None),
+                false => Err(NoRecord::Unreadable),
+            };
         };
-        let names_something =
-            record.provider_id.is_some() || record.reference.is_some() || record.to.is_some();
-        names_something.then_some(record)
+        let [id, to] = [self.id, self.columns.to].map(|index| Some(row.cell(index?)));
+        Ok(Some(InboundText {
+            listed_at: Some(at),
+            ..InboundText::new(id.filter(|id| !id.is_empty()), &from, to, row.cell(text))
+        }))
+    }
+
+    /// The time of a line whose cells are in their columns.
+    fn time(&self, row: &SheetRow) -> Result<DateTime<Utc>, NoRecord<'static>> {
+        let at = self.times.of_row(|index| parse_time_parts(row.cell(index)));
+        (at.filter(|_| !self.table.is_broken(row))).ok_or(NoRecord::Unreadable)
+    }
+}
+
+fn count_unreadable(summary: &mut ExportSummary, row: &SheetRow) {
+    summary.unreadable += 1;
+    add_line_number(&mut summary.unreadable_lines, row);
+}
+
+fn add_line_number(numbers: &mut Vec<u64>, row: &SheetRow) {
+    if numbers.len() < MAX_LINE_NUMBERS && !numbers.contains(&row.line) {
+        numbers.push(row.line);
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::fmt::Write as _;
-
-    use super::*;
-
-    #[test]
-    fn every_line_is_read_or_counted_whatever_the_page_boundaries() {
-        let header = "Sid;To;Status;Sent;NumSegments;Price;PriceUnit\n";
-        let mut random = fastrand::Rng::with_seed(44);
-        for lines in [1, PAGE_LINES - 2, PAGE_LINES - 1, PAGE_LINES, 4100] {
-            let (mut text, mut unreadable) = (header.to_owned(), 0);
-            for n in 0..lines {
-                let time = match n > 0 && random.u8(..50) == 0 {
-                    true => "",
-                    false => "2026-12-24T04:10:00Z",
-                };
-                unreadable += u32::from(time.is_empty());
-                let _ = writeln!(text, "SM{n:08};+447700900123;delivered;{time};2;-0,05;EUR");
-                if random.u16(..500) == 0 {
-                    text += header;
-                }
-            }
-            text += "Total;2;;;;;\n";
-            let hints = ProofOptions::default();
-            let mut stream = ExportStream::open(Box::new(text.as_bytes()), &hints).expect("valid");
-            let mut all = LogPage::default();
-            while let Some(page) = stream.next_page().expect("valid") {
-                all.records.extend(page.records);
-                all.unreadable += page.unreadable;
-            }
-            assert_eq!(all.unreadable, unreadable);
-            assert_eq!(all.records.len(), lines - unreadable as usize);
-            let first = &all.records[0];
-            assert_eq!(first.provider_id.as_deref(), Some("SM00000000"));
-            assert_eq!(first.delivery, Some(Delivery::Delivered));
-            assert_eq!(first.segments, Some(2));
-            assert_eq!(first.cost, Cost::parse("0.05", "EUR"));
-        }
-    }
-}
+#[path = "stream_tests.rs"]
+mod tests;

@@ -26,6 +26,9 @@ const POSSIBLE_ID_DIGITS: usize = 3;
 /// A word with this many digits is not a heading.
 const CERTAIN_ID_DIGITS: usize = 6;
 
+/// Without a header, a row with this many values is a message and not a title: an id, a recipient and a time.
+const MIN_VALUES: usize = 3;
+
 pub(super) struct ExportTable {
     /// The lines above the header.
     titles: Vec<String>,
@@ -33,6 +36,12 @@ pub(super) struct ExportTable {
     pub(super) rows: Vec<SheetRow>,
     /// Lines with extra cells or an unclosed quote, which may contain another line's data.
     pub(super) broken: Vec<u64>,
+    /// The rows of inbound messages, once they are removed from `rows`.
+    pub(super) inbound: Vec<SheetRow>,
+    /// How many titles, headers and footers were removed.
+    pub(super) headings: u64,
+    /// The cells of a complete row.
+    pub(super) width: usize,
 }
 
 /// The rows after those in an [`ExportTable`].
@@ -75,17 +84,23 @@ impl ExportTable {
             .map(SheetRow::filled)
             .max()
             .unwrap_or_default();
-        // A title with a time in it fills fewer cells.
+        // A title with a time in it fills fewer cells. So may a message, but not above the header.
+        let is_full = |row: &SheetRow| row.filled() * 2 > fullest;
+        let header_row = sample.iter().find(|row| {
+            let has_values = row.cells.iter().any(|cell| is_datum(cell));
+            (is_full(row) && is_header(row)) || (row.filled() == fullest && !has_values)
+        });
         let is_data = |row: &SheetRow| {
-            row.filled() * 2 > fullest
-                && row.cells.iter().any(|cell| is_datum(cell))
-                && !is_header(row)
+            let values = row.cells.iter().filter(|cell| is_datum(cell)).count();
+            let is_below_titles = header_row.map_or(values >= MIN_VALUES, |it| it.line < row.line);
+            values > 0 && (is_full(row) || is_below_titles) && !is_header(row)
         };
         let top = TableHead::new(sample, is_data, |cell| !is_value(cell, CERTAIN_ID_DIGITS));
         let (first, header, columns) = (top.first, top.header.map(<[String]>::to_vec), top.columns);
         let titles = rows.drain(..first);
         let titles = titles.filter(|row| header.as_ref() != Some(&row.cells));
         let titles = titles.map(|row| row.cells.join(" ")).collect();
+        let width = header.as_ref().map_or(columns.len(), Vec::len);
         let rest = RemainingRows {
             reader,
             header,
@@ -97,6 +112,9 @@ impl ExportTable {
             columns,
             rows,
             broken: Vec::new(),
+            inbound: Vec::new(),
+            headings: first as u64,
+            width,
         };
         table.clean(&rest);
         Ok((table, rest))
@@ -111,21 +129,25 @@ impl ExportTable {
 
     /// Removes headers and footers, and finds the broken lines.
     fn clean(&mut self, rest: &RemainingRows<'_>) {
-        let header = rest.header.as_ref();
+        let (header, rows) = (rest.header.as_ref(), self.rows.len());
         // Concatenated files repeat the header.
         self.rows.retain(|row| header != Some(&row.cells));
-        // Footers such as "Total;639".
-        let is_footer = |row: &SheetRow| (rest.fullest > 3 && row.filled() <= 2) || is_total(row);
+        // Footers such as "Total;639". A line that was cut off starts with a value instead of a label.
+        let is_footer = |row: &SheetRow| {
+            (rest.fullest > 3 && row.filled() <= 2 && !is_datum(row.cell(0))) || is_total(row)
+        };
         while rest.is_finished && self.rows.last().is_some_and(is_footer) {
             self.rows.pop();
         }
-        let width = header.map_or(self.columns.len(), Vec::len);
-        let is_broken = |row: &&SheetRow| {
-            let mut beyond = row.cells.iter().skip(width);
-            row.has_open_quote || beyond.any(|cell| !cell.trim().is_empty())
-        };
-        let broken = self.rows.iter().filter(is_broken);
+        self.headings += (rows - self.rows.len()) as u64;
+        let broken = self.rows.iter().filter(|row| self.is_broken(row));
         self.broken = broken.map(|row| row.line).collect();
+    }
+
+    /// See [`Self::broken`].
+    pub(super) fn is_broken(&self, row: &SheetRow) -> bool {
+        let mut beyond = row.cells.iter().skip(self.width);
+        row.has_open_quote || beyond.any(|cell| !cell.trim().is_empty())
     }
 
     /// The heading of a column in lower case.
@@ -152,6 +174,12 @@ impl ExportTable {
                 squash(&self.name(*index)) == *name && self.cells(*index).next().is_some()
             })
         })
+    }
+
+    /// Like [`Self::find`], but also a column that is empty so far: providers add prices late, and list the newest first.
+    pub(super) fn find_sparse(&self, names: &[&str]) -> Option<usize> {
+        let is_named = |index: &usize| names.contains(&&*squash(&self.name(*index)));
+        (self.find(names)).or_else(|| (0..self.columns.len()).find(is_named))
     }
 
     /// The zone that the header of a column or a title names.

@@ -8,10 +8,12 @@ pub(super) use serde_json::value::RawValue;
 use url::Url;
 
 use super::prelude::*;
-pub(super) use super::status::status_record;
+pub(super) use super::status::{set_status, status_record};
 pub(super) use crate::domain::log_record::{Cost, LogRecord};
 use crate::domain::mailbox;
-pub(super) use crate::provider::listing::{ListingProperties, LogPage, PageQuery};
+pub(super) use crate::provider::listing::{
+    ExportCells, ExportedStatus, ListingProperties, LogPage, PageQuery,
+};
 
 /// The resolution of most time filters.
 pub(super) const SECOND: Option<Duration> = Some(Duration::from_secs(1));

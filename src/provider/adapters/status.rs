@@ -7,6 +7,7 @@ use crate::domain::consent::InboundText;
 use crate::domain::error_code;
 use crate::domain::log_record::LogRecord;
 use crate::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use crate::provider::listing::ExportedStatus;
 
 /// A receipt with only a status. It has `code` if the delivery failed.
 pub(super) fn status_receipt(delivery: Delivery, code: &str) -> Receipt {
@@ -32,15 +33,25 @@ pub(super) fn inbound(text: InboundText, at: Option<DateTime<Utc>>) -> Receipt {
     }
 }
 
-/// A log record with the status of `receipt`, so that a log and a webhook cannot be interpreted differently.
+/// A log record with the status of `receipt`.
 pub(super) fn status_record(at: DateTime<Utc>, receipt: Option<Receipt>) -> LogRecord {
-    LogRecord {
+    let mut record = LogRecord {
         at,
-        delivery: receipt.as_ref().map(|receipt| receipt.delivery),
-        opted_out: receipt.as_ref().is_some_and(|receipt| receipt.opted_out),
-        error_code: receipt.and_then(|receipt| receipt.error_code),
         ..LogRecord::default()
-    }
+    };
+    set_status(&mut record, receipt);
+    record
+}
+
+/// Gives a record the status of `receipt`, so that a log, an export and a webhook cannot be interpreted differently.
+pub(super) fn set_status(record: &mut LogRecord, receipt: Option<Receipt>) -> ExportedStatus {
+    let Some(receipt) = receipt else {
+        return ExportedStatus::Unknown;
+    };
+    record.delivery = Some(receipt.delivery);
+    record.opted_out = receipt.opted_out;
+    record.error_code = receipt.error_code;
+    ExportedStatus::Known
 }
 
 /// The first enhanced status code of a failure (RFC 3463) in an SMTP reply, such as `5.1.1`.

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::assign::{Basis, Link, assign};
 use super::judge::{Judgement, Presence, judge};
 use super::scope::Scope;
+use super::segments::merge_segments;
 use super::tally::Tally;
 use super::{Purpose, Run};
 use crate::domain::phase::Phase;
@@ -33,6 +34,7 @@ impl Run<'_> {
         recorder: &ReceiptRecorder,
         tally: &mut Tally<'_>,
     ) -> Result<(), LedgerError> {
+        page.records = merge_segments(page.records);
         self.load_subjects(&mut page).await?;
         let assignment = assign(scope, &page);
         let rows = assignment.rows.into_iter();

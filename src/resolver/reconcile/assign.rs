@@ -11,7 +11,6 @@ use crate::domain::matching::{
     identify, is_same_text,
 };
 use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
 use crate::domain::reconciliation::LimitationReason;
 use crate::ledger::reconcile::pages::{ComparedRow, StagedPage, StagedRecord};
 
@@ -245,8 +244,7 @@ impl<'p> Assignment<'p> {
     ) {
         let slots: Vec<Slot> = group.candidates.iter().map(|it| slots[*it]).collect();
         let records: Vec<&StagedRecord> = group.records.iter().map(|it| records[*it]).collect();
-        let is_failed =
-            |it: &&&StagedRecord| scope.from_file && it.delivery == Some(Delivery::Undelivered);
+        let is_failed = |it: &&&StagedRecord| scope.may_be_refusal(it.delivery);
         let failed = records.iter().filter(is_failed).count();
         let capacity: usize = slots.iter().map(|slot| slot.capacity).sum();
         // Without ids, several records may be events of one message.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::scope::{LISTING_MARGIN, Scope, before};
 use super::{Purpose, ReconcileRequest, RecordSource};
+use crate::domain::export_summary::ExportSummary;
 use crate::domain::matching::{MAX_CLOCK_SKEW, Period};
 use crate::provider::Provider;
 
@@ -35,6 +36,11 @@ pub(super) struct Checkpoint {
     pub(super) unreadable: u64,
     pub(super) truncated: bool,
     pub(super) failure: Option<String>,
+    #[serde(default)]
+    pub(super) keywords: u64,
+    /// The counts of an export that has been read.
+    #[serde(skip)]
+    pub(super) summary: Option<ExportSummary>,
     #[serde(skip)]
     pub(super) export: Option<ExportCoverage>,
 }
@@ -109,6 +115,7 @@ impl Checkpoint {
             settled_before: before(self.started_at, settle_time(provider)),
             retained_from: retained_from(provider, now).filter(|_| self.export.is_none()),
             from_file: self.export.is_some(),
+            knows_refusals: (self.summary.as_ref()).is_some_and(|it| !it.has_unclassified_failures),
             has_references: listing.is_some_and(|it| it.properties().has_reference),
             unreadable: self.unreadable,
             truncated: self.truncated,

@@ -33,12 +33,7 @@ impl Run<'_> {
         self.scan(state, progress).await?;
         match source {
             RecordSource::Listing => self.list(state, progress).await?,
-            RecordSource::Export(mut file) => {
-                while let Some(page) = file.next().await.map_err(ReconcileError::File)? {
-                    self.stage(state, page).await?;
-                    progress(ReconcileProgress::Listed(state.records));
-                }
-            }
+            RecordSource::Export(file) => self.import(state, file, progress).await?,
         }
         // The log may have messages that were accepted while it was listed.
         state.scan = Some(state.started_at - MAX_CLOCK_SKEW);
@@ -105,6 +100,8 @@ impl Run<'_> {
             match page {
                 Ok(mut page) => {
                     state.cursor = page.next.take();
+                    let inbound = std::mem::take(&mut page.inbound);
+                    self.apply_keywords(state, inbound).await?;
                     self.stage(state, page).await?;
                 }
                 Err(error) => (state.cursor, state.failure) = (None, Some(sanitize(error, 300))),
@@ -124,7 +121,11 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn stage(&self, state: &mut Checkpoint, page: LogPage) -> Result<(), ReconcileError> {
+    pub(super) async fn stage(
+        &self,
+        state: &mut Checkpoint,
+        page: LogPage,
+    ) -> Result<(), ReconcileError> {
         state.unreadable += u64::from(page.unreadable);
         state.truncated |= page.truncated;
         // A statement can merge each identity only once, so repeats go into later rounds.
@@ -174,7 +175,10 @@ fn new_record(record: LogRecord, line: Option<u64>, repeats_ids: bool) -> NewRec
             format!("{id}\n{}", record.at.timestamp_millis())
         }
         (Some(id), ..) => id.clone(),
-        (None, Some(reference), _) => reference.to_string(),
+        (None, Some(reference), _) => match name(&record.segment_id) {
+            Some(segment) => format!("{reference} {segment}"),
+            None => reference.to_string(),
+        },
         (None, None, Some(line)) => format!("line {line}"),
         (None, None, None) => {
             let fields = format!("{:?}", (&record.to, &record.text, record.at));

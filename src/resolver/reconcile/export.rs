@@ -3,10 +3,15 @@
 use std::fs::File;
 use std::io::BufReader;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot};
 
+use super::checkpoint::Checkpoint;
+use super::{ReconcileError, ReconcileProgress, Run};
+use crate::domain::export_summary::ExportSummary;
 use crate::import::proof::{ExportFormat, ExportStream, ProofOptions};
+use crate::provider::Adapter;
 use crate::provider::listing::LogPage;
 
 /// An export that is being read.
@@ -14,7 +19,7 @@ pub struct ExportPages {
     pub(crate) format: ExportFormat,
     /// The operator confirms that it covers the whole period.
     pub(super) is_complete: bool,
-    pages: mpsc::Receiver<Result<Option<LogPage>, String>>,
+    pages: mpsc::Receiver<Result<(Option<LogPage>, ExportSummary), String>>,
 }
 
 /// The error if the reader's thread has panicked, which must not look like the end of the file.
@@ -25,18 +30,25 @@ impl ExportPages {
     ///
     /// # Errors
     /// The cause and its remedy, if the file is unreadable or ambiguous.
-    pub(crate) async fn open(path: PathBuf, options: ProofOptions) -> Result<Self, String> {
+    pub(crate) async fn open(
+        path: PathBuf,
+        options: ProofOptions,
+        adapter: Arc<dyn Adapter>,
+    ) -> Result<Self, String> {
         let is_complete = options.is_complete;
         let (opened, format) = oneshot::channel();
         let (sender, pages) = mpsc::channel(1);
         std::thread::spawn(move || {
             let file = File::open(path).map_err(|error| error.to_string());
-            let open = |file: File| ExportStream::open(Box::new(BufReader::new(file)), &options);
+            let open = |file: File| {
+                ExportStream::open(Box::new(BufReader::new(file)), &options, adapter.listing())
+            };
             let stream = file.and_then(open);
             let format = stream.as_ref().map(|stream| stream.format.clone());
             let _ = opened.send(format.map_err(Clone::clone));
             if let Ok(mut stream) = stream {
-                while sender.blocking_send(stream.next_page()).is_ok() {}
+                let mut next = || Ok((stream.next_page()?, stream.summary.clone()));
+                while sender.blocking_send(next()).is_ok() {}
             }
         });
         Ok(Self {
@@ -45,8 +57,34 @@ impl ExportPages {
             pages,
         })
     }
+}
 
-    pub(super) async fn next(&mut self) -> Result<Option<LogPage>, String> {
-        self.pages.recv().await.ok_or(READER_FAILED)?
+impl Run<'_> {
+    /// Stages an export, and applies its keywords once all of it has been read.
+    pub(super) async fn import(
+        &self,
+        state: &mut Checkpoint,
+        mut file: ExportPages,
+        progress: &impl Fn(ReconcileProgress),
+    ) -> Result<(), ReconcileError> {
+        let (mut keywords, mut outside_period) = (Vec::new(), 0);
+        let mut summary = loop {
+            let next = file.pages.recv().await;
+            let next = next.unwrap_or_else(|| Err(READER_FAILED.to_owned()));
+            let (page, summary) = next.map_err(ReconcileError::File)?;
+            let Some(mut page) = page else { break summary };
+            keywords.extend(page.inbound.drain(..).filter(|it| self.is_keyword(it)));
+            let times = page.records.iter().map(|record| &record.at);
+            outside_period += times.filter(|at| !state.listed.contains(*at)).count() as u64;
+            self.stage(state, page).await?;
+            progress(ReconcileProgress::Listed(state.records));
+        };
+        summary.read = summary.read - outside_period + keywords.len() as u64;
+        summary.skipped.inbound -= keywords.len() as u64;
+        summary.skipped.outside_period = outside_period;
+        // Segments are compared with the ledger's, but prices are only summed.
+        state.unreadable = summary.unreadable + summary.segments.unwrap_or_default().unreadable;
+        state.summary = Some(summary);
+        Ok(self.apply_keywords(state, keywords).await?)
     }
 }

@@ -51,8 +51,7 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         is_ambiguous,
     } = assigned;
     let (is_own, is_sent) = (row.provider == scope.provider, row.phase == Phase::Sent);
-    let may_be_refusal =
-        |link: &&Link<'_>| scope.from_file && link.record.delivery == Some(Delivery::Undelivered);
+    let may_be_refusal = |link: &&Link<'_>| scope.may_be_refusal(link.record.delivery);
     let evidence = links.iter().filter(|link| link.is_current);
     let is_only_similar =
         |link: &&Link<'_>| scope.has_references && link.basis != Basis::Named && !is_sent;

@@ -3,7 +3,8 @@
 //! | step | module | |
 //! |---|---|---|
 //! | stage | `collect`, `pager`, `export` | the period's notifications and the log go into working tables, with a checkpoint after each page |
-//! | match | `assign` | records are assigned to notifications by [`crate::domain::matching`] |
+//! | opt out | `keywords` | inbound STOP and START texts apply like pushed ones |
+//! | match | `segments`, `assign` | records are assigned to notifications by [`crate::domain::matching`] |
 //! | decide | `judge`, `scope`, `queued` | what each notification's records prove, and what their absence means |
 //! | apply | `apply` | fenced transitions, and delivery states through the receipt recorder |
 //! | report | `tally` | counts, totals and findings |
@@ -18,10 +19,12 @@ mod collect;
 mod continuous;
 mod export;
 mod judge;
+mod keywords;
 mod lookup;
 mod pager;
 mod queued;
 mod scope;
+mod segments;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -296,6 +299,7 @@ impl Run<'_> {
         }
         report.finished_at = ledger.now().await?;
         let findings = tally.finish(&mut report);
+        (report.counts.keywords, report.export) = (state.keywords, state.summary.take());
         let result = RunResult {
             report: &report,
             findings: &findings,

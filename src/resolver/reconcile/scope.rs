@@ -7,6 +7,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use crate::domain::mailbox;
 use crate::domain::matching::Period;
+use crate::domain::receipt::Delivery;
 use crate::domain::reconciliation::LimitationReason;
 use crate::ledger::reconcile::pages::{ComparedRow, StagedRecord};
 use crate::ledger::reconcile::test_messages::TestMessageIds;
@@ -34,6 +35,8 @@ pub(super) struct Scope {
     pub(super) gaps: Vec<Period>,
     /// An export's "failed" may mean that the provider refused the request.
     pub(super) from_file: bool,
+    /// The adapter has marked the refusals among the export's failures, as it does in a listing.
+    pub(super) knows_refusals: bool,
     /// The records of nuncio's messages have the send key, so a similar record without it proves nothing.
     pub(super) has_references: bool,
     pub(super) unreadable: u64,
@@ -48,6 +51,11 @@ pub(super) struct Scope {
 }
 
 impl Scope {
+    /// Whether a record with this status may be that of a request that sent nothing.
+    pub(super) fn may_be_refusal(&self, delivery: Option<Delivery>) -> bool {
+        self.from_file && !self.knows_refusals && delivery == Some(Delivery::Undelivered)
+    }
+
     /// Why the log may lack a sent notification. `None` if it should be there.
     pub(super) fn excuse_for_row(&self, row: &ComparedRow) -> Option<LimitationReason> {
         let (first, last) = match row.is_answered && row.sends <= 1 {

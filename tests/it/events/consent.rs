@@ -364,6 +364,8 @@ async fn signed_stop_and_start_texts_apply_and_other_replies_become_events() {
         ("SWORDFISH", "SM2", "start", 200, true),
         ("SWORDFISH", "SM3", "Where is my parcel?", 200, true),
         ("SWORDFISH", "SM5", "Found it", 200, true),
+        ("SWORDFISH", "SM6", "START", 200, false),
+        ("SWORDFISH", "SM7", "Stop. Thank you", 200, true),
     ] {
         let fields = [
             ("Body", text),
@@ -389,9 +391,57 @@ async fn signed_stop_and_start_texts_apply_and_other_replies_become_events() {
         (&json!(NUMBER), &json!("Where is my parcel?"))
     );
     assert_eq!(shop.next_event("reply.received").await["text"], "Found it");
+    let opt_out = shop.next_event("reply.received").await;
+    assert_eq!(opt_out["text"], "Stop. Thank you");
     let first_event = async || posted.lock().unwrap().first().cloned();
     let event = wait_until("the webhook receives the event", first_event).await;
     assert_eq!(event["data"], reply);
+    shop.worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_keyword_that_is_pushed_and_listed_applies_once() {
+    let world = World::new().await;
+    let shop = Shop::start(&world, vec![twilio_channel()], "replies = true").await;
+    let push = async |id: &str, text: &str| {
+        let fields = [
+            ("Body", text),
+            ("From", NUMBER),
+            ("MessageSid", id),
+            ("SmsStatus", "received"),
+        ];
+        assert_eq!(shop.post_text("SWORDFISH", &fields).await.status(), 200);
+    };
+    let path = world.file(&shop.config).with_extension("csv");
+    let list = async |id: &str, text: &str, minutes: i64| {
+        let at = (chrono::Utc::now() + chrono::TimeDelta::minutes(minutes)).to_rfc3339();
+        let header = "Sid,From,To,Body,Status,SentDate,Direction";
+        let line = format!("{id},{NUMBER},+15550001111,{text},received,{at},inbound");
+        std::fs::write(&path, format!("{header}\n{line}\n")).unwrap();
+        let line = ["reconcile", "--full", "--file", path.to_str().unwrap()];
+        let ended = world.nuncio(&shop.config, &line).await;
+        let counted = ended.stdout.contains("STOP and START texts: 1");
+        assert!(counted, "{}{}", ended.stdout, ended.stderr);
+    };
+    let was_suppressed = async || {
+        let to = json!({ "to": NUMBER });
+        let (_, found) = (shop.call("preferences", "suppressions/check", to.clone())).await;
+        (shop.call("preferences", "suppressions/remove", to)).await;
+        found["suppressed"] == true
+    };
+    list("SM00000001", "Stop. One", -1).await;
+    assert!(was_suppressed().await);
+    push("SM00000001", "Stop. One").await;
+    assert!(!was_suppressed().await);
+    push("SM00000002", "Stop. Two").await;
+    assert!(was_suppressed().await);
+    // The provider's clock is ahead.
+    list("SM00000002", "Stop. Two", 3).await;
+    assert!(!was_suppressed().await);
+    push("SM00000003", "Three").await;
+    for text in ["Stop. One", "Stop. Two", "Three"] {
+        assert_eq!(shop.next_event("reply.received").await["text"], text);
+    }
     shop.worker.stop().await;
 }
 

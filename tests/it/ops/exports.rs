@@ -126,6 +126,10 @@ fn an_unknown_status_needs_a_mapping_and_dropped_mail_is_not_marked_sent() {
         )
         .await;
         assert_eq!(orders(&h, Phase::Sent).await, [3, 21, 30]);
+        // The id that receipts and the API have, without the export's suffix.
+        let id = sqlx::query_scalar("select provider_id from entry where key = '30'");
+        let id: String = id.fetch_one(&h.pool).await.unwrap();
+        assert_eq!(id, "cacabdac9bb44759886494");
     });
 }
 

@@ -16,6 +16,7 @@ mod client;
 mod effects;
 mod error_codes;
 mod events;
+mod exports;
 pub mod fake;
 pub mod infobip;
 mod listing;

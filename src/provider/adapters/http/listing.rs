@@ -129,6 +129,7 @@ impl ConfiguredListing {
         Some(LogRecord {
             provider_id: Some(values.provider_id?),
             reference: values.reference,
+            segment_id: None,
             to: field(&self.to).and_then(|to| recipient(&to)),
             from: field(&self.from),
             text: field(&self.text),

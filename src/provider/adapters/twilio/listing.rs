@@ -75,10 +75,31 @@ impl LogListing for Twilio {
         if let Some(link) = &next {
             next_url(&self.base, link)?;
         }
+        let mut inbound = Vec::new();
+        let page = parse_records(&list.messages, |item: TwilioListItem| {
+            if item.direction == "inbound" {
+                inbound.extend(item.inbound_text());
+                return None;
+            }
+            Some(item.record())
+        });
         Ok(LogPage {
             next,
-            ..parse_records(&list.messages, TwilioListItem::record)
+            inbound,
+            ..page
         })
+    }
+
+    fn read_export(&self, record: &mut LogRecord, cells: &ExportCells<'_>) -> ExportedStatus {
+        record.text = record.text.as_deref().and_then(own_text);
+        // Only its code shows whether a failure is a refusal.
+        if cells.status == "failed" && cells.error_code.is_none() {
+            return ExportedStatus::Unknown;
+        }
+        let code = cells.error_code.filter(|code| *code != "0");
+        let code = code.unwrap_or_default();
+        record.rejected = is_refusal(cells.status, code);
+        set_status(record, receipts::parse_status(cells.status, code))
     }
 
     fn send_queue(&self) -> Option<&dyn SendQueue> {
@@ -104,7 +125,9 @@ impl SendQueue for Twilio {
             return Ok(None);
         }
         let message: &RawValue = parse_envelope(response)?;
-        let mut page = parse_records(&[message], TwilioListItem::record);
+        let mut page = parse_records(&[message], |item: TwilioListItem| {
+            (item.direction != "inbound").then(|| item.record())
+        });
         let record = page
             .records
             .pop()
@@ -113,36 +136,48 @@ impl SendQueue for Twilio {
     }
 }
 
+/// Whether it may be the record of a refused request, whose codes are 21xxx.
+fn is_refusal(status: &str, code: &str) -> bool {
+    status == "failed" && code.starts_with("21")
+}
+
+/// The text that was requested. `None` if the account redacts bodies.
+fn own_text(body: &str) -> Option<String> {
+    let body = body.trim().strip_prefix(TRIAL).unwrap_or(body);
+    (!body.is_empty()).then(|| body.to_owned())
+}
+
 impl TwilioMessage {
-    /// Whether it may be the record of a refused request, whose codes are 21xxx.
     pub(super) fn is_rejected(&self) -> bool {
-        self.status == "failed" && scalar(&self.error_code).starts_with("21")
+        is_refusal(&scalar(&self.status), &scalar(&self.error_code))
     }
 }
 
 impl TwilioListItem {
-    fn record(self) -> Option<LogRecord> {
-        if self.direction == "inbound" {
-            return None;
-        }
+    fn inbound_text(&self) -> Option<InboundText> {
+        let message = &self.message;
+        let (from, to) = (message.from.as_deref()?, message.to.as_deref());
+        Some(InboundText {
+            listed_at: Some(self.date_created.0),
+            ..InboundText::new(Some(&message.sid), from, to, message.body.as_deref()?)
+        })
+    }
+
+    fn record(self) -> LogRecord {
         let (status, code) = (
             scalar(&self.message.status),
             scalar(&self.message.error_code),
         );
-        let rejected = self.message.is_rejected();
-        let body = self.message.body.unwrap_or_default();
-        let body = body.trim().strip_prefix(TRIAL).unwrap_or(&body);
         let segments = scalar(&self.num_segments).parse().ok();
-        Some(LogRecord {
+        LogRecord {
             provider_id: clean_id(&self.message.sid),
             to: self.message.to,
             from: self.message.from.or(self.message.messaging_service_sid),
-            // An account may redact bodies.
-            text: (!body.is_empty()).then(|| body.to_owned()),
-            rejected,
+            text: self.message.body.as_deref().and_then(own_text),
+            rejected: is_refusal(&status, &code),
             segments: segments.filter(|count| *count > 0),
             cost: Cost::parse(&scalar(&self.price), &self.price_unit.unwrap_or_default()),
             ..status_record(self.date_created.0, receipts::parse_status(&status, &code))
-        })
+        }
     }
 }

@@ -2,8 +2,6 @@
 //!
 //! Source: <https://developer.vonage.com/en/api/reports> (synchronous records).
 
-use std::collections::HashMap;
-
 use url::{Url, form_urlencoded};
 
 use super::{API_HOST, VonageSms, parse_status};
@@ -97,15 +95,20 @@ impl LogListing for VonageSms {
             Some(record.record())
         });
         Ok(LogPage {
-            records: merge_segments(page.records),
-            unreadable: page.unreadable,
             // The span is not halved, because its records would be billed again.
             truncated: position.is_none() && !is_complete,
             next: match position {
                 Some(position) => Some(span.cursor(&position)),
                 None => span.next(query, 0, 0),
             },
+            ..page
         })
+    }
+
+    /// A report in CSV has the fields of the API.
+    fn read_export(&self, record: &mut LogRecord, cells: &ExportCells<'_>) -> ExportedStatus {
+        record.reference = (record.reference).or((cells.named)("clientref").parse().ok());
+        interpret(record, cells.status, cells.error_code.unwrap_or_default())
     }
 }
 
@@ -127,51 +130,30 @@ fn position(link: &str) -> Option<String> {
 
 impl VonageRecord {
     fn record(self) -> LogRecord {
-        let status = self.status.unwrap_or_default();
-        let rejected = status == "rejected";
-        let reference = self.client_ref.and_then(|text| text.parse().ok());
-        let reference = reference.filter(|_| !rejected);
-        LogRecord {
-            // As in receipts: the id of a segment must not look like a duplicate message.
-            provider_id: clean_id(&self.message_id).filter(|_| reference.is_none()),
-            reference,
+        let currency = self.currency.unwrap_or_default();
+        let mut record = LogRecord {
+            provider_id: clean_id(&self.message_id),
+            reference: self.client_ref.and_then(|text| text.parse().ok()),
             to: self.to.as_deref().map(e164),
             from: self.from,
-            rejected,
-            segments: Some(1),
-            cost: Cost::parse(
-                &scalar(&self.total_price),
-                &self.currency.unwrap_or_default(),
-            ),
-            ..status_record(
-                self.date_received.0,
-                parse_status(&status, &scalar(&self.error_code)),
-            )
-        }
+            cost: Cost::parse(&scalar(&self.total_price), &currency),
+            ..status_record(self.date_received.0, None)
+        };
+        let status = self.status.unwrap_or_default();
+        interpret(&mut record, &status, &scalar(&self.error_code));
+        record
     }
 }
 
-/// Merges the segments with one reference into a message, which has the highest of their statuses.
-fn merge_segments(segments: Vec<LogRecord>) -> Vec<LogRecord> {
-    let mut messages: Vec<LogRecord> = Vec::new();
-    let mut indexes = HashMap::new();
-    for segment in segments {
-        let index = segment
-            .reference
-            .map(|reference| *indexes.entry(reference).or_insert(messages.len()));
-        let Some(message) = index.and_then(|index| messages.get_mut(index)) else {
-            messages.push(segment);
-            continue;
-        };
-        message.segments = message.segments.map(|count| count + 1);
-        match (&mut message.cost, segment.cost) {
-            (Some(total), Some(cost)) => total.micros += cost.micros,
-            (total @ None, cost) => *total = cost,
-            (Some(_), None) => {}
-        }
-        if segment.delivery > message.delivery {
-            (message.delivery, message.error_code) = (segment.delivery, segment.error_code);
-        }
+/// Makes a record that of one segment, with this status.
+fn interpret(record: &mut LogRecord, status: &str, code: &str) -> ExportedStatus {
+    record.segments = record.segments.or(Some(1));
+    record.rejected = status == "rejected";
+    record.reference = record.reference.filter(|_| !record.rejected);
+    if record.reference.is_some() {
+        // As in receipts: the id of a segment must not look like a duplicate message.
+        record.segment_id = record.provider_id.take();
+        record.text = None;
     }
-    messages
+    set_status(record, parse_status(status, code))
 }

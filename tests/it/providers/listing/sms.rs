@@ -196,7 +196,7 @@ async fn bird_lists_outbound_messages_by_cursor() {
 }
 
 #[tokio::test]
-async fn vonage_lists_a_day_at_a_time_and_merges_segments() {
+async fn vonage_lists_segments_a_day_at_a_time() {
     let vonage = |_: &mut ServiceState, request: &FakeRequest| {
         assert_eq!(request.path, "/v2/reports/records");
         assert_eq!(request.query_param("account_id"), "abcd1234");
@@ -243,13 +243,14 @@ async fn vonage_lists_a_day_at_a_time_and_merges_segments() {
     let (log, _) = list(&account, &hour()).await.unwrap();
     insta::assert_snapshot!(summary(&log), @r"
     ours delivered
+    ours undelivered 6
     3 undelivered 5
     4 undelivered 9 rejected
     ");
     let record = &log.records[0];
     assert_eq!(
-        (record.segments, &record.cost),
-        (Some(2), &cost(66_600, "EUR"))
+        (record.segment_id.as_deref(), record.segments, &record.cost),
+        (Some("1"), Some(1), &cost(33_300, "EUR"))
     );
     assert!(!log.truncated);
 

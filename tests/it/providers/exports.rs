@@ -1,0 +1,305 @@
+//! A vendor's export gives the result of its API, and both apply inbound keywords. All data is made up.
+
+use chrono::{DateTime, TimeDelta, Utc};
+use nuncio::domain::identity::notification_of;
+use nuncio::domain::phase::Phase;
+use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::receipt::Delivery;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::effects::config;
+use super::fake::{Fake, Reply};
+use crate::harness::{Config, World};
+
+const TWILIO: &str = "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"token\"";
+const VONAGE: &str = "kind = \"vonage-sms\"\napi_key = \"abcd1234\"\napi_secret = \"secret\"";
+const OUR_NUMBER: &str = "+442079460000";
+
+/// A migrated ledger, and a provider whose API always returns one page.
+struct Account {
+    world: World,
+    config: Config,
+    _fake: Fake,
+}
+
+impl Account {
+    async fn open(kind: &'static str, service: &str, page: Value) -> Self {
+        let world = World::new().await;
+        let fake = Fake::serve(move |_, _| Reply::json(200, page.clone())).await;
+        let service = format!("{service}\ntest_url = \"{}\"", fake.url);
+        let mut config = config(&world, kind, AtMostOnce, service);
+        config.end += "[suppression]\nstop_keywords = [\"baja\"]\n";
+        let migrated = world.nuncio(&config, &["migrate"]).await;
+        assert_eq!(migrated.code, Some(0), "{}", migrated.stderr);
+        Self {
+            world,
+            config,
+            _fake: fake,
+        }
+    }
+
+    /// Inserts a notification that was requested at noon, and whose key is its recipient. It is sent if it has a
+    /// provider's id, and otherwise parked.
+    async fn insert(&self, id: Uuid, to: &str, text: &str, provider_id: Option<&str>) {
+        sqlx::query(
+            "insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, owner, accepted_at,
+                first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation, parked_at, settled_by, settled_at, provider_id)
+             select $1, 'c', $2, $2, convert_to(json_build_object('text', $3::text)::text, 'UTF8'),
+                (case when $4::text is null then 'parked' else 'sent' end)::phase, 1, 1, 'c', gen_random_uuid(), at, at, at,
+                parked.*, sent.*, $4
+             from (select $5::timestamptz as at) request
+             left join lateral (select at as since, 'timeout' as cause, 1 as generation, at as parked_at) parked on $4 is null
+             left join lateral (select 'answer' as proof, at as settled) sent on $4 is not null",
+        )
+        .bind(notification_of(id))
+        .bind(to)
+        .bind(text)
+        .bind(provider_id)
+        .bind(noon())
+        .execute(&self.world.database.pool)
+        .await
+        .unwrap();
+    }
+
+    /// Compares the two hours around noon with an export, or with the API. Returns the report and its exit code.
+    async fn reconcile(&self, export: Option<&str>, more: &[&str]) -> Value {
+        let [since, until] = [-1, 1].map(|hours| (noon() + TimeDelta::hours(hours)).to_rfc3339());
+        let mut line = vec!["reconcile", "--full", "--json"];
+        line.extend(["--since", since.as_str(), "--until", until.as_str()]);
+        let path = self.world.file(&self.config).with_extension("csv");
+        if let Some(export) = export {
+            std::fs::write(&path, export).unwrap();
+            line.extend(["--file", path.to_str().unwrap()]);
+            line.extend(["--proof-complete", "--proof-zone", "UTC"]);
+        }
+        line.extend(more);
+        let ended = self.world.nuncio(&self.config, &line).await;
+        let output: Value = serde_json::from_str(&ended.stdout).expect(&ended.stderr);
+        let mut report = output["providers"][0].clone();
+        report["exit"] = json!(ended.code);
+        report
+    }
+
+    /// The report of a dry run on the export, which must be that of the API.
+    async fn compare(&self, export: &str) -> Value {
+        let listed = self.reconcile(None, &["--dry-run"]).await;
+        let exported = self.reconcile(Some(export), &["--dry-run"]).await;
+        for field in ["exit", "counts", "totals", "not_compared", "findings"] {
+            assert_eq!(exported[field], listed[field], "{field}");
+        }
+        exported
+    }
+
+    /// The reason why each recipient is suppressed, or null.
+    async fn suppressed(&self, recipients: &[&str]) -> Value {
+        let mut reasons = Vec::new();
+        for to in recipients {
+            let line = ["suppress", "show", *to, "--json"];
+            let shown = self.world.nuncio(&self.config, &line).await;
+            let shown: Value = serde_json::from_str(&shown.stdout).expect(&shown.stderr);
+            let entry = &shown["entries"][0];
+            reasons.push(match entry["until"].is_null() {
+                true => entry["reason"].clone(),
+                false => Value::Null,
+            });
+        }
+        json!(reasons)
+    }
+}
+
+/// Noon of a day that does not change while the tests run.
+fn noon() -> DateTime<Utc> {
+    static DAY: std::sync::LazyLock<DateTime<Utc>> = std::sync::LazyLock::new(Utc::now);
+    let day = (*DAY - TimeDelta::days(2)).date_naive();
+    day.and_hms_opt(12, 0, 0).unwrap().and_utc()
+}
+
+/// Twilio's page and export of messages, given by the other party, text, status, error code and minutes after noon.
+fn twilio_log(messages: &[(&str, &str, &str, u32, i64)]) -> (Value, String) {
+    let mut export =
+        "From,To,Body,Status,SentDate,NumSegments,ErrorCode,Sid,Direction,Price,PriceUnit\n"
+            .to_owned();
+    let mut items = Vec::new();
+    for (n, &(other, body, status, code, minutes)) in messages.iter().enumerate() {
+        let (from, to, direction) = match status {
+            "received" => (other, OUR_NUMBER, "inbound"),
+            _ => (OUR_NUMBER, other, "outbound-api"),
+        };
+        let (sid, at) = (format!("SM{n:08}"), noon() + TimeDelta::minutes(minutes));
+        let time = at.to_rfc3339();
+        export +=
+            &format!("{from},{to},{body},{status},{time},1,{code},{sid},{direction},-0.04,USD\n");
+        items.push(json!({
+            "sid": sid, "from": from, "to": to, "body": body, "status": status, "direction": direction,
+            "error_code": (code > 0).then_some(code), "date_created": at.to_rfc2822(), "num_segments": "1",
+            "price": "-0.04", "price_unit": "USD"
+        }));
+    }
+    (json!({ "messages": items, "next_page_uri": null }), export)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn twilios_export_has_the_refusals_and_failures_of_its_api() {
+    let [stopped, lost, refused] = ["+442079460011", "+442079460012", "+442079460013"];
+    let (page, export) = twilio_log(&[
+        (stopped, "Hello", "failed", 21610, 0),
+        (lost, "Hello", "undelivered", 30005, 0),
+        (refused, "Hello", "failed", 21610, 0),
+        (lost, "Thanks", "received", 0, 5),
+        (lost, "Earlier", "delivered", 0, -600),
+    ]);
+    let account = Account::open("sms", TWILIO, page).await;
+    for (to, id) in [(stopped, Some("SM00000000")), (lost, None)] {
+        account.insert(Uuid::new_v4(), to, "Hello", id).await;
+    }
+    let report = account.compare(&export).await;
+    let counts = ["matched", "settled", "only_in_log"].map(|name| &report["counts"][name]);
+    assert_eq!(json!([report["exit"], counts]), json!([0, [2, 1, 0]]));
+    let cells = json!({ "read": 4, "empty": 0, "unreadable": 0 });
+    let expected = json!({
+        "read": 3, "unreadable": 0, "unreadable_lines": [], "prices": cells, "segments": cells,
+        "skipped": { "headings": 1, "inbound": 1, "engagement": 0, "outside_period": 1 }
+    });
+    assert_eq!(report["export"], expected);
+
+    for damaged in [
+        format!("{export}{OUR_NUMBER},+4420"),
+        export.replacen(",1,21610", ",one,21610", 1),
+    ] {
+        let report = account.reconcile(Some(&damaged), &["--dry-run"]).await;
+        let result = json!([report["exit"], report["not_compared"][0]["reason"]]);
+        assert_eq!(result, json!([2, "unreadable"]), "{damaged}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sendgrids_export_is_matched_by_id_and_has_its_events() {
+    let day = noon().format("%F").to_string();
+    let export = include_str!("../ops/exports/sendgrid-sparse-first-lines.csv");
+    let mut export = export.replace("2026-12-20", &day);
+    let account = Account::open("email", "kind = \"sendgrid\"\napi_key = \"key\"", json!({})).await;
+    let report = account.reconcile(Some(&export), &["--dry-run"]).await;
+    assert_eq!(report["counts"]["only_in_log"], 4);
+
+    let recipients = [0, 1, 2, 3].map(|n| format!("u{n}@example.org"));
+    let events = [
+        ("open", ""),
+        ("spamreport", ""),
+        ("bounce", "blocked"),
+        ("bounce", "bounce"),
+    ];
+    for (to, (event, kind)) in recipients.iter().zip(events) {
+        let line = export.lines().find(|it| it.contains(to.as_str())).unwrap();
+        let mut cells: Vec<&str> = line.split(',').collect();
+        // Without the column of plain ids, which not every export has.
+        let id = std::mem::take(&mut cells[4]);
+        (cells[2], cells[19]) = (event, kind);
+        account.insert(Uuid::new_v4(), to, "Hello", Some(id)).await;
+        let line = cells.join(",");
+        export += &format!("{line}\n");
+    }
+    let report = account.reconcile(Some(&export), &[]).await;
+    let result = json!([
+        report["exit"],
+        report["counts"]["matched"],
+        report["export"]["skipped"]["engagement"]
+    ]);
+    assert_eq!(result, json!([0, 4, 1]), "{report}");
+    let recipients = recipients.each_ref().map(String::as_str);
+    let reasons = json!([null, "complained", null, "bounced"]);
+    assert_eq!(account.suppressed(&recipients).await, reasons);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn vonages_parts_are_one_message_in_its_export_and_its_api() {
+    let reference = "f369863c-ae4e-8c3b-b907-97171f9b0001";
+    let export = include_str!("../ops/exports/vonage-two-parts.csv");
+    let export = export.replace("2026-12-26T08:24:55Z", &noon().to_rfc3339());
+    let parts = ["1", "2"].map(|id| {
+        json!({
+            "message_id": id, "client_ref": reference, "to": "447400100000", "from": "Shop", "status": "delivered",
+            "date_received": noon().to_rfc3339(), "total_price": "0.04", "currency": "EUR"
+        })
+    });
+    let account = Account::open("sms", VONAGE, json!({ "records": parts })).await;
+    let (id, to) = (reference.parse().unwrap(), "+447400100000");
+    let first_part = Some("8af1569d-e6e2-4988-bc3a-95824997a5cd");
+    (account.insert(id, to, &"word ".repeat(50), first_part)).await;
+    // The first part is repeated until the second is on another page.
+    let lines: Vec<&str> = export.split_inclusive('\n').collect();
+    let spread = [lines[0], &*lines[1].repeat(2000), lines[2]].concat();
+    for export in [&export, &spread] {
+        let report = account.compare(export).await;
+        let total = &report["totals"][0];
+        let found = ["log_messages", "log_segments", "cost_micros"].map(|name| &total[name]);
+        let expected = json!([0, [1, 2, { "EUR": 80_000 }]]);
+        assert_eq!(json!([report["exit"], found]), expected, "{report}");
+    }
+    account.reconcile(Some(&export), &[]).await;
+    let row = account.world.row("c", to).await;
+    let expected = (Phase::Sent, Some(Delivery::Delivered));
+    assert_eq!((row.phase, row.delivery), expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listed_keywords_apply_once_and_in_time_order() {
+    let numbers = [1, 2, 3, 4, 5].map(|n| format!("+44207946001{n}"));
+    let numbers = numbers.each_ref().map(String::as_str);
+    let [stopped, restarted, removed, spanish, chatty] = numbers;
+    let (page, export) = twilio_log(&[
+        (stopped, "START", "received", 0, 1),
+        (stopped, "Stop. Thank you", "received", 0, 2),
+        (restarted, "STOP", "received", 0, 1),
+        // After the period.
+        (restarted, "START", "received", 0, 300),
+        (removed, "STOP", "received", 0, 1),
+        (spanish, "Baja", "received", 0, 1),
+        (chatty, "Stop by at 5", "received", 0, 1),
+    ]);
+    for export in [None, Some(&*export)] {
+        let account = Account::open("sms", TWILIO, page.clone()).await;
+        let (world, pool) = (&account.world, &account.world.database.pool);
+        let count = async |query: &'static str| -> i64 {
+            sqlx::query_scalar(query).fetch_one(pool).await.unwrap()
+        };
+        let report = account.reconcile(export, &["--dry-run"]).await;
+        assert_eq!(report["counts"]["keywords"], 6, "{report}");
+        let written = "select (select count(*) from inbound_text) + (select count(*) from opt_in)
+            + (select count(*) from suppression)";
+        assert_eq!(count(written).await, 0);
+
+        account.reconcile(export, &[]).await;
+        let remove = ["suppress", "remove", removed, "--reason", "asked"];
+        let ended = world.nuncio(&account.config, &remove).await;
+        assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+        assert_eq!(account.reconcile(export, &[]).await["exit"], 0);
+        let reasons = json!(["opted_out", null, null, "opted_out", null]);
+        assert_eq!(account.suppressed(&numbers).await, reasons);
+        // Only the operator's: an overridden STOP never applied.
+        assert_eq!(count("select count(*) from suppression_past").await, 1);
+    }
+    let foreign = format!("{TWILIO}\nother_senders = [\"{OUR_NUMBER}\"]");
+    let account = Account::open("sms", &foreign, page).await;
+    assert_eq!(account.reconcile(None, &[]).await["counts"]["keywords"], 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_webhook_of_vonages_messages_api_is_rejected_and_its_setting_logged_once() {
+    let service = format!("{VONAGE}\nreceipts = {{ secret = \"secret\" }}");
+    let Account { world, config, .. } = Account::open("sms", &service, json!({})).await;
+    let mut worker = world.start_with_roles(&config, "receipts").await;
+    let line = worker.wait_for_log("listening for receipts address=").await;
+    let address = line.split("address=").nth(1).unwrap().split(' ').next();
+    let url = format!("http://{}/receipts/c", address.unwrap());
+    let stop =
+        json!({ "message_uuid": "1", "channel": "sms", "from": "442079460018", "text": "STOP" });
+    for _ in 0..3 {
+        let request = reqwest::Client::new().post(&url).body(stop.to_string());
+        let response = request.header("content-type", "application/json").send();
+        assert_eq!(response.await.unwrap().status(), 401);
+    }
+    worker.stop().await;
+    assert_eq!(world.count_log_lines("from Messages API to SMS API"), 1);
+    assert_eq!(world.count_log_lines("2079460018"), 0);
+}
