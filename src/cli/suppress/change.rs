@@ -1,15 +1,16 @@
-//! `nuncio suppress`.
+//! `nuncio suppress add` and `remove`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Subcommand};
+use clap::Args;
 use encoding_rs::Encoding;
 use rlibphonenumber::Region;
 use serde::Serialize;
 
+use super::in_category;
 use crate::cli::OperatorArg;
-use crate::cli::exit::{DONE, NOT_CHANGED, NOT_FOUND};
+use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::import::recipients::consent::RowSelection;
@@ -17,72 +18,20 @@ use crate::import::recipients::reader::RecipientFile;
 use crate::import::region::{Regions, region};
 use crate::import::sheet::lines::encoding;
 use crate::ledger::Ledger;
-use crate::ledger::suppression::{SuppressionEntry, SuppressionGroup};
-use crate::ops::suppress::{self, ListChange, ListUpdate, SuppressRequest, describe_reason};
+use crate::ops::suppress::{ListChange, ListUpdate, SuppressRequest};
 use crate::ops::{OpsError, operator};
 use crate::output::progress::Progress;
-use crate::output::table::{indented, table};
 use crate::output::{format, json, plural};
-
-/// Manage the suppression list: recipients who get no more messages.
-#[derive(Clone, Debug, Args)]
-pub struct SuppressArgs {
-    #[command(subcommand)]
-    command: SuppressCommand,
-}
-
-impl SuppressArgs {
-    /// The value of `--category`.
-    fn category(&self) -> Option<&str> {
-        match &self.command {
-            SuppressCommand::Add(args) | SuppressCommand::Remove(args) => args.category.as_deref(),
-            SuppressCommand::Show { category, .. } => category.as_deref(),
-            SuppressCommand::List { .. } => None,
-        }
-    }
-}
-
-#[derive(Clone, Debug, Subcommand)]
-enum SuppressCommand {
-    /// Add recipients to the list: phone numbers for all SMS channels, email addresses for all email
-    /// channels. Safe to repeat: existing entries do not change.
-    Add(ChangeArgs),
-    /// Remove recipients from the list. They get new notifications again; suppressed ones are not sent.
-    Remove(ChangeArgs),
-    /// Show whether a recipient is on the list, since when and why, and any earlier entries. The exit code
-    /// is 1 if they are not on it.
-    #[command(visible_alias = "check")]
-    Show {
-        /// The phone number or email address, in any spelling.
-        #[arg(value_name = "TO")]
-        to: String,
-        /// Also count an opt-out from this category.
-        #[arg(long, value_name = "NAME")]
-        category: Option<String>,
-        /// Region of a phone number without a country code, such as GB. [default: the channels' default_region, if they agree]
-        #[arg(long, value_name = "REGION", value_parser = region)]
-        region: Option<Region>,
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
-    /// Count the entries by reason and source. The list stores no addresses, so it cannot show them.
-    List {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
-}
 
 /// Arguments of `suppress add` and `suppress remove`.
 #[derive(Clone, Debug, Args)]
-struct ChangeArgs {
+pub(super) struct ChangeArgs {
     /// Phone numbers and email addresses.
     #[arg(value_name = "TO", required_unless_present = "file")]
     to: Vec<String>,
     /// Change the opt-outs from this category only, instead of the list for all messages.
     #[arg(long, value_name = "NAME")]
-    category: Option<String>,
+    pub(super) category: Option<String>,
     /// Read them from a file, one per line or in the columns of a table (CSV or xlsx); - reads standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "to")]
     file: Option<PathBuf>,
@@ -120,57 +69,6 @@ fn condition(text: &str) -> Result<(String, String), &'static str> {
     Ok((column.trim().to_owned(), value.trim().to_owned()))
 }
 
-/// Exits with [`NOT_CHANGED`] if some input is not an address (the rest is applied), and with [`NOT_FOUND`] if `show`
-/// finds no current entry.
-///
-/// # Errors
-/// When the ledger, the terminal or the file fails.
-pub async fn run(
-    ledger: &Ledger,
-    names: &ConfiguredNames,
-    args: &SuppressArgs,
-    terminal: &mut Terminal<'_>,
-) -> Result<u8, OpsError> {
-    suppress::check_category(
-        args.category(),
-        names.categories.values().map(String::as_str),
-    )?;
-    match &args.command {
-        SuppressCommand::Add(args) => change(ledger, names, ListChange::Add, args, terminal).await,
-        SuppressCommand::Remove(args) => {
-            change(ledger, names, ListChange::Remove, args, terminal).await
-        }
-        SuppressCommand::Show {
-            to,
-            category,
-            region,
-            json,
-        } => {
-            let region = Regions::select(*region, None, names).agreed();
-            let status = suppress::status(ledger, to, region, category.as_deref()).await?;
-            let of_category = in_category(category.as_deref());
-            let is = if status.suppressed { "is" } else { "is not" };
-            let entries: String = status.entries.iter().map(format_entry).collect();
-            terminal.print(&match json {
-                true => json::print(&status),
-                false => format!(
-                    "{} {is} on the suppression list for {}{of_category}.\n{entries}",
-                    status.to, status.kind
-                ),
-            })?;
-            Ok(if status.suppressed { DONE } else { NOT_FOUND })
-        }
-        SuppressCommand::List { json } => {
-            let groups = ledger.suppressions().await?;
-            terminal.print(&match json {
-                true => json::print(&groups),
-                false => format_groups(&groups),
-            })?;
-            Ok(DONE)
-        }
-    }
-}
-
 #[derive(Serialize)]
 struct ChangeReport {
     /// `added` or `removed`; in a dry run also `would_add` or `would_remove`.
@@ -200,7 +98,7 @@ struct ColumnReport {
     examples: Vec<String>,
 }
 
-async fn change(
+pub(super) async fn change(
     ledger: &Ledger,
     names: &ConfiguredNames,
     change: ListChange,
@@ -346,57 +244,4 @@ async fn import(
         notes += "Lines that are not UTF-8 were read as Windows-1252; use --encoding for another encoding.\n";
     }
     Ok((columns, notes))
-}
-
-fn in_category(category: Option<&str>) -> String {
-    category.map_or_else(String::new, |name| {
-        format!(" (category {})", format::name(name))
-    })
-}
-
-fn format_entry(entry: &SuppressionEntry) -> String {
-    let since = format::ago(entry.since, entry.now);
-    let (by, detail) = (
-        format::name(&entry.told_by),
-        format::text(&entry.detail, ""),
-    );
-    let added = format!(
-        "{}{}, according to {by}: {detail}.",
-        describe_reason(&entry.reason),
-        in_category(entry.category.as_deref())
-    );
-    match entry.until {
-        None => format!("  since {since}: {added}\n"),
-        Some(until) => format!(
-            "  from {since}: {added}\n  until {}: removed by {}: {}.\n",
-            format::ago(until, entry.now),
-            format::name(entry.removed_by.as_deref().unwrap_or_default()),
-            format::text(entry.why_removed.as_deref().unwrap_or_default(), ""),
-        ),
-    }
-}
-
-fn format_groups(groups: &[SuppressionGroup]) -> String {
-    if groups.is_empty() {
-        return "The suppression list is empty.\n".to_owned();
-    }
-    let mut table = table([
-        "KIND",
-        "REASON",
-        "SOURCE",
-        "RECIPIENTS",
-        "FIRST (UTC)",
-        "LAST (UTC)",
-    ]);
-    for group in groups {
-        table.add_row([
-            group.kind.clone() + &in_category(group.category.as_deref()),
-            describe_reason(&group.reason).to_owned(),
-            format::name(&group.told_by),
-            group.people.to_string(),
-            format::time(group.first, group.now),
-            format::since(group.last, group.now),
-        ]);
-    }
-    indented(&table) + "\nFor one recipient: nuncio suppress show TO\n"
 }
