@@ -9,6 +9,7 @@ use toml_span::value::ValueInner;
 
 use super::process::{amqp_name, queue_of};
 use super::types::{Channel, LEASE_MARGIN, ReceiptsConfig};
+use super::{ConfiguredNames, GateSettings};
 use crate::domain::attachment::parse_max_total;
 use crate::domain::limit::Priority;
 use crate::domain::notification::Kind;
@@ -59,6 +60,7 @@ pub(super) fn read_all(
     file: &mut Section<'_, '_>,
     providers: &ProviderEntries,
     receipts: Option<&ReceiptsConfig>,
+    names: &mut ConfiguredNames,
 ) -> Vec<Arc<Channel>> {
     let Some(all) = file.section("channels") else {
         file.error(
@@ -91,7 +93,7 @@ pub(super) fn read_all(
         if let Some(other) = queues.insert(queue.clone(), name.clone()) {
             section.error("queue", format!("channel {other} already reads {queue:?}"));
         }
-        channels.extend(read(name, queue, section, providers, receipts).map(Arc::new));
+        channels.extend(read(name, queue, section, providers, receipts, names).map(Arc::new));
     }
     channels
 }
@@ -102,6 +104,7 @@ fn read(
     mut section: Section<'_, '_>,
     providers: &ProviderEntries,
     receipts: Option<&ReceiptsConfig>,
+    names: &mut ConfiguredNames,
 ) -> Option<Channel> {
     let kind = section.required("kind", choice(KINDS));
     let policy = section.required("policy", choice(POLICIES));
@@ -176,6 +179,15 @@ fn read(
         }
     }
     section.finish();
+    let gate = GateSettings {
+        ignores_suppression: ignores_suppression.unwrap_or_default(),
+        only_to: only_to.clone(),
+        regions: limits.regions.clone(),
+        provider_regions: listed.iter().map(|it| it.regions.clone()).collect(),
+        per_recipient: limits.per_recipient,
+        checks_same_text: same_text_within.is_some(),
+    };
+    names.gates.insert(name.clone(), gate);
     Some(Channel {
         name: name.into(),
         kind: kind?,

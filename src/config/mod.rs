@@ -30,7 +30,7 @@ use std::time::Duration;
 
 pub use copies::{describe_copies, max_copies};
 pub use events::{EventsConfig, WebhookConfig};
-pub use names::ConfiguredNames;
+pub use names::{ConfiguredNames, GateSettings};
 pub use outline::Outline;
 pub use retention::MAX_PRODUCER_CLOCK_SKEW;
 pub use types::{
@@ -150,7 +150,7 @@ fn read(mut file: Section<'_, '_>) -> ParsedSections {
     let capabilities = providers.iter();
     let capabilities = capabilities.filter_map(|(name, it)| Some((name.clone(), it.capability?)));
     names.capabilities = capabilities.collect();
-    let channels = channel::read_all(&mut file, &providers, receipts.as_ref());
+    let channels = channel::read_all(&mut file, &providers, receipts.as_ref(), &mut names);
     let intake = intake::intake(&mut file, &channels);
     let console = console::console(&mut file);
     let outboxes = outbox::outboxes(&mut file);

@@ -8,8 +8,10 @@ use toml_span::Value;
 use super::limits::parse_quota;
 use super::process::queue_of;
 use crate::domain::capability::Capability;
+use crate::domain::only_to::OnlyTo;
 use crate::domain::quota::Quota;
 use crate::domain::recipient;
+use crate::domain::regions::Regions;
 use crate::section::Section;
 
 /// The names in a configuration, and how they relate.
@@ -34,11 +36,26 @@ pub struct ConfiguredNames {
     pub capabilities: HashMap<String, Capability>,
     /// The providers whose log is reconciled continuously.
     pub reconciled: Vec<String>,
+    /// What the send gate enforces on each channel.
+    pub gates: HashMap<String, GateSettings>,
+}
+
+/// A channel's settings with which the [send gate](crate::domain::gate) ends notifications. Commands that lack a
+/// provider's secret have no [`Channel`](super::Channel).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GateSettings {
+    pub ignores_suppression: bool,
+    pub only_to: Option<OnlyTo>,
+    pub regions: Option<Regions>,
+    /// The `regions` of its providers, if all of them have some.
+    pub provider_regions: Option<Vec<Regions>>,
+    pub per_recipient: Option<Quota>,
+    pub checks_same_text: bool,
 }
 
 impl ConfiguredNames {
-    /// Reads all but `capabilities`, before any section is consumed. Ignores values of the wrong type, which the full
-    /// parse reports.
+    /// Reads all but `capabilities` and `gates`, before any section is consumed. Ignores values of the wrong type, which
+    /// the full parse reports.
     pub(super) fn read(file: &Section<'_, '_>) -> Self {
         let mut names = Self::default();
         for (name, channel) in entries(file, "channels") {

@@ -28,7 +28,7 @@ use crate::ops::bulk::{
     self, BulkAction, BulkRequest, PlanGroup, ProofReport, ProofRequest, RestAction,
 };
 use crate::ops::decision::Decision;
-use crate::ops::time;
+use crate::ops::{resend, time};
 use crate::output::format;
 use crate::output::rich_text::RichText;
 
@@ -118,6 +118,7 @@ async fn plan_page(console: &Console, form: &SubmittedForm) -> Result<ConsolePag
             _ => BulkAction::All(decision(form, None)?),
         },
         again: form.get("again").is_some(),
+        suppressed_by: optional(form, "suppressed_by", resend::parse_cause)?,
         by: form.user.name.clone(),
         reason: text(form, "reason", "The reason")?,
     };

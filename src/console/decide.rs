@@ -94,6 +94,8 @@ pub(super) fn label(remedy: Remedy) -> &'static str {
         Remedy::Cancel => "“Stop it”",
         Remedy::Again => "“Include those that were resent before”",
         Remedy::AsNew => "“As new”",
+        Remedy::LiftBounces => "“Lift their bounces”",
+        Remedy::SuppressedBy => "“Suppressed by”",
     }
 }
 

@@ -16,7 +16,7 @@ use super::upload::{self, UploadedFile};
 use crate::section::values::unknown_name;
 
 /// The allowed form fields. Others are rejected, since a misspelled field would look like an omitted one.
-const FIELDS: [&str; 45] = [
+const FIELDS: [&str; 46] = [
     "after",
     "again",
     "as_new",
@@ -34,6 +34,7 @@ const FIELDS: [&str; 45] = [
     "file",
     "form",
     "id",
+    "key",
     "key_prefix",
     "metadata",
     "phase",
@@ -56,12 +57,12 @@ const FIELDS: [&str; 45] = [
     "sends",
     "since",
     "stream",
+    "suppressed_by",
     "then",
     "to",
     "token",
     "until",
     "who",
-    "key",
 ];
 
 /// A form or JSON object from an authenticated user, with a verified CSRF token.
@@ -122,7 +123,9 @@ impl FromRequest<Arc<Console>> for SubmittedForm {
             let message = "The CSRF token is missing or outdated; nothing was changed. Go back, reload the page and try again.";
             return Err(ConsoleError::new(StatusCode::FORBIDDEN, message));
         }
-        if let Some((name, _)) = submitted.fields().find(|(name, _)| !FIELDS.contains(name)) {
+        let is_known =
+            |name: &str| FIELDS.contains(&name) || super::list_query::is_filter_field(name);
+        if let Some((name, _)) = submitted.fields().find(|(name, _)| !is_known(name)) {
             return Err(ConsoleError::bad_request(unknown_name(
                 "field", name, FIELDS,
             )));

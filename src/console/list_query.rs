@@ -11,6 +11,7 @@ use super::page::ConsoleError;
 use super::retry::form_values;
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
+use crate::domain::receipt::Delivery;
 use crate::ledger::query::notifications::{Filter, Moment};
 use crate::ops::filter::{self, FilterField, NOTIFICATIONS};
 
@@ -104,7 +105,9 @@ impl ListQuery {
         let phases = &self.typed.phases;
         let has = |phase| phases.contains(&phase);
         if !self.typed.deliveries.is_empty() {
+            let has_bounces = self.typed.deliveries.contains(&Delivery::Bounced);
             return match phases.is_empty() || has(Phase::Sent) {
+                true if has_bounces => vec!["lift_bounces", "resend"],
                 true => vec!["resend"],
                 false => Vec::new(),
             };
@@ -120,8 +123,8 @@ impl ListQuery {
             }
             all.push("close");
         }
-        if has(Phase::Failed) && !has(Phase::Parked) {
-            all.push("resend");
+        if has(Phase::Failed) && !has(Phase::Parked) || *phases == [Phase::Suppressed] {
+            all.extend(["resend", "lift_bounces"]);
         }
         if has(Phase::Queued) {
             all.push("cancel");
@@ -150,7 +153,9 @@ mod tests {
             (&[("phase", "queued")], &["cancel"]),
             (&[("phase", "sent")], &[]),
             (&[("phase", "any")], &[]),
-            (&[("phase", "failed")], &["resend"]),
+            (&[("phase", "failed")], &["resend", "lift_bounces"]),
+            (&[("phase", "suppressed")], &["resend", "lift_bounces"]),
+            (&[("delivery", "bounced")], &["lift_bounces", "resend"]),
             (&[("delivery", "undelivered")], &["resend"]),
         ] {
             assert_eq!(query(fields).decisions(), expected, "{fields:?}");

@@ -22,7 +22,7 @@ pub enum Phase {
     Expired,
     /// Certainly not sent: a newer notification of its stream was claimed first.
     Superseded,
-    /// Certainly not sent: the recipient opted out.
+    /// Certainly not sent: stopped by the suppression list or another guard.
     Suppressed,
     /// Certainly not sent: cancelled by an operator or the producer.
     Cancelled,
@@ -114,9 +114,9 @@ impl Phase {
             ],
             // a late receipt
             Self::Unconfirmed => &[Self::Sent],
-            // an operator resends an undelivered or failed notification
-            Self::Sent | Self::Failed => &[Self::Queued],
-            Self::Expired | Self::Superseded | Self::Suppressed | Self::Cancelled => &[],
+            // an operator resends an undelivered, failed or suppressed notification
+            Self::Sent | Self::Failed | Self::Suppressed => &[Self::Queued],
+            Self::Expired | Self::Superseded | Self::Cancelled => &[],
         }
     }
 
@@ -171,6 +171,7 @@ mod tests {
                     (Phase::Unconfirmed, Phase::Sent),
                     (Phase::Sent, Phase::Queued),
                     (Phase::Failed, Phase::Queued),
+                    (Phase::Suppressed, Phase::Queued),
                 ];
                 if known_later.contains(&(from, to)) {
                     assert_eq!(from.check_transition(to), Ok(()));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::country;
+use super::{country, recipient};
 
 /// An allowlist of ISO 3166 regions. Calling codes would not do: Jersey shares +44, and much of the Caribbean +1.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +25,18 @@ pub enum RegionFault {
     PremiumRate,
     /// The `regions` of every provider exclude the number's region.
     NoProvider(Option<&'static str>),
+}
+
+impl RegionFault {
+    /// The fault of a number, given the channel's `regions` and whether any of its providers sends there.
+    #[must_use]
+    pub fn of(to: &str, allowed: Option<&Regions>, is_served: bool) -> Option<Self> {
+        match allowed {
+            Some(regions) if !regions.contains(to) => Some(Self::NotAllowed(country::of(to))),
+            Some(_) if recipient::is_premium_rate(to) => Some(Self::PremiumRate),
+            Some(_) | None => (!is_served).then(|| Self::NoProvider(country::of(to))),
+        }
+    }
 }
 
 impl std::fmt::Display for RegionFault {

@@ -11,8 +11,8 @@ use crate::ledger::query::row::Row;
 use crate::ledger::transition::{DoubtAfter, Move};
 use crate::output::format;
 
-/// Shown wherever a failed notification can be resent.
-pub(crate) const FAILED_RESEND_WARNING: &str = "The application may have resent a failed message already, under another key. The recipient then gets both.";
+/// Shown wherever a failed or suppressed notification can be resent.
+pub(crate) const FAILED_RESEND_WARNING: &str = "The application may have resent the message already, under another key. The recipient then gets both.";
 
 /// An [`Action`] with its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +24,8 @@ pub(crate) enum Decision {
     Resend,
     Close,
     Cancel,
+    /// Changes the suppression list and no phase, so [`decide`] declines it.
+    LiftBounces,
 }
 
 impl Decision {
@@ -36,6 +38,7 @@ impl Decision {
             Action::Resend => Self::Resend,
             Action::Close => Self::Close,
             Action::Cancel => Self::Cancel,
+            Action::LiftBounces => Self::LiftBounces,
         }
     }
 
@@ -45,6 +48,7 @@ impl Decision {
             Self::Resend => Action::Resend,
             Self::Close => Action::Close,
             Self::Cancel => Action::Cancel,
+            Self::LiftBounces => Action::LiftBounces,
         }
     }
 }
@@ -64,6 +68,8 @@ pub(crate) enum Remedy {
     Cancel,
     Again,
     AsNew,
+    LiftBounces,
+    SuppressedBy,
 }
 
 impl Remedy {
@@ -74,6 +80,8 @@ impl Remedy {
             Self::Cancel => "--cancel",
             Self::Again => "--again",
             Self::AsNew => "--as-new",
+            Self::LiftBounces => "--lift-bounces",
+            Self::SuppressedBy => "--suppressed-by",
         }
     }
 }
@@ -95,6 +103,8 @@ impl Declined {
                     Remedy::Cancel => "To stop it",
                     Remedy::Again => "To include them",
                     Remedy::AsNew => "If you know that it was not",
+                    Remedy::LiftBounces => "If the bounces were false",
+                    Remedy::SuppressedBy => "To select that cause",
                 };
                 format!("{text} {purpose}, use {}.", label(*remedy))
             })
@@ -122,7 +132,7 @@ pub(super) fn decide_checked(
     let contradicts_receipt = decision.action() != Action::Sent && row.phase != Phase::Sent;
     if let Some(delivery) = row.delivery.filter(|_| contradicts_receipt) {
         let cause = format!("The provider reports it as {delivery}, so it was sent");
-        return Err(match row.phase == Phase::Failed {
+        return Err(match row.phase.certainly_not_sent() {
             true => Declined::new(cause + " after all.", &[]),
             false => Declined::new(
                 cause + ". The resolver will mark it as sent.",
@@ -169,13 +179,16 @@ pub(crate) fn decide(
 
 fn applies(row: &Row, decision: &Decision) -> bool {
     match (row.phase, decision) {
+        (_, Decision::LiftBounces) => false,
         (Phase::Sending, Decision::Sent { .. } | Decision::Close | Decision::Cancel) => {
             row.in_doubt_since().is_some() && !row.request_in_flight()
         }
         // An attempt that was recorded as not sent may have been sent after all.
         (Phase::Queued, Decision::Sent { .. }) => row.attempt > 0,
         (Phase::Sent, Decision::Resend) => row.not_delivered(),
-        (Phase::Failed, Decision::Resend) => !row.has_no_recipient(),
+        (Phase::Failed | Phase::Suppressed, Decision::Resend) => {
+            !row.has_no_recipient() && !row.is_same_text_copy()
+        }
         (Phase::Queued, Decision::Cancel)
         | (Phase::Parked, _)
         | (Phase::Unconfirmed, Decision::Sent { .. }) => true,
@@ -211,14 +224,17 @@ fn transition(
                 note(&format!("marked as sent. Proof: {proof}")),
             ),
         Decision::Resend if row.phase == Phase::Sent => to(Phase::Queued)?.new_key(true),
-        Decision::Resend if row.phase == Phase::Failed => to(Phase::Queued)?
+        Decision::Resend if row.phase.certainly_not_sent() => to(Phase::Queued)?
             .wait(Duration::ZERO)
             .new_key(true)
             .unless_expired()
             .note(
                 by,
                 "person",
-                note("resent under a new send key after it had failed"),
+                note(match row.phase == Phase::Failed {
+                    true => "resent under a new send key after it had failed",
+                    false => "resent under a new send key after it had been suppressed",
+                }),
             ),
         Decision::Resend => {
             // With the old key the provider would only repeat its response.
@@ -256,6 +272,7 @@ fn transition(
             "person",
             note("cancelled before it was sent"),
         ),
+        Decision::LiftBounces => to(row.phase)?, // Unreachable: it applies to no phase.
     })
 }
 
@@ -273,7 +290,7 @@ pub(super) fn expired(row: &Row) -> Declined {
     Declined::new(cause, instead_of_resend(row))
 }
 
-fn instead_of_resend(row: &Row) -> &'static [Remedy] {
+pub(super) fn instead_of_resend(row: &Row) -> &'static [Remedy] {
     match row.phase.is_final() {
         true => &[],
         false => &[Remedy::Close, Remedy::MarkSent],
@@ -283,6 +300,11 @@ fn instead_of_resend(row: &Row) -> &'static [Remedy] {
 /// Explains why a decision does not apply in the row's phase.
 fn wrong_phase(row: &Row, decision: &Decision) -> Declined {
     match (row.phase, decision.action()) {
+        (_, Action::LiftBounces) => Declined::new("Bounces are lifted by a bulk decision.", &[]),
+        (_, Action::Resend) if row.is_same_text_copy() => Declined::new(
+            "It repeats a text that the recipient was sent under another key, so it cannot be resent.",
+            &[],
+        ),
         (Phase::Sending, _) if row.in_doubt_since().is_none() => Declined::new(
             "A worker is sending it right now. `nuncio explain` will show the result.",
             &[],
@@ -306,7 +328,7 @@ fn wrong_phase(row: &Row, decision: &Decision) -> Declined {
             &[Remedy::Cancel],
         ),
         (Phase::Queued, _) => Declined::new("It is queued and will be sent.", &[Remedy::Cancel]),
-        (Phase::Failed, Action::Resend) => {
+        (Phase::Failed | Phase::Suppressed, Action::Resend) => {
             Declined::new("Its recipient was erased, so it cannot be sent again.", &[])
         }
         (Phase::Unconfirmed, _) => Declined::new(

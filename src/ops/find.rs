@@ -160,7 +160,7 @@ impl RecipientReport {
 }
 
 /// Without the suppression list's secret, the rest of the report is still useful.
-fn unless_sealed<T>(result: Result<T, LedgerError>) -> Result<Option<T>, LedgerError> {
+pub(super) fn unless_sealed<T>(result: Result<T, LedgerError>) -> Result<Option<T>, LedgerError> {
     match result {
         Err(LedgerError::WrongSuppressionSecret) => Ok(None),
         result => result.map(Some),

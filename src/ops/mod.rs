@@ -26,6 +26,7 @@ pub mod providers;
 pub mod prune;
 pub(crate) mod quarantine;
 pub(crate) mod redrive;
+pub(crate) mod resend;
 pub(crate) mod resolve;
 pub(crate) mod restored;
 pub mod status;

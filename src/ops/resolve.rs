@@ -7,7 +7,7 @@ use super::decision::{
     Decision, Declined, FAILED_RESEND_WARNING, Remedy, decide, decide_checked, expired,
     not_delivered,
 };
-use super::suppress::{SUPPRESSED, is_suppressed};
+use super::resend::{LIST_UNREAD, ResendCheck};
 use super::{OpsError, applications};
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
@@ -52,13 +52,13 @@ impl ResolveOutcome {
     }
 }
 
-/// The transition that the request would make.
+/// The transition that the request would make, and the warnings about it.
 pub(crate) async fn plan(
     ledger: &Ledger,
     names: &ConfiguredNames,
     request: &ResolveRequest,
     row: &Row,
-) -> Result<Result<Move, Declined>, OpsError> {
+) -> Result<Result<(Move, Vec<&'static str>), Declined>, OpsError> {
     let differs = |seen: Option<u32>, actual| seen.is_some_and(|seen| seen != actual);
     if differs(request.attempt, row.attempt) || differs(request.sends, row.sends) {
         return Ok(Err(changed_meanwhile(row)));
@@ -75,7 +75,16 @@ pub(crate) async fn plan(
     {
         return Ok(Err(conflict));
     }
-    Ok(change)
+    let mut warnings = Vec::new();
+    if change.is_ok() && request.decision == Decision::Resend {
+        let mut check = ResendCheck::run(ledger, names, &[row], None).await?;
+        if let Some(why) = check.declined.remove(&row.id) {
+            return Ok(Err(why));
+        }
+        warnings.extend((row.phase.certainly_not_sent()).then_some(FAILED_RESEND_WARNING));
+        warnings.extend(check.is_list_unread.then_some(LIST_UNREAD));
+    }
+    Ok(change.map(|change| (change, warnings)))
 }
 
 /// Applies the request, unless the notification has changed since `row` was read.
@@ -87,24 +96,18 @@ pub(crate) async fn apply(
 ) -> Result<ResolveOutcome, OpsError> {
     super::restored::require_recorded(ledger).await?;
     for _ in 0..MAX_TRIES {
-        let change = match plan(ledger, names, request, &row).await? {
-            Ok(change) => change,
+        let (change, warnings) = match plan(ledger, names, request, &row).await? {
+            Ok(planned) => planned,
             Err(why) => return Ok(ResolveOutcome::unchanged(row, why)),
         };
-        // Only a warning: the decision also applies if the list cannot be read, for example without its secret.
-        let is_suppressed = request.decision == Decision::Resend
-            && matches!(is_suppressed(ledger, &row.recipient).await, Ok(true));
         let phase = change.to();
         if write(ledger, names, request, &row, change).await? {
             let by = format::name(&request.by);
             let summary = format!("changed from {} to {phase} by {by}.", row.phase);
-            let parts = [
-                Some(&*summary),
-                (phase == Phase::Queued).then_some("The next free worker will send it."),
-                (row.phase == Phase::Failed).then_some(FAILED_RESEND_WARNING),
-                is_suppressed.then_some(SUPPRESSED),
-            ];
-            let result = Ok(parts.into_iter().flatten().collect::<Vec<_>>().join(" "));
+            let mut parts = vec![&*summary];
+            parts.extend((phase == Phase::Queued).then_some("The next free worker will send it."));
+            parts.extend(warnings);
+            let result = Ok(parts.join(" "));
             return Ok(ResolveOutcome { row, phase, result });
         }
         let Some(current) = applications::row(ledger, row.id).await? else {

@@ -13,6 +13,7 @@ use crate::domain::attachment::parse_size;
 use crate::domain::capability::Capability;
 use crate::domain::mailbox;
 use crate::domain::notification::Kind;
+use crate::domain::regions::Regions;
 use crate::section::values::{
     boolean, choice, duration, format_duration, line, name as check_name, one_or_more, rate,
     regions, string,
@@ -68,6 +69,7 @@ pub(crate) struct ProviderEntry {
     /// The kinds of channel that it supports; empty if its `kind` is unknown.
     pub(crate) carries: &'static [Kind],
     pub(crate) smtputf8: bool,
+    pub(crate) regions: Option<Regions>,
     /// `None` when it could not be read.
     pub(crate) capability: Option<Capability>,
     /// `None` if an error was recorded.
@@ -157,6 +159,7 @@ pub(super) fn read(
         location,
         request_timeout: common.request_timeout,
         smtputf8,
+        regions: regions.clone(),
         capability,
         carries: service.map_or(&[], |service| service.carries),
         provider: own.and_then(|own| own.adapter).map(|adapter| Provider {

@@ -71,10 +71,7 @@ impl Resolver {
             }
         }
         gate.inspect().await?;
-        if row.possible_duplicates > 0 {
-            // Its resend may have been blocked. It would then be counted again and again without a request.
-            gate.inspect_recipient_quota().await?;
-        }
+        let mut is_quota_read = false;
         let mut announced = None;
         let mut requested = false;
         loop {
@@ -148,6 +145,12 @@ impl Resolver {
                         return Ok((case, requested));
                     };
                     Evidence::LookUp(lookup)
+                }
+                // Read only now, since the quota may be free again after a wait. A blocked resend must not be counted.
+                (Verdict::SendAgain { .. }, ..) if !is_quota_read => {
+                    gate.inspect_recipient_quota().await?;
+                    is_quota_read = true;
+                    continue;
                 }
                 _ => return Ok((case, requested)),
             };

@@ -14,7 +14,6 @@ use crate::domain::notification::Notification;
 use crate::domain::outcome::NotSent;
 use crate::domain::quota::budget_units;
 use crate::domain::regions::RegionFault;
-use crate::domain::{country, recipient};
 use crate::ledger::claim::gate::{BudgetState, SameText, Snapshot};
 use crate::ledger::claim::quota::{RecipientQuota, RequestId};
 use crate::ledger::suppression::SuppressionList;
@@ -252,17 +251,9 @@ impl Gate<'_> {
 #[must_use]
 pub fn region_fault(channel: &Channel, notification: &Notification) -> Option<RegionFault> {
     let to = &notification.to;
-    if let Some(regions) = &channel.limits.regions {
-        if !regions.contains(to) {
-            return Some(RegionFault::NotAllowed(country::of(to)));
-        }
-        if recipient::is_premium_rate(to) {
-            return Some(RegionFault::PremiumRate);
-        }
-    }
     let mut providers = channel.providers.iter();
     let is_served = providers.any(|provider| provider.serves_region_of(to));
-    (!is_served).then(|| RegionFault::NoProvider(country::of(to)))
+    RegionFault::of(to, channel.limits.regions.as_ref(), is_served)
 }
 
 /// Whether the channel has an `only_to` that excludes the recipient.

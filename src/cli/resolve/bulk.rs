@@ -15,6 +15,7 @@ use crate::ledger::control::decisions::{Action, ItemResult};
 use crate::ops::bulk::{self, BulkAction, BulkPlan, BulkRequest, ProofReport};
 use crate::ops::cancel::Remaining;
 use crate::ops::decision::{FAILED_RESEND_WARNING, Remedy};
+use crate::ops::resend::LIST_UNREAD;
 use crate::ops::status::queues::BrokerConfigLoader;
 use crate::ops::{OpsError, names};
 use crate::output::terminal::print_stderr;
@@ -115,7 +116,8 @@ pub(super) async fn run(
             refused: plan.refusals(Remedy::flag),
             decision: decision.map(|decision| decision.id),
             remaining,
-            warning: plan.resends_failed().then_some(FAILED_RESEND_WARNING),
+            warning: (plan.resends_failed().then_some(FAILED_RESEND_WARNING))
+                .or(plan.is_list_unread.then_some(LIST_UNREAD)),
             by_file: plan.file.as_ref().map(|file| FileCounts {
                 sent: plan.count(Action::Sent),
                 again: plan.count(Action::Resend),
@@ -158,6 +160,7 @@ async fn request(
             None => BulkAction::All(args.decision()),
         },
         again: args.again,
+        suppressed_by: args.suppressed_by.clone(),
         by: args.operator.by.clone(),
         reason: args.reason.clone(),
     })

@@ -17,13 +17,12 @@ use crate::cli::OperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::config::ConfiguredNames;
-use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::decisions::Action;
-use crate::ops::decision::{Decision, Declined, FAILED_RESEND_WARNING, Remedy};
+use crate::ops::decision::{Decision, Declined, Remedy};
 use crate::ops::resolve::{self, ResolveOutcome, ResolveRequest};
 use crate::ops::status::queues::BrokerConfigLoader;
-use crate::ops::{OpsError, lookup, names, operator};
+use crate::ops::{OpsError, lookup, names, operator, resend};
 use crate::output::format;
 
 /// Mark notifications as sent, send them again, close or cancel them.
@@ -56,6 +55,11 @@ pub struct ResolveArgs {
     /// With --resend or --rest resend: include notifications that may already have been sent more than once.
     #[arg(long, conflicts_with = "key", help_heading = "Without a key")]
     again: bool,
+    /// With --resend: select the suppressed notifications with this cause, such as bounced or over_recipient_limit.
+    /// With --phase suppressed instead, the plan lists the causes.
+    #[arg(long, value_name = "CAUSE", value_parser = resend::parse_cause, help_heading = "Without a key")]
+    #[arg(conflicts_with_all = ["key", "sent", "close", "cancel", "proof_file", "lift_bounces"])]
+    suppressed_by: Option<String>,
     #[command(flatten)]
     shared: SharedArgs,
     #[command(flatten)]
@@ -107,7 +111,8 @@ struct ActionArgs {
     /// Mark it as sent; needs --proof.
     #[arg(long, requires = "proof")]
     sent: bool,
-    /// Send it again, even if that makes a duplicate. It must be parked, failed or reported as not delivered, and not expired.
+    /// Send it again, even if that makes a duplicate. It must be parked, failed, suppressed or reported as not
+    /// delivered. What the send gate would stop is left as it is.
     #[arg(long)]
     resend: bool,
     /// Close it without sending it again, whether or not it was sent. You can still use --sent later.
@@ -116,6 +121,9 @@ struct ActionArgs {
     /// Stop it from being sent, or sent again.
     #[arg(long)]
     cancel: bool,
+    /// Lift the suppressions that the bounces of the matching notifications caused. Opt-outs and other entries stay.
+    #[arg(long, conflicts_with_all = ["key", "proof"])]
+    lift_bounces: bool,
     /// Mark as sent the notifications in this provider export (CSV or xlsx); - reads standard input. --rest decides
     /// about the others.
     #[arg(long, value_name = "FILE", conflicts_with = "key")]
@@ -133,6 +141,9 @@ impl ResolveArgs {
             ActionArgs { resend: true, .. } => Action::Resend,
             ActionArgs { close: true, .. } => Action::Close,
             ActionArgs { cancel: true, .. } => Action::Cancel,
+            ActionArgs {
+                lift_bounces: true, ..
+            } => Action::LiftBounces,
             ActionArgs { .. } => Action::Sent,
         };
         Decision::new(action, self.proof.clone(), self.provider_id.clone())
@@ -200,14 +211,14 @@ pub async fn run(
     };
     let json = args.shared.json;
     if args.attempt.is_none() && args.sends.is_none() && !args.shared.yes {
-        let change = match resolve::plan(ledger, names, &request, &row).await? {
-            Ok(change) => change,
+        let (change, warnings) = match resolve::plan(ledger, names, &request, &row).await? {
+            Ok(planned) => planned,
             Err(why) => return report(&ResolveOutcome::unchanged(row, why), json, terminal),
         };
         if terminal.is_interactive(json) {
             terminal.print(&render_details(&row, &ledger.history(row.id).await?, None))?;
-            if row.phase == Phase::Failed {
-                terminal.print(&format!("\n{FAILED_RESEND_WARNING}\n"))?;
+            for warning in warnings {
+                terminal.print(&format!("\n{warning}\n"))?;
             }
         }
         if !terminal.confirm(&Confirmation {

@@ -20,10 +20,18 @@ pub enum Action {
     Close,
     /// Stop it from being sent, or sent again.
     Cancel,
+    /// Lift the suppression that its bounce caused.
+    LiftBounces,
 }
 
 impl Action {
-    const ALL: [Self; 4] = [Self::Sent, Self::Resend, Self::Close, Self::Cancel];
+    const ALL: [Self; 5] = [
+        Self::Sent,
+        Self::Resend,
+        Self::Close,
+        Self::Cancel,
+        Self::LiftBounces,
+    ];
 
     /// The stored code.
     #[must_use]
@@ -33,6 +41,7 @@ impl Action {
             Self::Resend => "resend",
             Self::Close => "close",
             Self::Cancel => "cancel",
+            Self::LiftBounces => "lift_bounces",
         }
     }
 

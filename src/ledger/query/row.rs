@@ -4,7 +4,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
 use crate::domain::identity;
-use crate::domain::outcome::Doubt;
+use crate::domain::outcome::{Doubt, NotSent};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::ledger::claim::submission::NO_RECIPIENT;
@@ -134,6 +134,15 @@ impl Row {
             Some(Delivery::Undelivered | Delivery::Bounced)
         );
         self.phase == Phase::Sent && failed && !self.has_no_recipient()
+    }
+
+    /// `same_text_within` has suppressed it. Older versions recorded only the guard's text.
+    #[must_use]
+    pub fn is_same_text_copy(&self) -> bool {
+        let text = self.last_text.as_deref().unwrap_or_default();
+        self.phase == Phase::Suppressed
+            && (self.reason.as_deref() == Some(NotSent::SameText.as_str())
+                || text.contains("was sent the same text"))
     }
 
     /// `expires_at` has passed.

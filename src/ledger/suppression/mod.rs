@@ -4,6 +4,7 @@
 //! check the list for all messages through the SQL function `suppression_of`, and the send gate checks the category's.
 //! The lists store keyed hashes, so only a known address can be looked up.
 
+mod bounces;
 pub(crate) mod from_receipts;
 mod inbound;
 pub(crate) mod key;
@@ -16,6 +17,7 @@ use uuid::Uuid;
 
 pub use self::from_receipts::{ReceiptSuppression, RecipientReport};
 use super::control::bulk_action::BulkAction;
+use super::query::row::Row;
 use super::{Ledger, LedgerError};
 use crate::domain::consent::ConsentRules;
 pub use crate::domain::consent::SuppressionReason;
@@ -80,6 +82,14 @@ pub struct SuppressionEntry {
     /// The database's clock.
     #[serde(skip)]
     pub now: DateTime<Utc>,
+}
+
+/// When and why a notification's recipient is or was on a list.
+pub(crate) struct SuppressionPeriod {
+    pub notification: Uuid,
+    pub reason: String,
+    pub since: DateTime<Utc>,
+    pub until: Option<DateTime<Utc>>,
 }
 
 /// The current entries with the same list, reason and source.
@@ -293,6 +303,33 @@ impl Ledger {
             now: row.now,
         });
         Ok(entries.collect())
+    }
+
+    /// The current and past entries of these notifications' recipients, for all messages and for `category`.
+    pub(crate) async fn suppression_periods(
+        &self,
+        rows: &[&Row],
+        category: Option<&str>,
+    ) -> Result<Vec<SuppressionPeriod>, LedgerError> {
+        let key = self.list_key().await?;
+        let ids: Vec<Uuid> = rows.iter().map(|row| row.id).collect();
+        let hashes: Vec<Vec<u8>> = rows.iter().map(|row| key.hash(&row.recipient)).collect();
+        let query = sqlx::query_as!(
+            SuppressionPeriod,
+            r#"select u.id as "notification!", e.reason as "reason!", e.since as "since!", e.until
+             from unnest($1::uuid[], $2::bytea[]) u(id, hash) cross join lateral (
+                select reason, since, null::timestamptz as until from suppression where recipient = hash
+                union all
+                select reason, since, null from category_suppression where recipient = hash and category = $3
+                union all
+                select reason, since, until from suppression_past
+                where recipient = hash and kind in ('sms', 'email', 'sms:' || $3, 'email:' || $3)
+                offset 0) e"#,
+            &ids,
+            &hashes,
+            category,
+        );
+        self.fetch_all(query).await
     }
 
     /// Counts the current entries by list, reason and source.

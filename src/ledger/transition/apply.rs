@@ -131,15 +131,17 @@ impl Ledger {
                         -- A new request invalidates earlier empty lookups.
                         empty_reads = case when u.becomes = 'queued' then 0
                             else n.empty_reads + (u.empty_read is true)::int end,
-                        possible_duplicates =
-                            n.possible_duplicates + (u.possible_duplicate is true)::int,
+                        possible_duplicates = case when u.becomes = 'unconfirmed'
+                            then requested_duplicates(n.possible_duplicates, n.sends, n.doubt_generation)
+                            else n.possible_duplicates + (u.possible_duplicate is true)::int end,
                         last_text = case when n.delivery in ('undelivered', 'bounced', 'complained') then n.last_text
                             when n.recipient <> no_recipient() then coalesce(u.last_text, n.last_text) end
                     from u
                     where n.id = u.id and n.attempt = u.attempt and n.phase = u.was
                         and (u.unless_expired is not true or coalesce(n.expires_at > now(), true))
-                        -- A failed row may have been erased since the operator saw it.
-                        and (u.was <> 'failed' or n.recipient <> no_recipient() and not is_content_erased(n.content))
+                        -- A final row may have been erased since the operator saw it.
+                        and (u.was not in ('failed', 'suppressed')
+                            or n.recipient <> no_recipient() and not is_content_erased(n.content))
                         -- A receipt has arrived since the decision: leave the row unchanged,
                         -- so that the next pass sees the receipt.
                         and (n.delivery is null or u.becomes in ('sent', 'sending'))

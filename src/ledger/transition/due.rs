@@ -219,6 +219,9 @@ impl Ledger {
                         phase = decided.becomes,
                         attempt = n.attempt + 1,
                         sends = n.sends + (decided.becomes = 'sending')::int,
+                        possible_duplicates = case when decided.becomes = 'unconfirmed'
+                            then requested_duplicates(n.possible_duplicates, n.sends, n.doubt_generation)
+                            else n.possible_duplicates end,
                         owner = $3,
                         -- A row without a hash is given one before its request.
                         request_hash = coalesce(n.request_hash, unknown_request_hash()),

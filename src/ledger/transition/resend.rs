@@ -4,7 +4,9 @@ use std::collections::{HashMap, HashSet};
 
 use uuid::Uuid;
 
+use crate::domain::notification::Content;
 use crate::domain::phase::{Phase, transition};
+use crate::ledger::claim::content::read_for_sending;
 use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::{Ledger, LedgerError, count};
 
@@ -89,6 +91,12 @@ impl Ledger {
         );
         let again = self.fetch_all(query).await?;
         Ok(again.into_iter().collect())
+    }
+
+    /// A notification's content, for a check of the gate. Empty if it cannot be decoded.
+    pub(crate) async fn content_to_resend(&self, id: Uuid) -> Result<Content, LedgerError> {
+        let query = sqlx::query_scalar!("select content from entry where id = $1", id);
+        Ok(read_for_sending(&self.fetch_optional(query).await?.unwrap_or_default()).0)
     }
 
     /// The generation of each of these notifications that was [resent](Ledger::resend_undelivered).

@@ -15,11 +15,12 @@ use crate::ledger::transition::Move;
 use crate::ledger::transition::resend::UndeliveredResend;
 use crate::ops::OpsError;
 use crate::ops::decision::{Decision, Declined, Remedy, decide_checked, not_delivered};
+use crate::ops::resend::ResendCheck;
 use crate::ops::resolve::advance_stream;
 use crate::ops::restored::require_recorded;
 
 /// Notifications per statement.
-const PAGE_SIZE: u32 = 500;
+pub(super) const PAGE_SIZE: u32 = 500;
 
 /// Stores a plan exactly as it was shown, and returns its id. No notification changes.
 pub(crate) async fn store(ledger: &Ledger, plan: &BulkPlan) -> Result<i64, OpsError> {
@@ -87,6 +88,9 @@ type ItemOutcome = (u32, ItemResult, Option<String>);
 
 impl Applier<'_> {
     async fn apply_page(&self, page: &[DecisionItem]) -> Result<Vec<ItemOutcome>, OpsError> {
+        if page.iter().all(|item| item.action == Action::LiftBounces) {
+            return self.lift_bounces(page).await;
+        }
         let rows = self
             .ledger
             .rows_by_id(page.iter().map(|item| item.id).collect());
@@ -117,13 +121,18 @@ impl Applier<'_> {
             );
         }
         let lost = self.step_in(&mut present).await?;
+        let resends = present.iter().filter(|it| it.0.action == Action::Resend);
+        let resends: Vec<&Row> = resends.map(|it| &it.1).collect();
+        // The plan may be a day old.
+        let mut check = ResendCheck::run(self.ledger, self.names, &resends, None).await?;
         let (mut moves, mut again, mut tried) = (Vec::new(), Vec::new(), Vec::new());
         for (item, row) in &present {
             if lost.contains(&row.id) {
                 results.push((item.position, ItemResult::Moved, None));
                 continue;
             }
-            match self.change(item, row) {
+            let blocked = check.declined.remove(&row.id);
+            match (self.change(item, row)).and_then(|change| blocked.map_or(Ok(change), Err)) {
                 Err(why) => {
                     results.push((
                         item.position,
@@ -161,6 +170,19 @@ impl Applier<'_> {
             }
         }
         Ok(results)
+    }
+
+    async fn lift_bounces(&self, page: &[DecisionItem]) -> Result<Vec<ItemOutcome>, OpsError> {
+        let ids: Vec<Uuid> = page.iter().map(|item| item.id).collect();
+        let action = BulkAction::from(self.decision);
+        (self.ledger.lift_bounces(&ids, &self.reason, &action)).await?;
+        // Includes those that an interrupted run has lifted.
+        let lifted = self.ledger.changed_by(self.decision, &ids).await?;
+        let results = page.iter().map(|item| match lifted.contains(&item.id) {
+            true => (item.position, ItemResult::Done, None),
+            false => (item.position, ItemResult::Moved, None),
+        });
+        Ok(results.collect())
     }
 
     /// Takes rows over from the resolver. Returns those for which it has made a request in the meantime.

@@ -19,7 +19,6 @@ pub(crate) use self::proof_file::{ProofReport, ProofRequest, RestAction, toleran
 pub(crate) use self::summary::PlanGroup;
 use super::OpsError;
 use super::decision::{Decision, Declined, Remedy};
-use crate::domain::phase::Phase;
 use crate::ledger::control::decisions::Action;
 use crate::ledger::query::notifications::Filter;
 use crate::ledger::query::row::Row;
@@ -30,6 +29,8 @@ pub(crate) struct BulkRequest {
     pub action: BulkAction,
     /// Also resend notifications that were resent before.
     pub again: bool,
+    /// Resend the suppressed notifications with this cause: see [`super::resend::parse_cause`].
+    pub suppressed_by: Option<String>,
     pub by: String,
     pub reason: String,
 }
@@ -45,6 +46,8 @@ pub(crate) struct BulkPlan {
     pub changes: Vec<PlannedChange>,
     /// Matching notifications that are skipped, counted by reason.
     pub refused: BTreeMap<Declined, usize>,
+    /// The resends could not be checked against the suppression list.
+    pub is_list_unread: bool,
     pub file: Option<ProofReport>,
     /// A description of the evidence that each provider offers, by provider.
     pub evidence: BTreeMap<String, String>,
@@ -64,9 +67,10 @@ pub(crate) struct PlannedChange {
 }
 
 impl BulkPlan {
-    /// Whether any failed notification is resent.
+    /// Whether any failed or suppressed notification is resent.
     pub(crate) fn resends_failed(&self) -> bool {
-        (self.changes.iter()).any(|change| change.row.phase == Phase::Failed)
+        (self.changes.iter())
+            .any(|change| change.action == Action::Resend && change.row.phase.certainly_not_sent())
     }
 
     pub(crate) fn count(&self, action: Action) -> usize {

@@ -1,18 +1,22 @@
 //! Plans a bulk decision. Read-only.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use chrono::DateTime;
+use uuid::Uuid;
 
+use super::apply::PAGE_SIZE;
 use super::proof_file::plan_by_file;
 use super::{BulkAction, BulkPlan, BulkRequest, PlannedChange, RestAction};
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
+use crate::domain::receipt::Delivery;
 use crate::ledger::Ledger;
 use crate::ledger::control::decisions::Action;
 use crate::ledger::query::notifications::Filter;
 use crate::ledger::query::row::Row;
 use crate::ops::decision::{Decision, Declined, Remedy, decide_checked};
+use crate::ops::resend::ResendCheck;
 use crate::ops::restored::require_recorded;
 use crate::ops::{OpsError, filter};
 use crate::provider::guarantees::describe_evidence;
@@ -30,6 +34,7 @@ pub(crate) async fn plan(
     let mut plan = BulkPlan {
         changes: Vec::new(),
         refused: BTreeMap::new(),
+        is_list_unread: false,
         file: None,
         evidence: BTreeMap::new(),
         about: describe(request),
@@ -38,16 +43,18 @@ pub(crate) async fn plan(
         now: DateTime::UNIX_EPOCH,
     };
     match &request.action {
+        BulkAction::All(Decision::LiftBounces) => plan.add_bounces(ledger, request).await?,
         BulkAction::All(decision) => {
-            for row in rows(ledger, request, phases(decision.action(), &request.filter)).await? {
+            for row in rows(ledger, &request.filter, phases(decision.action(), request)).await? {
                 plan.add(names, request, row, decision.clone());
             }
         }
         BulkAction::ByFile(file) => {
-            let rows = rows(ledger, request, &[Phase::Sending, Phase::Parked]).await?;
+            let rows = rows(ledger, &request.filter, &[Phase::Sending, Phase::Parked]).await?;
             plan_by_file(ledger, names, request, file, rows, &mut plan).await?;
         }
     }
+    plan.skip_blocked(ledger, names, request).await?;
     for change in &plan.changes {
         let provider = &change.row.provider;
         if change.row.in_doubt_since().is_some() && !plan.evidence.contains_key(provider) {
@@ -84,7 +91,9 @@ impl BulkPlan {
         };
         let (proof, provider_id) = match decision {
             Decision::Sent { proof, provider_id } => (Some(proof), provider_id),
-            Decision::Resend | Decision::Close | Decision::Cancel => (None, None),
+            Decision::Resend | Decision::Close | Decision::Cancel | Decision::LiftBounces => {
+                (None, None)
+            }
         };
         match checked {
             Ok(_) => self.changes.push(PlannedChange {
@@ -96,13 +105,70 @@ impl BulkPlan {
             Err(why) => *self.refused.entry(why).or_default() += 1,
         }
     }
+
+    /// Counts as refused the resends that the gate would stop, and those whose suppression has another cause.
+    async fn skip_blocked(
+        &mut self,
+        ledger: &Ledger,
+        names: &ConfiguredNames,
+        request: &BulkRequest,
+    ) -> Result<(), OpsError> {
+        let resends = self.changes.iter().filter(|it| it.action == Action::Resend);
+        let resends: Vec<&Row> = resends.map(|it| &it.row).collect();
+        // Without a cause nothing suppressed is selected, and the plan lists the causes.
+        let cause = request.suppressed_by.as_deref().unwrap_or_default();
+        let check = ResendCheck::run(ledger, names, &resends, Some(cause)).await?;
+        (self.changes).retain(|it| !check.declined.contains_key(&it.row.id));
+        for why in check.declined.into_values() {
+            *self.refused.entry(why).or_default() += 1;
+        }
+        self.is_list_unread = check.is_list_unread;
+        Ok(())
+    }
+
+    /// Adds one notification for each bounce that the matching notifications have put on the suppression list.
+    async fn add_bounces(
+        &mut self,
+        ledger: &Ledger,
+        request: &BulkRequest,
+    ) -> Result<(), OpsError> {
+        let mut filter = request.filter.clone();
+        if filter.phases.is_empty() && filter.deliveries.is_empty() {
+            filter.deliveries.push(Delivery::Bounced);
+        }
+        let rows = rows(ledger, &filter, phases(Action::LiftBounces, request)).await?;
+        let ids: Vec<Uuid> = rows.iter().map(|row| row.id).collect();
+        let (mut causes, mut planned) = (HashSet::new(), HashSet::new());
+        for page in ids.chunks(PAGE_SIZE as usize) {
+            causes.extend(ledger.caused_bounces(page).await?);
+        }
+        for row in rows {
+            self.now = row.now;
+            if !causes.contains(&row.id) {
+                let why = Declined::new("No bounce of theirs is on the suppression list.", &[]);
+                *self.refused.entry(why).or_default() += 1;
+            } else if planned.insert((row.recipient.to_ascii_lowercase(), row.provider.clone())) {
+                self.changes.push(PlannedChange {
+                    row,
+                    action: Action::LiftBounces,
+                    proof: None,
+                    provider_id: None,
+                });
+            }
+        }
+        Ok(())
+    }
 }
 
 /// "channel sms, cause timeout: send again".
 fn describe(request: &BulkRequest) -> String {
     let action = match &request.action {
         BulkAction::All(Decision::Sent { .. }) => "mark as sent",
-        BulkAction::All(Decision::Resend) => "send again",
+        BulkAction::All(Decision::Resend) => match &request.suppressed_by {
+            None => "send again",
+            Some(cause) => &format!("resend those suppressed by {cause}"),
+        },
+        BulkAction::All(Decision::LiftBounces) => "lift their bounces from the suppression list",
         BulkAction::All(Decision::Close) => "close",
         BulkAction::All(Decision::Cancel) => "cancel",
         BulkAction::ByFile(file) => {
@@ -118,8 +184,15 @@ fn describe(request: &BulkRequest) -> String {
 }
 
 /// The phases in which an action is possible.
-fn phases(action: Action, filter: &Filter) -> &'static [Phase] {
+fn phases(action: Action, request: &BulkRequest) -> &'static [Phase] {
+    let filter = &request.filter;
     match action {
+        Action::LiftBounces => &[Phase::Sent, Phase::Failed, Phase::Suppressed],
+        Action::Resend
+            if request.suppressed_by.is_some() || filter.phases == [Phase::Suppressed] =>
+        {
+            &[Phase::Suppressed]
+        }
         Action::Resend if !filter.deliveries.is_empty() => &[Phase::Sent],
         // Only on request, and never together with rows in doubt.
         Action::Resend
@@ -135,18 +208,14 @@ fn phases(action: Action, filter: &Filter) -> &'static [Phase] {
     }
 }
 
-async fn rows(
-    ledger: &Ledger,
-    request: &BulkRequest,
-    possible: &[Phase],
-) -> Result<Vec<Row>, OpsError> {
-    let requested = &request.filter.phases;
+async fn rows(ledger: &Ledger, filter: &Filter, possible: &[Phase]) -> Result<Vec<Row>, OpsError> {
+    let requested = &filter.phases;
     let phases = possible
         .iter()
         .filter(|phase| requested.is_empty() || requested.contains(phase));
     let filter = Filter {
         phases: phases.copied().collect(),
-        ..request.filter.clone()
+        ..filter.clone()
     };
     if filter.phases.is_empty() {
         let possible: Vec<&str> = possible.iter().map(|phase| phase.as_str()).collect();

@@ -12,6 +12,7 @@ use crate::ledger::control::decisions::Action;
 use crate::ledger::query::row::Row;
 use crate::ops::decision::{FAILED_RESEND_WARNING, Remedy};
 use crate::ops::list::row_table;
+use crate::ops::resend::LIST_UNREAD;
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
 use crate::output::table::{indented, table};
@@ -135,8 +136,15 @@ impl BulkPlan {
         parts.join(", ")
     }
 
-    /// The effect on recipients.
+    /// The effect on recipients, and what could not be checked.
     pub(crate) fn consequence(&self) -> String {
+        match self.is_list_unread {
+            true => format!("{} {LIST_UNREAD}", self.effect()),
+            false => self.effect(),
+        }
+    }
+
+    fn effect(&self) -> String {
         let again = self.count(Action::Resend);
         let count = self.changes.len();
         let has_sent = |phase| self.changes.iter().any(|change| change.row.phase == phase);
@@ -173,6 +181,10 @@ impl BulkPlan {
             }
             Some(Action::Close) => "These may have been sent. They will not be sent again.".to_owned(),
             Some(Action::Sent) => "These will count as sent, and will not be sent again.".to_owned(),
+            Some(Action::LiftBounces) => {
+                "Their recipients get messages again, unless they opted out, complained or were added manually. Nothing is resent yet."
+                    .to_owned()
+            }
             None => String::new(),
         }
     }
@@ -190,6 +202,7 @@ impl BulkPlan {
             count(Action::Resend).map(|count| format!("send {count} notifications again")),
             count(Action::Close).map(|count| format!("close {count} notifications")),
             count(Action::Cancel).map(|count| format!("cancel {count} notifications")),
+            count(Action::LiftBounces).map(|count| format!("lift {count} bounces")),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         let mut label = parts.join(" and ");

@@ -288,6 +288,18 @@ pub(crate) fn actions(row: &Row, has_channel: bool) -> Vec<OperatorAction> {
                 "It was not sent, but the application may have resent it under another key. To send it again:",
             )]
         }
+        Phase::Suppressed
+            if can_resend
+                && !row.has_no_recipient()
+                && !row.is_same_text_copy()
+                && row.delivery.is_none() =>
+        {
+            vec![action(
+                "resend",
+                "It was not sent, but the application may have resent it under another key. To send it once the cause \
+                 no longer applies:",
+            )]
+        }
         Phase::Sent if row.content_erased && row.not_delivered() => vec![advice(
             "It did not arrive, and its content is erased. To send it again, publish it under a new key.",
         )],

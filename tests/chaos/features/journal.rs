@@ -54,7 +54,7 @@ pub enum Fact {
     OptedIn,
     /// The operator is about to resend it while it is in doubt.
     Resending,
-    /// The operator is about to resend it because it has failed or was not delivered.
+    /// The operator is about to resend it because it has failed, was suppressed or was not delivered.
     Reopening,
     /// That command has ended, with or without an effect.
     Reopened,

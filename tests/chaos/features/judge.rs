@@ -105,7 +105,7 @@ impl<'a> Judge<'a> {
         Some(match fact {
             Fact::WrongContent => (true, "wrong content"),
             Fact::Reported(phase) => {
-                let end = if *phase == Phase::Failed {
+                let end = if matches!(phase, Phase::Failed | Phase::Suppressed) {
                     lost.min(reopening)
                 } else {
                     lost

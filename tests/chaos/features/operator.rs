@@ -166,8 +166,22 @@ impl Operator<'_> {
             // Only the log has the delivery states.
             self.stage.reconcile(self.workload).await;
         }
-        for filter in ["--phase failed", "--delivery undelivered"] {
-            let decision = format!("{filter} --resend");
+        let mut selections = vec![
+            ("--phase failed", ""),
+            ("--delivery undelivered", ""),
+            (
+                "--phase suppressed --error over_recipient_limit",
+                " --suppressed-by over_recipient_limit",
+            ),
+        ];
+        if self.workload.case.has("stop-start") {
+            selections.push((
+                "--phase suppressed --error suppressed",
+                " --suppressed-by opted_out",
+            ));
+        }
+        for (filter, cause) in selections {
+            let decision = format!("{filter} --resend{cause}");
             let messages = self.resolve(filter, &decision, &Fact::Reopening).await;
             self.workload
                 .journal

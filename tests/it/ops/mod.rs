@@ -8,6 +8,7 @@
 )]
 
 pub mod audit;
+mod bounces;
 mod bulk;
 mod explain;
 mod explain_pending;
@@ -25,6 +26,7 @@ mod pause;
 mod proof_files;
 mod providers;
 pub mod prune;
+mod resend;
 mod resolve;
 mod stats;
 mod suppress;

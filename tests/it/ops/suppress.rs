@@ -6,7 +6,7 @@ use nuncio::config::ConfiguredNames;
 use nuncio::domain::notification::Kind;
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
-use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
+use nuncio::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 use nuncio::ops::OpsError;
 use serde_json::{Value, json};
 
@@ -218,20 +218,45 @@ fn show_prints_current_and_past_entries_but_never_the_address() {
 }
 
 #[test]
-fn a_resend_to_a_suppressed_recipient_is_not_sent_and_stays_in_doubt() {
+fn a_resend_whose_recipient_is_then_suppressed_stays_in_doubt_and_counts_no_duplicate() {
     on_a_fresh_ledger(async |h| {
         let id = h.parked("k", Doubt::Timeout).await;
-        run(&h, &[&["add", TO], &AUDIT_ARGS[..]].concat(), b"").await;
         let (code, text) = h.resolve(&["k", "--attempt", "1", "--resend"]).await;
-        assert_eq!(code, 0);
-        insta::assert_snapshot!(normalize(&text), @"k on sms: changed from parked to queued by anna. The next free worker will send it. The recipient is on the suppression list (see `nuncio suppress show`), so nothing is sent to them unless the channel has `ignores_suppression`.");
+        assert_eq!(code, 0, "{text}");
+        run(&h, &[&["add", TO], &AUDIT_ARGS[..]].concat(), b"").await;
 
         let terms = terms("sms".into());
         let page = h.ledger.claim_due(&due(&terms)).await.unwrap();
         assert_eq!((page.claimed.len(), page.finalized.len()), (0, 1));
         let row = h.row(id).await;
         assert_eq!((row.phase, row.sends), (Phase::Unconfirmed, 1));
+        assert_eq!(row.possible_duplicates, 0);
         let (_, text) = h.explain(&["k"]).await;
         insta::assert_snapshot!(lines_with(&text, "suppression"), @"The recipient is on the suppression list (see `nuncio suppress show`), so nothing is sent to them unless the channel has `ignores_suppression`.");
+    });
+}
+
+#[test]
+fn show_says_that_an_entry_applies_only_to_a_category() {
+    on_a_fresh_ledger(async |h| {
+        let list = SuppressionList {
+            kind: Kind::Sms,
+            category: Some("news"),
+        };
+        let cause = SuppressionCause {
+            reason: SuppressionReason::OptedOut,
+            told_by: "gateway",
+            detail: "texted STOP",
+        };
+        h.ledger
+            .suppress(list, &[TO.to_owned()], cause)
+            .await
+            .unwrap();
+        let (code, text) = run(&h, &["show", TO], b"").await;
+        assert_eq!(code, 1);
+        insta::assert_snapshot!(normalize(&text), @r"
+        +4917*****67 is on the suppression list for sms only in these categories, and gets other messages.
+          since TIME, SPAN ago: opted out (category news), according to gateway: texted STOP.
+        ");
     });
 }

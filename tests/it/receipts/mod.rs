@@ -5,7 +5,7 @@ mod consent;
 mod gateway;
 mod listener;
 mod order;
-mod phases;
+pub mod phases;
 mod postmark;
 mod resend;
 mod suppression;

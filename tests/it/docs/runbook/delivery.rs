@@ -1,18 +1,25 @@
 //! Delivery incidents. Three of them run with a worker and the sandbox, and must be solved in three commands.
 
+use std::collections::BTreeMap;
+
+use nuncio::domain::identity::{notification_id, notification_of};
+use nuncio::domain::notification::Kind;
 use nuncio::domain::receipt::Delivery::{self, Delivered, Undelivered};
 use nuncio::ledger::control::pauses::PauseTarget;
+use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
 use nuncio::simulation::sandbox::FaultPlan;
 use serde_json::json;
 
 use super::incidents::execute;
 use super::page::{Step, Task};
 use super::system::System;
+use crate::harness::wording::stdout_json;
 use crate::harness::{body, wait_until};
 use crate::ops::health::{Sent, collect, findings, record_reconciliation};
 
 pub const FRANCE: &str = "messages are not being delivered";
 pub const BILL: &str = "the log or the bill differs from the ledger";
+pub const FALSE_BOUNCES: &str = "bounces were false";
 pub const RECEIPTS: &str = "receipts were lost";
 
 const FRENCH: &str = "+3361234";
@@ -28,6 +35,57 @@ pub async fn france_is_not_delivering(system: &mut System) {
     wait_for_deliveries(system, &[(Delivered, 40), (Undelivered, 200)]).await;
     sandbox.plan(FaultPlan::default()).await;
     collect(&system.ledger).await;
+}
+
+/// Twenty recipients bounced, and five of them have had another message suppressed since. The first has also opted out.
+pub async fn valid_recipients_bounced(system: &mut System) {
+    start_with_receipts(system).await;
+    let (sandbox, ledger) = (&system.world.sandbox, &system.ledger.ledger);
+    sandbox.plan(undelivered("+49,status=bounced")).await;
+    send(system, "bounced", GERMAN, 20).await;
+    let numbers: Vec<String> = (0..20).map(|n| format!("{GERMAN}{n:04}")).collect();
+    wait_until("all recipients are suppressed", async || {
+        let count = ledger.count_suppressed(Kind::Sms, &numbers).await;
+        (count.expect("the list can be read") == 20).then_some(())
+    })
+    .await;
+    sandbox.plan(FaultPlan::default()).await;
+    send(system, "later", GERMAN, 5).await;
+    system.world.wait_until_terminal(25).await;
+    let cause = SuppressionCause {
+        reason: SuppressionReason::OptedOut,
+        told_by: "gateway",
+        detail: "texted STOP",
+    };
+    let opted_out = ledger.suppress(Kind::Sms, &numbers[..1], cause).await;
+    opted_out.expect("the opt-out is recorded");
+}
+
+/// The provider has one more copy of every message, except for the recipient who opted out.
+async fn assert_one_more_copy(task: &Task, system: &System) {
+    assert!(task.steps.len() <= 3, "{task:?}");
+    system.world.wait_until_terminal(25).await;
+    let mut copies = BTreeMap::new();
+    for (key, count) in system.world.sandbox.counts().await {
+        let id = notification_of(key.parse().expect("a send key"));
+        *copies.entry(id).or_insert(0) += count;
+    }
+    let bounced = (0..20).map(|n| (format!("bounced/{n}"), if n == 0 { 1 } else { 2 }));
+    let later = (1..5).map(|n| (format!("later/{n}"), 1));
+    let expected = (bounced.chain(later)).map(|(key, count)| (notification_id("sms", &key), count));
+    assert_eq!(copies, expected.collect::<BTreeMap<_, u64>>());
+    let ledger = &system.ledger.ledger;
+    ledger
+        .catch_up_stats()
+        .await
+        .expect("statistics are collected");
+    let stats = system
+        .world
+        .nuncio(&system.config, &["stats", "--json"])
+        .await;
+    let total = &stdout_json(&stats)["total"];
+    let counts = ["accepted", "sent", "bounced", "suppressed"].map(|name| total[name].as_u64());
+    assert_eq!(counts, [25, 24, 1, 1].map(Some), "{}", stats.stdout);
 }
 
 /// The log has 3 % more messages than the ledger.
@@ -63,6 +121,7 @@ pub async fn assert_solved(task: &Task, system: &System) {
     let (deliveries, sends, remaining): (&[_], u64, &[&str]) = match &*task.heading {
         FRANCE => (&[(Delivered, 240)], 440, &[]),
         RECEIPTS => (&[(Delivered, 80), (Undelivered, 5)], 85, &[]),
+        FALSE_BOUNCES => return assert_one_more_copy(task, system).await,
         BILL => (&[(Delivered, 200)], 200, &["warning log_discrepancies - 6"]),
         _ => return,
     };

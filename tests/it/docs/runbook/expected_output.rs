@@ -1,7 +1,7 @@
 //! Expected output of the commands for which the runbook shows none.
 
 /// By task: a fragment of the command (`$` anchors it at the end) and a fragment of its output, empty if it prints nothing.
-const EXPECTED: [(&str, &[(&str, &str)]); 37] = [
+const EXPECTED: &[(&str, &[(&str, &str)])] = &[
     ("Triage", &[("list", "1 notification.")]),
     (
         "a provider is unavailable",
@@ -145,6 +145,15 @@ const EXPECTED: [(&str, &[(&str, &str)]); 37] = [
         &[
             ("list", "2 notifications."),
             ("--resend", "2 notifications changed"),
+        ],
+    ),
+    (
+        "bounces were false",
+        &[
+            ("--lift-bounces", "Lift 20 bounces?"),
+            ("--delivery", "Skipping 1: The send gate would stop it"),
+            ("--delivery", "19 notifications changed"),
+            ("--suppressed-by", "4 notifications changed"),
         ],
     ),
     (

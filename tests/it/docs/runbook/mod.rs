@@ -81,6 +81,7 @@ task_tests! {
     continuous_reconciliation_is_failing,
     statistics_are_stale,
     messages_were_accepted_and_did_not_arrive,
+    bounces_were_false,
     a_receipt_contradicts_a_decision,
     suppress_a_recipient,
     unsuppress_a_recipient,

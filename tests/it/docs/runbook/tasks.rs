@@ -65,6 +65,7 @@ pub async fn prepare(task: &str, system: &mut System) {
             system.keys = vec!["order/42"];
         }
         delivery::FRANCE => delivery::france_is_not_delivering(system).await,
+        delivery::FALSE_BOUNCES => delivery::valid_recipients_bounced(system).await,
         delivery::BILL => delivery::another_application_shares_the_account(system).await,
         delivery::RECEIPTS => delivery::receipts_were_lost_for_an_hour(system).await,
         "bounces or complaints are high" => delivery::a_list_bounces(system).await,

@@ -70,7 +70,7 @@ async fn a_request_in_flight_blocks_the_next_and_suppresses_it_if_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_blocked_resend_ends_unconfirmed_instead_of_being_counted_again() {
+async fn a_blocked_resend_ends_unconfirmed_and_counts_no_duplicate() {
     let world = World::new().await;
     let channel =
         Channel::new("sms", AtLeastOnce, Supports::Nothing).setting("per_recipient = \"1/h\"");
@@ -85,7 +85,7 @@ async fn a_blocked_resend_ends_unconfirmed_instead_of_being_counted_again() {
         !matches!(row.phase, Queued | Sending)
     });
     let row = row.await;
-    assert_eq!((row.phase, row.possible_duplicates), (Unconfirmed, 1));
+    assert_eq!((row.phase, row.possible_duplicates), (Unconfirmed, 0));
     assert_eq!(delivered(&world).await, 1);
     worker.stop().await;
 }
