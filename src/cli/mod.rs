@@ -1,5 +1,6 @@
 //! The command line: arguments, dispatch, prompts, output and exit codes.
 
+mod block;
 mod check;
 mod check_account;
 pub mod decisions;
@@ -152,6 +153,8 @@ enum Command {
     Pause(pause::PauseArgs),
     #[command(display_order = CommandGroup::Decide as usize)]
     Resume(pause::ResumeArgs),
+    #[command(display_order = CommandGroup::Decide as usize)]
+    Block(block::BlockArgs),
 }
 
 // `--by`, for commands that record who ran them. A doc comment here would become their help text.
@@ -306,6 +309,12 @@ async fn command(cli: Cli) -> ExitCode {
         Command::Workers(args) => {
             with_ledger(outline(), async |ledger, _, terminal| {
                 workers::run(ledger, &args, terminal).await
+            })
+            .await
+        }
+        Command::Block(args) => {
+            with_ledger(outline(), async |ledger, _, terminal| {
+                block::run(ledger, &args, terminal).await
             })
             .await
         }

@@ -110,6 +110,7 @@ pub fn health_signal(outcome: &Outcome) -> HealthSignal {
             | NotSent::ProviderLeft
             | NotSent::NotInOnlyTo
             | NotSent::OutsideRegions
+            | NotSent::RangeBlocked
             | NotSent::OverRecipientLimit
             | NotSent::RecipientLimitPending
             | NotSent::OverBudget

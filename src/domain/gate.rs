@@ -74,6 +74,12 @@ pub const GUARDS: &[Guard] = &[
         blocks: |facts| facts.region_fault.map(|fault| fault.to_string()),
     },
     Guard {
+        cause: NotSent::RangeBlocked,
+        paths: ALL,
+        ends_as: Some(Phase::Suppressed),
+        blocks: |facts| when(facts.range_blocked, "the number is in a blocked range"),
+    },
+    Guard {
         cause: NotSent::OverRecipientLimit,
         paths: ALL,
         ends_as: Some(Phase::Suppressed),
@@ -174,6 +180,8 @@ pub struct Facts<'a> {
     pub not_in_only_to: bool,
     /// The `regions` of the channel or its providers exclude the recipient.
     pub region_fault: Option<RegionFault>,
+    /// An operator has blocked a range with the recipient.
+    pub range_blocked: bool,
     /// Other notifications that were sent, or may have been, have used up the recipient's quota.
     pub over_recipient_limit: bool,
     /// Requests in flight hold the rest of that quota.

@@ -11,6 +11,7 @@ pub mod consent;
 pub mod control_headers;
 pub mod controls;
 pub mod country;
+pub mod destination;
 pub mod email_headers;
 pub mod error_code;
 pub mod event;

@@ -105,6 +105,8 @@ codes! {
         NotInOnlyTo = "not_in_only_to",
         /// `regions` excludes the recipient: no request was made.
         OutsideRegions = "outside_regions",
+        /// An operator has blocked a range with the recipient: no request was made.
+        RangeBlocked = "blocked_range",
         /// The recipient has had the messages that `per_recipient` allows: no request was made.
         OverRecipientLimit = "over_recipient_limit",
         /// Requests in flight hold the rest of the recipient's `per_recipient` quota: no request was made.
@@ -344,6 +346,7 @@ fn describe_not_sent(cause: NotSent) -> &'static str {
         NotSent::NoRoute => "not sent, every provider that can send it is unavailable",
         NotSent::NotInOnlyTo
         | NotSent::OutsideRegions
+        | NotSent::RangeBlocked
         | NotSent::OverRecipientLimit
         | NotSent::RecipientLimitPending
         | NotSent::OutsideWindow

@@ -77,6 +77,7 @@ fn means(outcome: &Outcome) -> &'static str {
             | NotSent::ProviderLeft
             | NotSent::NotInOnlyTo
             | NotSent::OutsideRegions
+            | NotSent::RangeBlocked
             | NotSent::OverRecipientLimit
             | NotSent::RecipientLimitPending
             | NotSent::OverBudget

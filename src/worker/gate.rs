@@ -104,6 +104,8 @@ impl Gate<'_> {
             suppressed: snapshot.suppressed,
             not_in_only_to: not_in_only_to(self.channel, self.notification),
             region_fault: region_fault(self.channel, self.notification),
+            range_blocked: snapshot.range_blocked
+                || self.breakers.is_blocked(&self.notification.to),
             over_recipient_limit: quota == Some(RecipientQuota::Exhausted),
             recipient_limit_pending: quota == Some(RecipientQuota::Pending),
             over_budget: snapshot.budget == BudgetState::Exhausted,

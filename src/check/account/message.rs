@@ -120,6 +120,7 @@ impl<'c> TestMessage<'c> {
             suppressed: snapshot.suppressed,
             not_in_only_to: not_in_only_to(channel, notification),
             region_fault: region_fault(channel, notification),
+            range_blocked: snapshot.range_blocked,
             channel_paused: snapshot.channel_paused,
             provider_paused: snapshot.provider_paused,
             ..Facts::default()

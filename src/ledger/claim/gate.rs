@@ -25,6 +25,8 @@ pub struct Snapshot {
     pub channel_paused: bool,
     /// An operator has paused the provider.
     pub provider_paused: bool,
+    /// An operator has blocked a range with the recipient. Read with the pauses.
+    pub range_blocked: bool,
     /// For channels with `same_text_within`.
     pub same_text: SameText,
     /// For channels with `per_recipient`: whether the notification is within it, and a moment before that was decided.
@@ -59,6 +61,7 @@ impl Snapshot {
             pauses_read_at: None,
             channel_paused: false,
             provider_paused: false,
+            range_blocked: false,
             same_text: SameText::Unreserved,
             recipient_quota: None,
             budget: BudgetState::Uncharged,
@@ -102,7 +105,8 @@ impl Ledger {
                     exists (select from stream where channel = $3 and name = $4
                         and is_behind_stream($5, $6, seq, taken_by)) as "superseded!",
                     exists (select from paused where part = 'channel' and name = $3) as "channel_paused!",
-                    exists (select from paused where part = 'provider' and name = $7) as "provider_paused!""#,
+                    exists (select from paused where part = 'provider' and name = $7) as "provider_paused!",
+                    exists (select from paused where part = 'prefix' and starts_with($9, name)) as "range_blocked!""#,
                 list.map(|list| list.kind.as_str()),
                 &recipient[..],
                 &*notification.channel,
@@ -111,6 +115,7 @@ impl Ledger {
                 notification.id,
                 provider,
                 list.and_then(|list| list.category),
+                Some(&*notification.to).filter(|to| !to.contains('@')),
             )
             .fetch_one(connection)
             .await?;
@@ -124,6 +129,7 @@ impl Ledger {
             pauses_read_at: Some(read_at),
             channel_paused: row.channel_paused,
             provider_paused: row.provider_paused,
+            range_blocked: row.range_blocked,
             ..snapshot.clone()
         };
         Ok(())

@@ -7,6 +7,7 @@ use chrono::{DateTime, Utc};
 use serde::{Serialize, Serializer};
 use uuid::Uuid;
 
+use super::blocks;
 use super::bulk_action::BulkKind;
 use crate::ledger::{Ledger, LedgerError};
 
@@ -236,6 +237,8 @@ fn describe(kind: &str, subject: &str, total: Option<i64>, reason: &str) -> Stri
         Err(_) => match kind {
             "notification" => return reason.to_owned(),
             "quarantine" => subject.to_owned(),
+            "pause" if subject.starts_with(blocks::PART) => format!("blocked the {subject}"),
+            "resume" if subject.starts_with(blocks::PART) => format!("unblocked the {subject}"),
             "pause" => format!("paused the {subject}"),
             "resume" => format!("resumed the {subject}"),
             // Written by a later release.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
+use super::blocks::{self, BlockedRange};
 use super::pauses::{Pause, PauseTarget};
 use crate::domain::breaker::{RECEIPT_DETAIL, RECEIPT_TRIP_PAUSE, TripCause};
 use crate::ledger::claim::content::read_content;
@@ -30,12 +31,13 @@ pub struct UnavailableProvider {
     pub now: DateTime<Utc>,
 }
 
-/// Unavailable providers and active pauses.
+/// Unavailable providers, active pauses and blocked ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AvailabilitySnapshot {
     /// Ordered by name. Includes paused providers, so that they count as unavailable everywhere.
     pub unavailable: Vec<UnavailableProvider>,
     pub pauses: Vec<Pause>,
+    pub blocks: Vec<BlockedRange>,
 }
 
 impl Ledger {
@@ -80,6 +82,14 @@ impl Ledger {
                     reason: row.why,
                     now: row.now,
                 }),
+                Some(None) if row.part.as_deref() == Some(blocks::PART) => {
+                    found.blocks.push(BlockedRange {
+                        prefix: row.name,
+                        since: row.since,
+                        by: row.detail,
+                        reason: row.why,
+                    });
+                }
                 // Written by a later release.
                 Some(None) => {}
             }

@@ -1,6 +1,7 @@
 //! State that all processes share: breakers, pauses, rate limits and bulk decisions.
 
 pub mod audit;
+pub mod blocks;
 pub mod breakers;
 pub mod bulk_action;
 pub mod decisions;

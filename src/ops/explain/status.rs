@@ -77,6 +77,7 @@ fn is_blocked_by_setting(row: &Row) -> bool {
         NotSent::NotInOnlyTo,
         NotSent::SameText,
         NotSent::OutsideRegions,
+        NotSent::RangeBlocked,
         NotSent::OverRecipientLimit,
     ];
     (settings.iter()).any(|cause| row.reason.as_deref() == Some(cause.as_str()))

@@ -7,14 +7,14 @@
 //! its first claim and then once a second. A local trip applies at once and is written with one statement.
 //!
 //! The same poll reads operators' pauses. A paused provider has a row like an unavailable one; a paused channel has no
-//! route to any provider.
+//! route to any provider. It also reads the blocked number ranges.
 
 mod pauses;
 mod refusals;
 mod state;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
@@ -25,9 +25,11 @@ pub use self::state::BreakerPermit;
 use self::state::{BreakerState, BreakerTransition, Trip};
 use crate::domain::attribution::RUN_DETAIL;
 use crate::domain::breaker::{Availability, HealthSignal, TripCause, health_signal};
+use crate::domain::destination::in_range;
 use crate::domain::error_code::response_status;
 use crate::domain::outcome::{NotSent, Outcome, label};
 use crate::domain::schedule::Schedule;
+use crate::ledger::control::blocks::BlockedRange;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::{Ledger, LedgerError};
 use crate::periodic::repeat;
@@ -51,6 +53,7 @@ pub struct Breakers {
     metrics: Arc<Metrics>,
     states: Mutex<HashMap<Arc<str>, BreakerState>>,
     pauses: PauseCache,
+    blocks: RwLock<Vec<BlockedRange>>,
     pauses_read_at: Mutex<Option<Instant>>,
     acceptances: AcceptanceBuffer,
 }
@@ -64,6 +67,7 @@ impl Breakers {
             metrics,
             states: Mutex::default(),
             pauses: PauseCache::default(),
+            blocks: RwLock::default(),
             pauses_read_at: Mutex::default(),
             acceptances: AcceptanceBuffer::default(),
         }
@@ -93,7 +97,14 @@ impl Breakers {
         self.pauses.left(PauseTarget::Channel, channel)
     }
 
-    /// A moment before the pauses were last read.
+    /// Whether an operator has blocked a range with this recipient.
+    #[must_use]
+    pub fn is_blocked(&self, recipient: &str) -> bool {
+        let blocks = self.blocks.read().unwrap_or_else(PoisonError::into_inner);
+        (blocks.iter()).any(|block| in_range(recipient, &block.prefix))
+    }
+
+    /// A moment before the pauses and blocks were last read.
     #[must_use]
     pub fn pauses_read_at(&self) -> Option<Instant> {
         *self
@@ -255,6 +266,7 @@ impl Breakers {
         let found = self.ledger.availability_snapshot().await?;
         let rows = found.unavailable;
         let changes = self.pauses.read(&found.pauses);
+        *self.blocks.write().unwrap_or_else(PoisonError::into_inner) = found.blocks;
         *self
             .pauses_read_at
             .lock()

@@ -1,0 +1,116 @@
+//! `nuncio block`.
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use crate::cli::OperatorArg;
+use crate::cli::exit::{DONE, NOT_CHANGED};
+use crate::cli::terminal::{Confirmation, Terminal};
+use crate::domain::{country, destination};
+use crate::ledger::Ledger;
+use crate::ledger::control::blocks::BLOCKS_MIGRATION;
+use crate::ops::{OpsError, operator};
+use crate::output::format;
+use crate::output::table::{indented, table};
+
+/// Block a range of phone numbers, such as one used for SMS pumping.
+///
+/// A block applies to every channel within 2 seconds, even with `ignores_suppression`. Notifications to the range end
+/// as suppressed when they are due, including those that are already waiting. For one number, use `nuncio suppress`.
+#[derive(Clone, Debug, Args)]
+pub struct BlockArgs {
+    #[command(subcommand)]
+    command: BlockCommand,
+    /// Print JSON.
+    #[arg(long, global = true)]
+    json: bool,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum BlockCommand {
+    /// Block a range.
+    Add {
+        #[command(flatten)]
+        range: RangeArgs,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Unblock a range. What it has suppressed is not sent.
+    Remove(RangeArgs),
+    /// List the blocked ranges.
+    List,
+}
+
+#[derive(Clone, Debug, Args)]
+struct RangeArgs {
+    /// The first digits of the numbers, such as +4917112.
+    #[arg(value_parser = destination::parse_prefix)]
+    prefix: String,
+    /// The reason, for the audit log.
+    #[arg(long, value_name = "TEXT", value_parser = operator::text)]
+    reason: String,
+    #[command(flatten)]
+    operator: OperatorArg,
+}
+
+/// Exits with [`NOT_CHANGED`] if the operator declines, or there is no such block to remove.
+pub(super) async fn run(
+    ledger: &Ledger,
+    args: &BlockArgs,
+    terminal: &mut Terminal<'_>,
+) -> Result<u8, OpsError> {
+    let mut warnings = Vec::new();
+    let (code, message) = match &args.command {
+        BlockCommand::Add { range, yes } => {
+            let (prefix, by) = (&range.prefix, &range.operator.by);
+            let region = country::of(prefix).map_or_else(String::new, |code| format!(" ({code})"));
+            let confirmed = terminal.confirm(&Confirmation {
+                yes: *yes,
+                json: args.json,
+                question: &format!(
+                    "Suppress every new and waiting SMS to numbers that start with {prefix}{region}?"
+                ),
+                remedy: "use --yes",
+            })?;
+            if !confirmed {
+                terminal.print("Nothing was changed.\n")?;
+                return Ok(NOT_CHANGED);
+            }
+            ledger.block_range(prefix, by, &range.reason).await?;
+            let older = ledger.older_processes(BLOCKS_MIGRATION).await?;
+            warnings.extend(older.iter().map(|process| {
+                let process = format::name(process);
+                format!("An older version of nuncio is running and ignores blocks: upgrade or stop {process}.")
+            }));
+            let message = format!("Workers stop sending to {prefix} within 2 seconds.\n");
+            (DONE, message)
+        }
+        BlockCommand::Remove(range) => {
+            let (prefix, by) = (&range.prefix, &range.operator.by);
+            match ledger.unblock_range(prefix, by, &range.reason).await? {
+                true => (DONE, format!("The block of {prefix} was removed.\n")),
+                false => (NOT_CHANGED, format!("No block has the prefix {prefix}.\n")),
+            }
+        }
+        BlockCommand::List => (DONE, String::new()),
+    };
+    // Every command lists the blocks, because a wider one may still cover a range that was unblocked.
+    let blocks = ledger.blocked_ranges().await?;
+    if args.json {
+        terminal.print_json(&json!({ "blocks": blocks, "warnings": warnings }))?;
+        return Ok(code);
+    }
+    let mut table = table(["BLOCKED PREFIX", "SINCE (UTC)", "BY", "REASON"]);
+    for block in &blocks {
+        let since = block.since.format("%F %T").to_string();
+        table.add_row([&block.prefix, &since, &block.by, &block.reason].map(|it| format::name(it)));
+    }
+    let list = match blocks.is_empty() {
+        true => "No range is blocked.".to_owned(),
+        false => indented(&table),
+    };
+    let lines = [list].into_iter().chain(warnings).map(|line| line + "\n");
+    terminal.print(&(message + &lines.collect::<String>()))?;
+    Ok(code)
+}
