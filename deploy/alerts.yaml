@@ -162,6 +162,21 @@ groups:
           summary: "Provider {{ $labels.provider }} is not delivering many messages of channel {{ $labels.channel }}{{ with $labels.country }} to {{ . }}{{- end }}"
           runbook_url: runbook.md#task-messages-are-not-being-delivered
 
+      - alert: NuncioDeferred
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="deferred"}) > 0
+        for: 2m
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "Mail servers keep deferring emails of channel {{ $labels.channel }}"
+          runbook_url: runbook.md#task-a-mailbox-provider-defers-or-bounces-email
+
+      - alert: NuncioSmsPumping
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="pumping"}) > 0
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "Channel {{ $labels.channel }} sends to consecutive numbers"
+          runbook_url: runbook.md#task-sms-pumping
+
       # A warning if an operator has paused the channel.
       - alert: NuncioBacklogExpiring
         expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="backlog_expiring"}) > 0

@@ -12,7 +12,7 @@ use crate::cli::exit::{COULD_NOT_RUN, DONE};
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::domain::stats::{Dimension, Totals};
-use crate::domain::{country, failure};
+use crate::domain::{country, destination, failure};
 use crate::ledger::Ledger;
 use crate::ledger::query::notifications::Moment;
 use crate::ledger::stats::{Coverage, StatsQuery, StatsReport};
@@ -21,11 +21,12 @@ use crate::output::table::{align_right, indented, table};
 use crate::output::terminal::print_stderr;
 use crate::output::{csv, format};
 
-/// Count what was accepted, sent, delivered and lost, by channel, provider, country or error.
+/// Count what was accepted, sent, delivered and lost, by channel, provider, country, domain, prefix or error.
 ///
 /// ACCEPTED counts notifications by when they were received, and the other columns by when they were sent or ended.
 /// P50 and P95 are percentiles of the time from due to sent. Running processes collect the figures, and the output
-/// says how current they are. Exits with 2 if there are none for the period.
+/// says how current they are. The largest email domains and number prefixes are named, and the rest is "other".
+/// Exits with 2 if there are none for the period.
 #[derive(Clone, Debug, Args)]
 pub struct StatsArgs {
     /// The start of the period: a duration (2h) or a time in UTC (04:12, 2026-02-11).
@@ -52,6 +53,12 @@ pub struct StatsArgs {
     /// Only phone numbers of this ISO region, such as FR.
     #[arg(long, value_name = "REGION", value_parser = country::parse, help_heading = "Filters")]
     country: Option<String>,
+    /// Only this email domain, as `--by domain` names it.
+    #[arg(long, value_parser = destination::parse_domain, help_heading = "Filters")]
+    domain: Option<String>,
+    /// Only this number prefix, as `--by prefix` names it.
+    #[arg(long, value_name = "DIGITS", value_parser = destination::parse_prefix, help_heading = "Filters")]
+    prefix: Option<String>,
     /// Only this error, such as 30005.
     #[arg(long, value_name = "CODE", value_parser = failure::parse_filter, help_heading = "Filters")]
     error: Option<String>,
@@ -88,6 +95,8 @@ pub async fn run(
         channel: args.channel.clone(),
         provider: args.provider.clone(),
         country: args.country.clone(),
+        domain: args.domain.clone(),
+        prefix: args.prefix.clone(),
         error: args.error.clone(),
     };
     let mut report = ledger.stats(&query).await?;
@@ -176,11 +185,14 @@ const COLUMNS: [Column; 13] = [
     ("segments", true, |totals| totals.segments),
 ];
 
+/// The last column of the CSV, whose other columns must keep their positions.
+const DEFERRED: Column = ("deferred", false, |totals| totals.deferred);
+
 fn render(report: &StatsReport, by: &[Dimension]) -> String {
     let (coverage, total) = (&report.coverage, report.total());
     let mut out = String::new();
     if !report.groups.is_empty() {
-        let columns = COLUMNS.iter();
+        let columns = COLUMNS[..3].iter().chain(&[DEFERRED]).chain(&COLUMNS[3..]);
         let columns = columns.filter(|(_, always, value)| *always || value(&total) > 0);
         let names = by.iter().map(|one| one.as_str());
         let names = names.chain(columns.clone().map(|(name, ..)| *name));
@@ -236,6 +248,7 @@ fn csv(report: &StatsReport, by: &[Dimension]) -> String {
         "p50_seconds",
         "p95_seconds",
         "p99_seconds",
+        DEFERRED.0,
     ];
     let mut out = names.chain(extra).collect::<Vec<_>>().join(",") + "\n";
     for group in &report.groups {
@@ -251,7 +264,8 @@ fn csv(report: &StatsReport, by: &[Dimension]) -> String {
         });
         let cells = labels
             .chain(counts.map(|count| count.to_string()))
-            .chain(times);
+            .chain(times)
+            .chain([totals.deferred.to_string()]);
         out += &(cells.collect::<Vec<_>>().join(",") + "\n");
     }
     out

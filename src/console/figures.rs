@@ -15,17 +15,19 @@ const NOTABLE_PERCENT: u64 = 5;
 pub(super) type Outcome = (&'static str, &'static str, fn(&Totals) -> u64);
 
 /// Disjoint outcomes, in the order in which they are stacked.
-pub(super) const OUTCOMES: [Outcome; 7] = [
+pub(super) const OUTCOMES: [Outcome; 9] = [
     ("Delivered", "delivered", |totals| totals.delivered),
     ("Sent, no final receipt", "sent", |totals| {
         let reported = totals.delivered + totals.undelivered + totals.bounced + totals.complained;
-        totals.sent.saturating_sub(reported)
+        totals.sent.saturating_sub(reported + totals.deferred)
     }),
     ("Undelivered", "undelivered", |totals| totals.undelivered),
+    ("Deferred", "deferred", |totals| totals.deferred),
     ("Bounced", "bounced", |totals| totals.bounced),
     ("Complained", "complained", |totals| totals.complained),
     ("Failed", "failed", |totals| totals.failed),
     ("Expired", "expired", |totals| totals.expired),
+    ("Suppressed", "suppressed", |totals| totals.suppressed),
 ];
 
 /// The totals of one group.
@@ -123,6 +125,8 @@ fn figures(totals: &Totals, filter: Option<&[(&str, &str)]>) -> Vec<Figure> {
         ),
         bad("Bounced", totals.bounced, sent, ("delivery", "bounced")),
         bad("Failed", totals.failed, ended, ("phase", "failed")),
+        figure("Suppressed", totals.suppressed, ("phase", "suppressed")),
+        bad("Deferred", totals.deferred, sent, ("delivery", "forwarded")),
         bad("Expired", totals.expired, ended, ("phase", "expired")),
         bad(
             "Complained",
@@ -130,7 +134,6 @@ fn figures(totals: &Totals, filter: Option<&[(&str, &str)]>) -> Vec<Figure> {
             sent,
             ("delivery", "complained"),
         ),
-        figure("Suppressed", totals.suppressed, ("phase", "suppressed")),
     ]
 }
 

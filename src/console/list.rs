@@ -243,7 +243,7 @@ pub(super) fn row(row: &Row) -> ListRow<'_> {
     let why = match row.cause() {
         Some(cause) => describe_doubt(cause).to_owned(),
         None => (row.last_text.as_deref())
-            .filter(|_| row.phase != Phase::Sent)
+            .filter(|_| row.phase != Phase::Sent || row.is_deferred())
             .map(|text| format::text(text, &row.recipient))
             .unwrap_or_default(),
     };

@@ -19,7 +19,8 @@ pub(super) fn checks(has_broker: bool) -> Vec<&'static str> {
         "messages quarantined within the last hour",
         "undelivered events",
         "unreadable or delayed outboxes",
-        "delivery, refusal, bounce and complaint rates",
+        "delivery, deferral, refusal, bounce and complaint rates",
+        "SMS to consecutive numbers",
         "missing or rejected receipts, and failing lookups",
         "budgets, and backlogs that will expire",
         "messages that expired or were dropped by a limit",
@@ -97,6 +98,8 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         ("channel", &finding.channel),
         ("provider", &finding.provider),
         ("country", &finding.country),
+        ("domain", &finding.domain),
+        ("prefix", &finding.prefix),
     ];
     let filtered = |conditions: &[(&str, &str)]| {
         let mut filter = conditions.to_vec();
@@ -113,6 +116,8 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
     let page = |path: &str, name: &Option<String>| Some(format!("{path}/{}", name.as_ref()?));
     match finding.code {
         FindingCode::Undelivered => list(("delivery", "undelivered")),
+        FindingCode::Deferred => list(("delivery", "forwarded")),
+        FindingCode::Pumping => list(("phase", "any")),
         FindingCode::Refusals => list(("phase", "failed")),
         FindingCode::Bounces => list(("delivery", "bounced")),
         FindingCode::Complaints => list(("delivery", "complained")),

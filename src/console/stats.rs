@@ -18,6 +18,7 @@ use super::links::{self, Tab};
 use super::page::{ConsoleError, ConsolePage, is_json};
 use super::paging::{Pager, Paging};
 use super::period::Period;
+use crate::domain::destination::OTHER;
 use crate::domain::stats::{Dimension, GroupKey, Totals};
 use crate::ledger::LedgerError;
 use crate::ledger::query::notifications::{Filter, Moment};
@@ -38,6 +39,8 @@ pub(super) struct StatsParams {
     channel: Option<String>,
     provider: Option<String>,
     country: Option<String>,
+    domain: Option<String>,
+    prefix: Option<String>,
     error: Option<String>,
     /// Rejected, since a misspelled filter would count too much.
     #[serde(flatten)]
@@ -99,10 +102,13 @@ pub(super) async fn show(
         .into_iter()
         .skip_while(|one| *one != by)
         .skip(1);
-    let next = later.find(|one| scope.get(*one).is_none());
+    let is_destination = |one| matches!(one, Dimension::Domain | Dimension::Prefix);
+    let next = later.find(|one| scope.get(*one).is_none() && !is_destination(*one));
     let next = next.unwrap_or(Dimension::Channel);
     let rows = groups.into_iter().map(|group| {
-        let href = group.key.get(by).map(|name| {
+        // No filter selects the rest.
+        let name = (group.key.get(by)).filter(|name| !is_destination(by) || *name != OTHER);
+        let href = name.map(|name| {
             let mut params = with(&[("by", next.as_str()), period_param]);
             params.retain(|(other, _)| *other != by.as_str());
             links::href(PATH, &[&[(by.as_str(), name)], &params[..]].concat())
@@ -172,6 +178,8 @@ impl StatsParams {
             channel: parse("channel", &self.channel)?,
             provider: parse("provider", &self.provider)?,
             country: parse("country", &self.country)?,
+            domain: parse("domain", &self.domain)?,
+            prefix: parse("prefix", &self.prefix)?,
             error: parse("error", &self.error)?,
         })
     }
@@ -193,6 +201,8 @@ impl Console {
             channel: scope.channel.clone(),
             provider: scope.provider.clone(),
             country: scope.country.clone(),
+            domain: scope.domain.clone(),
+            prefix: scope.prefix.clone(),
             error: scope.error.clone(),
         };
         let report = self.ledger.stats(&query(by)).await?;

@@ -9,6 +9,9 @@ use super::phase::Phase;
 /// The reason of a notification that failed without a refusal.
 pub const ATTEMPTS_EXHAUSTED: &str = "attempts_exhausted";
 
+/// The reason of an email that the recipient's server has not accepted yet. Its delivery status is `forwarded`.
+pub const DEFERRED: &str = "deferred";
+
 /// Parses a code or a reason to filter by.
 ///
 /// # Errors

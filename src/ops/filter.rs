@@ -9,7 +9,7 @@ use crate::config::ConfiguredNames;
 use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
-use crate::domain::{country, failure};
+use crate::domain::{country, destination, failure};
 use crate::import::region::Regions;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::query::notifications::{Filter, Moment};
@@ -98,6 +98,24 @@ pub(crate) const FIELDS: &[FilterField] = &[
         repeatable: false,
         set: |filter, text| set(&mut filter.country, country::parse(text)),
         get: |filter| strings(&filter.country),
+    },
+    FilterField {
+        flag: "domain",
+        value_name: "DOMAIN",
+        help: "Only those to email addresses at this domain, such as gmail.com",
+        scope: ANYWHERE,
+        repeatable: false,
+        set: |filter, text| set(&mut filter.domain, destination::parse_domain(text)),
+        get: |filter| strings(&filter.domain),
+    },
+    FilterField {
+        flag: "prefix",
+        value_name: "DIGITS",
+        help: "Only those to phone numbers that start with this, such as +4917112",
+        scope: ANYWHERE,
+        repeatable: false,
+        set: |filter, text| set(&mut filter.prefix, destination::parse_prefix(text)),
+        get: |filter| strings(&filter.prefix),
     },
     FilterField {
         flag: "error",
@@ -222,13 +240,15 @@ pub(crate) fn fields(scope: u8) -> impl Iterator<Item = &'static FilterField> {
 pub(crate) fn matches(filter: &Filter, message: &MessageSummary) -> bool {
     let (key, time) = (message.key.as_deref(), time::by_this_clock);
     let has = |(name, value): &(String, String)| message.metadata.get(name) == Some(value);
+    let actual = message.to.as_deref().unwrap_or_default();
     let is_recipient = |to: &String| {
-        let actual = message.to.as_deref().unwrap_or_default();
         to == actual || (to.contains('@') && to.to_lowercase() == actual.to_lowercase())
     };
     filter.to.as_ref().is_none_or(is_recipient)
         && (filter.country.is_none()
             || filter.country.as_deref() == message.to.as_deref().and_then(country::of))
+        && (filter.domain.as_ref()).is_none_or(|domain| destination::in_domain(actual, domain))
+        && (filter.prefix.as_ref()).is_none_or(|prefix| destination::in_range(actual, prefix))
         && (filter.stream.is_none() || filter.stream == message.stream)
         && filter.metadata.iter().all(has)
         && (filter.key_prefix.as_ref())

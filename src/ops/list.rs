@@ -192,7 +192,7 @@ pub(crate) fn row_table(rows: &[Row], stuck: bool) -> Table {
 
 /// The error code, which `--error` selects by, and the start of the provider's message.
 fn describe_error(row: &Row) -> String {
-    let text = (row.last_text.as_deref()).filter(|_| row.phase != Phase::Sent);
+    let text = (row.last_text.as_deref()).filter(|_| row.phase != Phase::Sent || row.is_deferred());
     let text = format::text(text.unwrap_or_default(), &row.recipient);
     let text = sanitize(text, MAX_CAUSE_CHARS);
     match row.error_code.as_deref().map(format::name) {

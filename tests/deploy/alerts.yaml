@@ -296,6 +296,8 @@ tests:
       - { series: 'nuncio_health_finding{job="n",instance="a",code="backlog_expiring",level="warning",channel="news"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="bounces",level="critical",provider="gateway"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="budget",level="warning",channel="news"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="deferred",level="warning",channel="news",provider="mail"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="pumping",level="critical",channel="sms",country="DE"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="complaints",level="warning",provider="gateway"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="receipts_stopped",level="warning",provider="gateway"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="broken_guarantee",level="critical",provider="gateway"}', values: "1x40" }
@@ -319,6 +321,8 @@ tests:
           - { labels: '{alertname="NuncioReconciliationFailing",severity="ticket"}', value: 2 }
           - { labels: '{alertname="NuncioReputationAtRisk",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioReputationAtRisk",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioDeferred",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioSmsPumping",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioStatsStale",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioUndelivered",severity="ticket"}', value: 1 }
 

@@ -34,6 +34,10 @@ codes! {
         OutboxDelayed = "outbox_delayed",
         /// A high share of sent messages is reported undelivered.
         Undelivered = "undelivered",
+        /// Mail servers keep deferring a high share of emails.
+        Deferred = "deferred",
+        /// A channel sends to a range of consecutive numbers.
+        Pumping = "pumping",
         /// A provider refuses most messages.
         Refusals = "refusals",
         /// A channel has used most or all of its budget.

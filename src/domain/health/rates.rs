@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::FindingCode::{self, Bounces, Complaints, ReceiptsStopped, Refusals, Undelivered};
+use super::FindingCode::{
+    self, Bounces, Complaints, Deferred, ReceiptsStopped, Refusals, Undelivered,
+};
 use super::Level::{self, Critical, Warning};
 
 /// The longest window of any rule.
@@ -13,10 +15,13 @@ pub const MAX_WINDOW: TimeDelta = TimeDelta::hours(24);
 /// A receipt is missing after this long. Most arrive within seconds, and providers retry callbacks for minutes.
 pub const RECEIPT_GRACE: TimeDelta = TimeDelta::minutes(10);
 
+/// A deferral counts once its period began this long ago. Greylisting has passed by then.
+const DEFERRAL_GRACE: TimeDelta = TimeDelta::minutes(20);
+
 /// A country is expected to have receipts once it has had this many.
 pub(super) const MIN_RECEIPTS: u64 = 20;
 
-/// More affected countries than this have a common cause, and are one finding. This also bounds the metrics' labels.
+/// More affected countries or domains than this have a common cause, and are one finding. This also bounds the metrics' labels.
 pub const MAX_COUNTRIES: usize = 5;
 
 /// A rule applies when at least `min_count` messages, and at least `share` of a sample within `window`, went wrong.
@@ -37,9 +42,11 @@ pub struct RateRule {
 ///
 /// Bounces and complaints are reported at 80 % of the rates at which Amazon SES reviews an account (5 % and 0.1 %) and
 /// may pause it (10 % and 0.5 %).
-pub const RULES: [RateRule; 8] = [
+pub const RULES: [RateRule; 10] = [
     rule(Undelivered, Critical, 1, 20, 0.5),
     rule(Undelivered, Warning, 6, 20, 0.25),
+    rule(Deferred, Critical, 6, 20, 0.5),
+    rule(Deferred, Warning, 24, 20, 0.25),
     rule(Refusals, Critical, 1, 20, 0.5),
     rule(Bounces, Critical, 24, 50, 0.08),
     rule(Bounces, Warning, 24, 10, 0.04),
@@ -67,6 +74,8 @@ pub struct Cohort {
     pub provider: String,
     /// The recipients' region, for SMS.
     pub country: Option<String>,
+    /// The recipients' domain, if statistics name it.
+    pub domain: Option<String>,
     /// Refused for good.
     pub refused: u64,
     /// Accepted by the provider. The counts below are parts of this one.
@@ -75,6 +84,8 @@ pub struct Cohort {
     pub reported: u64,
     /// Those that arrived.
     pub delivered: u64,
+    /// Emails that are still deferred.
+    pub deferred: u64,
     /// Those that the provider gave up on, without hard bounces.
     pub undelivered: u64,
     /// Hard bounces.
@@ -103,8 +114,15 @@ pub struct RateFinding<'a> {
     pub provider: &'a str,
     /// Set if the other countries are not affected.
     pub country: Option<&'a str>,
+    /// Set if the other domains are not affected.
+    pub domain: Option<&'a str>,
     pub sample: Sample,
 }
+
+/// A country, a domain, or neither.
+type Destination<'a> = (Option<&'a str>, Option<&'a str>);
+
+const ANYWHERE: Destination<'static> = (None, None);
 
 /// Applies [`RULES`]. `posts_receipts` says whether a provider is configured to post receipts.
 pub fn evaluate(
@@ -114,49 +132,62 @@ pub fn evaluate(
 ) -> Vec<RateFinding<'_>> {
     let mut findings = Vec::new();
     for (provider, account) in group(cohorts, |one| one.provider.as_str()) {
-        let mut add = |code, channel, country, sample| {
+        let mut add = |code, channel, (country, domain), sample| {
             findings.push(RateFinding {
                 code,
                 channel,
                 provider,
                 country,
+                domain,
                 sample,
             });
         };
         for (channel, route) in group(account.iter().copied(), |one| one.channel.as_str()) {
-            for code in [Undelivered, Refusals] {
-                for (country, sample) in judge_countries(code, &route, now) {
-                    add(code, Some(channel), country, sample);
+            for code in [Undelivered, Deferred, Refusals] {
+                for (destination, sample) in judge_destinations(code, &route, now) {
+                    add(code, Some(channel), destination, sample);
                 }
             }
+        }
+        for (destination, sample) in judge_bounces(&account, now) {
+            add(Bounces, None, destination, sample);
         }
         let reporting = match posts_receipts(provider) {
             true => with_receipts(&account),
             false => Vec::new(),
         };
-        for (code, cohorts) in [
-            (Bounces, &account),
-            (Complaints, &account),
-            (ReceiptsStopped, &reporting),
-        ] {
+        for (code, cohorts) in [(Complaints, &account), (ReceiptsStopped, &reporting)] {
             if let Some(sample) = judge(code, cohorts, now) {
-                add(code, None, None, sample);
+                add(code, None, ANYWHERE, sample);
             }
         }
     }
     findings
 }
 
-/// Blames single countries if the others are healthy, and otherwise the whole route.
-fn judge_countries<'a>(
+/// Blames single domains, unless that would understate the rate of the account, which its provider judges.
+fn judge_bounces<'a>(account: &[&'a Cohort], now: DateTime<Utc>) -> Vec<(Destination<'a>, Sample)> {
+    let mut domains = judge_destinations(Bounces, account, now);
+    domains.retain(|((_, domain), _)| domain.is_some());
+    match judge(Bounces, account, now) {
+        Some(all) if domains.iter().all(|(_, one)| one.level > all.level) => vec![(ANYWHERE, all)],
+        Some(_) | None => domains,
+    }
+}
+
+/// Blames single countries or domains if the others are healthy, and otherwise the whole route.
+fn judge_destinations<'a>(
     code: FindingCode,
     route: &[&'a Cohort],
     now: DateTime<Utc>,
-) -> Vec<(Option<&'a str>, Sample)> {
+) -> Vec<(Destination<'a>, Sample)> {
     let (mut affected, mut others) = (Vec::new(), Vec::new());
-    for (country, cohorts) in group(route.iter().copied(), |one| one.country.as_deref()) {
-        match country.and_then(|_| judge(code, &cohorts, now)) {
-            Some(sample) => affected.push((country, sample)),
+    let destinations = group(route.iter().copied(), |one| {
+        (one.country.as_deref(), one.domain.as_deref())
+    });
+    for (destination, cohorts) in destinations {
+        match judge(code, &cohorts, now).filter(|_| destination != ANYWHERE) {
+            Some(sample) => affected.push((destination, sample)),
             None => others.extend(cohorts),
         }
     }
@@ -171,7 +202,10 @@ fn judge_countries<'a>(
         total: all.total + one.total,
         since: all.since.min(one.since),
     });
-    merged.map(|sample| (None, sample)).into_iter().collect()
+    merged
+        .map(|sample| (ANYWHERE, sample))
+        .into_iter()
+        .collect()
 }
 
 /// The cohorts of the countries that have receipts: for at least half of their messages, up to their latest receipt.
@@ -248,6 +282,8 @@ impl RateRule {
         let is_recent = one.start + TimeDelta::minutes(1) + RECEIPT_GRACE > now;
         match self.code {
             Undelivered => (one.undelivered, one.delivered, one.sent),
+            Deferred if one.start + DEFERRAL_GRACE > now => (0, 0, 0),
+            Deferred => (one.deferred, one.delivered, one.sent),
             Refusals => (one.refused, one.sent, one.sent + one.refused),
             Bounces => (one.bounced, 0, one.sent),
             Complaints => (one.complained, 0, one.sent),

@@ -28,7 +28,10 @@ fn reported(age: i64, country: &str, delivered: u64, undelivered: u64) -> Cohort
 fn findings(cohorts: &[Cohort]) -> Vec<String> {
     let found = evaluate(cohorts, NOW, |_| true).into_iter().map(|one| {
         let (code, sample) = (one.code.as_str(), one.sample);
-        let (level, country) = (sample.level.as_str(), one.country.unwrap_or("all"));
+        let (level, country) = (
+            sample.level.as_str(),
+            one.country.or(one.domain).unwrap_or("all"),
+        );
         format!("{level} {code} {country} {}/{}", sample.count, sample.total)
     });
     found.collect()
@@ -158,5 +161,48 @@ fn the_manual_states_every_rule() {
             rule.window.num_hours()
         );
         assert!(manual.contains(&row), "{row}");
+    }
+}
+
+/// 100 emails to a domain, of which those that are not deferred or bounced were delivered.
+fn emails(age: i64, domain: &str, deferred: u64, bounced: u64) -> Cohort {
+    Cohort {
+        domain: Some(domain.into()),
+        reported: 100,
+        delivered: 100 - deferred - bounced,
+        deferred,
+        bounced,
+        ..sent(age, "", 100)
+    }
+}
+
+#[test]
+fn a_domain_is_named_for_lasting_deferrals_and_not_for_greylisting() {
+    let healthy = emails(45, "b.example", 0, 0);
+    let lasting = [
+        emails(45, "a.example", 60, 0),
+        emails(1, "a.example", 0, 0),
+        healthy.clone(),
+    ];
+    assert_eq!(findings(&lasting), ["critical deferred a.example 60/100"]);
+    assert_healthy(&[emails(10, "a.example", 100, 0), healthy]);
+    assert_healthy(&[
+        emails(90, "a.example", 60, 0),
+        emails(25, "a.example", 0, 0),
+    ]);
+}
+
+#[test]
+fn naming_a_domain_never_understates_the_bounces_of_the_account() {
+    for (bounces, expected) in [
+        ([30, 0], "warning bounces a.example 30/100"),
+        ([6, 6], "warning bounces all 12/200"),
+        ([45, 9], "critical bounces all 54/200"),
+    ] {
+        let cohorts = [
+            emails(5, "a.example", 0, bounces[0]),
+            emails(5, "b.example", 0, bounces[1]),
+        ];
+        assert_eq!(findings(&cohorts), [expected]);
     }
 }

@@ -32,6 +32,13 @@ impl Histogram {
         }
     }
 
+    /// Removes `other`.
+    pub fn subtract(&mut self, other: &Self) {
+        for (bucket, count) in &other.0 {
+            self.add(*bucket, -count);
+        }
+    }
+
     /// The duration that `share` of all, from 0 to 1, did not exceed. `None` if nothing is recorded.
     #[must_use]
     pub fn percentile(&self, share: f64) -> Option<Duration> {

@@ -7,7 +7,7 @@ pub mod rollup;
 use serde::Serialize;
 
 pub use self::histogram::Histogram;
-use super::failure::ATTEMPTS_EXHAUSTED;
+use super::failure::{ATTEMPTS_EXHAUSTED, DEFERRED};
 use super::phase::Phase;
 use super::receipt::Delivery;
 
@@ -19,12 +19,23 @@ pub enum Dimension {
     Provider,
     /// See [`super::country`].
     Country,
+    /// Of an email address: one of the largest, or [`super::destination::OTHER`].
+    Domain,
+    /// Up to seven digits of a phone number, likewise.
+    Prefix,
     /// The provider's error code, or else the reason: see [`super::failure`].
     Error,
 }
 
 impl Dimension {
-    pub const ALL: [Self; 4] = [Self::Channel, Self::Provider, Self::Country, Self::Error];
+    pub const ALL: [Self; 6] = [
+        Self::Channel,
+        Self::Provider,
+        Self::Country,
+        Self::Domain,
+        Self::Prefix,
+        Self::Error,
+    ];
 
     /// The name on the command line and in JSON.
     #[must_use]
@@ -33,6 +44,8 @@ impl Dimension {
             Self::Channel => "channel",
             Self::Provider => "provider",
             Self::Country => "country",
+            Self::Domain => "domain",
+            Self::Prefix => "prefix",
             Self::Error => "error",
         }
     }
@@ -45,6 +58,8 @@ pub struct GroupKey {
     pub provider: Option<String>,
     /// The region code.
     pub country: Option<String>,
+    pub domain: Option<String>,
+    pub prefix: Option<String>,
     /// The error code or reason.
     pub error: Option<String>,
 }
@@ -57,6 +72,8 @@ impl GroupKey {
             Dimension::Channel => self.channel.as_deref(),
             Dimension::Provider => self.provider.as_deref(),
             Dimension::Country => self.country.as_deref(),
+            Dimension::Domain => self.domain.as_deref(),
+            Dimension::Prefix => self.prefix.as_deref(),
             Dimension::Error => self.error.as_deref(),
         }
     }
@@ -72,6 +89,8 @@ pub struct Totals {
     pub sent: u64,
     /// Sent and delivered.
     pub delivered: u64,
+    /// Sent, and deferred by the recipient's mail server.
+    pub deferred: u64,
     /// Sent and reported undelivered.
     pub undelivered: u64,
     /// Sent and bounced.
@@ -104,6 +123,7 @@ impl Totals {
         self.accepted += other.accepted;
         self.sent += other.sent;
         self.delivered += other.delivered;
+        self.deferred += other.deferred;
         self.undelivered += other.undelivered;
         self.bounced += other.bounced;
         self.complained += other.complained;
@@ -125,6 +145,7 @@ impl Totals {
             ACCEPTED => &mut [&mut self.accepted],
             "sent" => &mut [&mut self.sent, &mut self.without_receipt],
             "forwarded" => &mut [&mut self.sent],
+            DEFERRED => &mut [&mut self.deferred],
             "delivered" => &mut [&mut self.sent, &mut self.delivered],
             "undelivered" => &mut [&mut self.sent, &mut self.undelivered],
             "bounced" => &mut [&mut self.sent, &mut self.bounced],

@@ -1,11 +1,13 @@
 //! What a notification contributes to the rollups. A change subtracts its old contribution and adds its new one.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 use chrono::{DateTime, Utc};
 
 use super::period::{MINUTE, RESOLUTIONS, floor};
 use super::{ACCEPTED, Histogram, status};
+use crate::domain::failure::DEFERRED;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 
@@ -17,6 +19,8 @@ pub struct Snapshot<'s> {
     pub provider: &'s str,
     /// Its recipient's region.
     pub country: Option<&'static str>,
+    /// Its recipient's domain or prefix, if that is counted by name.
+    pub destination: Option<&'s str>,
     /// Zero for an email.
     pub segments: u32,
     pub phase: Phase,
@@ -45,13 +49,16 @@ pub struct RollupKey {
     pub at: DateTime<Utc>,
     pub channel: String,
     pub provider: String,
-    /// The region code.
-    pub country: &'static str,
+    /// The region code. At [`DESTINATION_DETAIL`], a space and the destination follow.
+    pub country: Cow<'static, str>,
     /// The error code or reason.
     pub error: String,
     /// See [`status`].
     pub status: &'static str,
 }
+
+/// The level of the rows of named destinations, which also distinguish countries and errors.
+pub const DESTINATION_DETAIL: i16 = 4;
 
 /// The level of detail of rows that distinguish countries, errors, both or neither.
 #[must_use]
@@ -84,23 +91,26 @@ impl RollupValues {
     }
 }
 
-/// Accumulated changes, per minute.
+/// Accumulated changes, per minute and named destination.
 #[derive(Debug, Default)]
-pub struct RollupDelta(HashMap<RollupKey, RollupValues>);
+pub struct RollupDelta(HashMap<(RollupKey, Option<String>), RollupValues>);
 
 impl RollupDelta {
     /// Adds a notification's contribution, or subtracts it if `sign` is -1.
     pub fn record(&mut self, row: &Snapshot<'_>, sign: i64) {
         let error = row.settled_at.and(row.error_code.or(row.reason));
-        let key = |at, status| RollupKey {
-            seconds: MINUTE.seconds,
-            detail: detail(true, true),
-            at: floor(at, MINUTE.seconds),
-            channel: row.channel.to_owned(),
-            provider: row.provider.to_owned(),
-            country: row.country.unwrap_or_default(),
-            error: error.unwrap_or_default().to_owned(),
-            status,
+        let key = |at, status| {
+            let key = RollupKey {
+                seconds: MINUTE.seconds,
+                detail: detail(true, true),
+                at: floor(at, MINUTE.seconds),
+                channel: row.channel.to_owned(),
+                provider: row.provider.to_owned(),
+                country: row.country.unwrap_or_default().into(),
+                error: error.unwrap_or_default().to_owned(),
+                status,
+            };
+            (key, row.destination.map(str::to_owned))
         };
         let accepted = self.0.entry(key(row.accepted_at, ACCEPTED)).or_default();
         accepted.count += sign;
@@ -111,6 +121,10 @@ impl RollupDelta {
         if is_sent {
             // The proof may have come long after the request.
             at = at.min(row.last_request_at.unwrap_or(at));
+        }
+        if is_sent && row.reason == Some(DEFERRED) {
+            // In addition to `forwarded`, under which earlier releases count it as sent.
+            self.0.entry(key(at, DEFERRED)).or_default().count += sign;
         }
         let status = status(row.phase, row.delivery, row.reason);
         let values = self.0.entry(key(at, status)).or_default();
@@ -131,26 +145,35 @@ impl RollupDelta {
         now: DateTime<Utc>,
     ) -> Vec<(RollupKey, RollupValues)> {
         let mut rows: HashMap<RollupKey, RollupValues> = HashMap::new();
-        for (minute, values) in self.0 {
+        for ((minute, destination), values) in self.0 {
             for resolution in RESOLUTIONS {
                 if Some(minute.at) < frozen_before.max(Some(resolution.kept_since(now))) {
                     continue;
                 }
+                let period = RollupKey {
+                    seconds: resolution.seconds,
+                    at: floor(minute.at, resolution.seconds),
+                    ..minute.clone()
+                };
                 for (by_country, by_error) in
                     [(false, false), (true, false), (false, true), (true, true)]
                 {
-                    let mut key = RollupKey {
-                        seconds: resolution.seconds,
-                        detail: detail(by_country, by_error),
-                        at: floor(minute.at, resolution.seconds),
-                        ..minute.clone()
-                    };
+                    let mut key = period.clone();
+                    key.detail = detail(by_country, by_error);
                     if !by_country {
-                        key.country = "";
+                        key.country = "".into();
                     }
                     if !by_error {
                         key.error.clear();
                     }
+                    rows.entry(key).or_default().merge(&values);
+                }
+                if let Some(name) = &destination {
+                    let key = RollupKey {
+                        detail: DESTINATION_DETAIL,
+                        country: format!("{} {name}", minute.country).into(),
+                        ..period
+                    };
                     rows.entry(key).or_default().merge(&values);
                 }
             }

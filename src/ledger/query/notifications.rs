@@ -12,7 +12,7 @@ use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::domain::sanitize::redact;
-use crate::domain::{country, failure};
+use crate::domain::{country, destination, failure};
 use crate::ledger::claim::content::{metadata_patterns, read_content};
 use crate::ledger::{Ledger, LedgerError, count, seconds};
 
@@ -59,6 +59,10 @@ pub struct Filter {
     pub deliveries: Vec<Delivery>,
     /// To this region: see [`country`].
     pub country: Option<String>,
+    /// To an address at this domain.
+    pub domain: Option<String>,
+    /// To a phone number that starts with this.
+    pub prefix: Option<String>,
     /// With this error code, or with this reason and no code.
     pub error: Option<String>,
     /// Accepted, or last quarantined, at or after this time.
@@ -121,13 +125,23 @@ impl Filter {
     /// Whether it has conditions that the summary queries do not evaluate. They call [`Ledger::matching_ids`] instead.
     pub(crate) fn has_details(&self) -> bool {
         self.to.is_some()
-            || self.country.is_some()
+            || !self.recipient_patterns().is_empty()
             || self.error.is_some()
             || self.stream.is_some()
             || !self.metadata.is_empty()
             || self.key_prefix.is_some()
             || self.send_from.is_some()
             || self.send_before.is_some()
+    }
+
+    /// The regular expressions that the recipient must match.
+    fn recipient_patterns(&self) -> Vec<String> {
+        let patterns = [
+            self.country.as_deref().map(country::pattern),
+            self.domain.as_deref().map(destination::domain_pattern),
+            self.prefix.as_deref().map(destination::range_pattern),
+        ];
+        patterns.into_iter().flatten().collect()
     }
 }
 
@@ -152,7 +166,7 @@ macro_rules! filtered {
                 and (num_nonnulls($10::timestamptz, $11::float8, $12::timestamptz, $13::float8) = 0
                     or in_period(send_at, $10, $11, $12, $13))
                 and ($14::text is null or lower(recipient) = lower($14))
-                and ($15::text is null or recipient ~ $15)
+                and (cardinality($15::text[]) = 0 or recipient ~ all($15))
                 and ($16::text is null or stream = $16)
                 and ($17::text is null or starts_with(key, $17))
                 and content like all($18::bytea[])
@@ -176,7 +190,7 @@ macro_rules! filtered {
             send_before,
             send_before_ago,
             $filter.to,
-            $filter.country.as_deref().map(country::pattern),
+            &$filter.recipient_patterns(),
             $filter.stream,
             $filter.key_prefix,
             &metadata_patterns(&$filter.metadata),

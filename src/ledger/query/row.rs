@@ -3,6 +3,7 @@
 use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
+use crate::domain::failure::DEFERRED;
 use crate::domain::identity;
 use crate::domain::outcome::{Doubt, NotSent};
 use crate::domain::phase::Phase;
@@ -85,6 +86,12 @@ pub struct Row {
 }
 
 impl Row {
+    /// Whether it is an email that the recipient's server has not accepted yet.
+    #[must_use]
+    pub fn is_deferred(&self) -> bool {
+        self.reason.as_deref() == Some(DEFERRED)
+    }
+
     /// In `sending`, and the lease has ended.
     #[must_use]
     pub fn past_lease(&self) -> bool {

@@ -33,7 +33,7 @@ pub struct DeliveryUpdate<'r> {
     pub delivery: Delivery,
     /// The provider's timestamp. Defaults to now.
     pub at: Option<DateTime<Utc>>,
-    /// The provider's error code. Stored with a failure that outranks the current status.
+    /// The provider's error code. Stored with a failure or deferral that outranks the current status.
     pub error_code: Option<&'r str>,
     /// The provider's message, stored likewise.
     pub text: &'r str,
@@ -103,7 +103,8 @@ impl Ledger {
         let deliveries: Vec<Delivery> = each().map(|t| t.delivery).collect();
         let timestamps: Vec<Option<DateTime<Utc>>> = each().map(|t| t.at).collect();
         let codes: Vec<Option<&str>> = each().map(|t| t.error_code).collect();
-        let texts = each().map(|t| t.delivery.is_failure().then_some(t.text));
+        let has_reason = |status: Delivery| status.is_failure() || status == Delivery::Forwarded;
+        let texts = each().map(|t| has_reason(t.delivery).then_some(t.text));
         let failures: Vec<Option<&str>> = texts.collect();
         let query = sqlx::query!(
             r#"
@@ -131,14 +132,20 @@ impl Ledger {
                     last_text = case
                         when array_position($6, u.delivery) <= array_position($6, n.delivery)
                             or n.recipient = no_recipient() then n.last_text
-                        when u.failure is not null or n.delivery = 'undelivered' then nullif(u.failure, '')
+                        when f.failure is not null or n.delivery = 'undelivered'
+                            or n.delivery = 'forwarded' and f.can_defer then nullif(f.failure, '')
                         else n.last_text end,
                     provider_id = coalesce(o.provider_id, n.provider_id,
                         case when n.provider = u.provider then u.provider_id end)
                 from u join notification o on o.id = u.id
+                -- A forwarded email is deferred, and a forwarded SMS is on its way.
+                cross join lateral (
+                    select can_defer, case when u.delivery <> 'forwarded' or can_defer then u.failure end as failure
+                    from (select strpos(o.recipient, '@') > 0
+                        and o.phase not in ('failed', 'suppressed') as can_defer) kind) f
                 where n.id = u.id
                 returning n.id, n.attempt, n.provider, n.provider_id, n.delivery, n.delivery_at, u.code,
-                    u.failure is not null and n.delivery = u.delivery and n.delivery_at = coalesce(u.at, now())
+                    f.failure is not null and n.delivery = u.delivery and n.delivery_at = coalesce(u.at, now())
                         and o.delivery is distinct from u.delivery as has_failed,
                     case when is_batch_claim(n.phase, n.due_at) and exists (
                             select from acceptance a where a.token = n.owner and n.id = any(a.ids))
@@ -148,7 +155,9 @@ impl Ledger {
                         and is_request_lease(n.due_at, n.last_request_at), false) as held
             ), explained as (
                 insert into error_detail (notification_id, attempt, status, at, reason, code)
-                select id, attempt, delivery, delivery_at, delivery, code from updated where has_failed
+                select id, attempt, delivery, delivery_at,
+                    case when delivery = 'forwarded' then 'deferred' else delivery::text end, code
+                from updated where has_failed
             )
             select id as "id!", attempt as "attempt!", provider as "provider!", provider_id,
                 phase as "phase!: Phase", in_doubt as "in_doubt!", held as "held!"

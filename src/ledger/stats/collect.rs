@@ -145,8 +145,9 @@ impl Ledger {
                 .await
             });
             cursor.counted_until = end.await?.unwrap_or(until);
-            let range = Some((since, cursor.counted_until));
-            let rows = self.current_states(range, &[]).await?;
+            let range = (since, cursor.counted_until);
+            self.name_destinations(cursor, range).await?;
+            let rows = self.current_states(Some(range), &[]).await?;
             if !self.count(cursor, &[], &rows, now).await? {
                 return Ok(false);
             }
@@ -168,8 +169,9 @@ impl Ledger {
             COUNT_BATCH,
         );
         cursor.counted_from = self.fetch_one(query).await?.unwrap_or(until);
-        let range = Some((cursor.counted_from, until));
-        let rows = self.current_states(range, &[]).await?;
+        let range = (cursor.counted_from, until);
+        self.name_destinations(cursor, range).await?;
+        let rows = self.current_states(Some(range), &[]).await?;
         self.count(cursor, &[], &rows, now).await
     }
 

@@ -3,6 +3,7 @@
 use chrono::{DateTime, TimeDelta, Utc};
 use serde::Serialize;
 
+use super::destinations::MIN_RECIPIENTS;
 use super::state::StatsState;
 use crate::domain::stats::period::Resolution;
 
@@ -22,6 +23,9 @@ pub struct Coverage {
     pub missing_before: Option<DateTime<Utc>>,
     /// Older notifications are still being counted. They may have been sent in the period.
     pub backfilling: bool,
+    /// The query asks for a domain or prefix that was not counted by name in the period.
+    #[serde(skip)]
+    pub is_unnamed: bool,
     /// The database's clock at the time of the query.
     pub now: DateTime<Utc>,
 }
@@ -46,6 +50,7 @@ impl Coverage {
             as_of: cursor.map(|cursor| cursor.counted_until),
             missing_before: missing_before.filter(|before| *before > since),
             backfilling: cursor.is_some_and(|cursor| cursor.backfilling),
+            is_unnamed: false,
             now: state.now,
         }
     }
@@ -59,7 +64,7 @@ impl Coverage {
     /// Whether the figures are current and cover the whole period.
     #[must_use]
     pub fn is_complete(&self) -> bool {
-        !self.is_stale() && self.missing_before.is_none() && !self.backfilling
+        !self.is_stale() && self.missing_before.is_none() && !self.backfilling && !self.is_unnamed
     }
 
     /// Whether any part of the period is covered.
@@ -97,7 +102,13 @@ impl Coverage {
             ),
             (None, false) => None,
         };
-        stale.into_iter().chain(missing).collect()
+        let unnamed = self.is_unnamed.then(|| {
+            format!(
+                "Statistics name only domains and seven-digit prefixes with at least {MIN_RECIPIENTS} recipients. \
+                 `nuncio list` finds the notifications of any other."
+            )
+        });
+        stale.into_iter().chain(missing).chain(unnamed).collect()
     }
 
     /// Whether a step that starts then has figures.

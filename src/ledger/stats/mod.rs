@@ -6,6 +6,7 @@
 
 mod collect;
 mod coverage;
+mod destinations;
 mod rows;
 mod state;
 mod write;
@@ -36,6 +37,10 @@ pub struct StatsQuery {
     pub provider: Option<String>,
     /// Only this region.
     pub country: Option<String>,
+    /// Only this named domain.
+    pub domain: Option<String>,
+    /// Only this named prefix.
+    pub prefix: Option<String>,
     /// Only this error code or reason.
     pub error: Option<String>,
 }
@@ -51,8 +56,14 @@ impl StatsQuery {
             channel: None,
             provider: None,
             country: None,
+            domain: None,
+            prefix: None,
             error: None,
         }
+    }
+
+    fn selects_destination(&self) -> bool {
+        self.domain.is_some() || self.prefix.is_some()
     }
 
     fn range(&self, now: DateTime<Utc>) -> (DateTime<Utc>, DateTime<Utc>) {
@@ -119,7 +130,7 @@ impl Ledger {
         let (since, until) = query.range(now);
         let since = period::floor(since, Resolution::finest_at(since, now).seconds);
         let until = period::ceil(until, Resolution::finest_at(until, now).seconds);
-        let coverage = Coverage::of(&state, since, until, DAY);
+        let mut coverage = Coverage::of(&state, since, until, DAY);
         // The current day's bucket ends now, and replaces many smaller ones.
         let end = match until >= now {
             true => period::ceil(until, DAY.seconds),
@@ -129,6 +140,7 @@ impl Ledger {
             Some(_) => self.sum(query, &period::cover(since, end), None).await?,
             None => Sums::new(),
         };
+        coverage.is_unnamed = sums.is_empty() && query.selects_destination();
         let groups = sums.into_iter().map(|(key, mut steps)| StatsGroup {
             key,
             totals: steps.remove(&0).unwrap_or_default(),
@@ -190,9 +202,11 @@ impl Ledger {
         spans: &[Span],
         step: Option<i32>,
     ) -> Result<Sums, LedgerError> {
-        let [channel, provider, country, error] = Dimension::ALL.map(|one| query.by.contains(&one));
+        let [channel, provider, country, domain, prefix, error] =
+            Dimension::ALL.map(|one| query.by.contains(&one));
+        let with_destinations = domain || prefix || query.selects_destination();
         let detail = rollup::detail(
-            country || query.country.is_some(),
+            country || query.country.is_some() || with_destinations,
             error || query.error.is_some(),
         );
         let seconds: Vec<i32> = spans.iter().map(|span| span.resolution.seconds).collect();
@@ -203,16 +217,17 @@ impl Ledger {
             select case when $5 then channel end as channel, case when $6 then provider end as provider,
                 case when $7 then nullif(country, '') end as country,
                 case when $8 then nullif(error, '') end as error,
+                case when $14 then domain end as domain, case when $15 then prefix end as prefix,
                 date_part('epoch', at)::bigint / $9::int * $9 as step, status as "status!",
                 sum(count)::bigint as "count!", sum(segments)::bigint as "segments!",
-                string_agg(time_to_send, '') as "time_to_send!"
+                coalesce(string_agg(time_to_send, '') filter (where sign > 0), '') as "time_to_send!",
+                coalesce(string_agg(time_to_send, '') filter (where sign < 0), '') as "named_time_to_send!"
             from unnest($1::int[], $2::timestamptz[], $3::timestamptz[]) as s(seconds, since, until)
-            cross join lateral (
-                select * from stats_rollup
-                where seconds = s.seconds and detail = $4 and at >= s.since and at < s.until offset 0) r
+            cross join lateral (select * from stats_rows(s.seconds, $4, s.since, s.until, $18) offset 0) r
             where ($10::text is null or channel = $10) and ($11::text is null or provider = $11)
                 and ($12::text is null or country = $12) and ($13::text is null or error = $13)
-            group by 1, 2, 3, 4, 5, 6
+                and ($16::text is null or domain = $16) and ($17::text is null or prefix = $17)
+            group by 1, 2, 3, 4, 5, 6, 7, 8 having sum(count) <> 0 or sum(segments) <> 0
             "#,
             &seconds,
             &since,
@@ -227,6 +242,11 @@ impl Ledger {
             query.provider,
             query.country,
             query.error,
+            domain,
+            prefix,
+            query.domain,
+            query.prefix,
+            with_destinations,
         );
         let mut sums = Sums::new();
         for row in self.fetch_all(statement).await? {
@@ -234,6 +254,8 @@ impl Ledger {
                 channel: row.channel,
                 provider: row.provider,
                 country: row.country,
+                domain: row.domain,
+                prefix: row.prefix,
                 error: row.error,
             };
             let steps = sums.entry(key).or_default();
@@ -241,6 +263,7 @@ impl Ledger {
             totals.add(&row.status, u64::try_from(row.count).unwrap_or(0));
             totals.segments += u64::try_from(row.segments).unwrap_or(0);
             (totals.time_to_send).merge(&Histogram::decode(&row.time_to_send));
+            (totals.time_to_send).subtract(&Histogram::decode(&row.named_time_to_send));
         }
         Ok(sums)
     }

@@ -23,6 +23,8 @@ pub(super) struct RowState {
     pub accepted_at: DateTime<Utc>,
     pub provider: String,
     pub phone_prefix: Option<String>,
+    /// Its domain or prefix, if that is counted by name. A previous state has only prefixes.
+    destination: Option<String>,
     /// The token of a first claim.
     pub claim: Option<Uuid>,
     phase: Phase,
@@ -46,6 +48,7 @@ impl RowState {
             channel: &current.channel,
             provider: &self.provider,
             country: self.phone_prefix.as_deref().and_then(country::of),
+            destination: (self.destination.as_deref()).or(current.destination.as_deref()),
             segments: current.segments(),
             phase: accepted.map_or(self.phase, |_| Phase::Sent),
             delivery: self.delivery,
@@ -78,6 +81,9 @@ impl Ledger {
             r#"
             select id as "id!", accepted_at as "accepted_at!", channel as "channel!", provider as "provider!",
                 phone_prefix(recipient), phase as "phase!: Phase", delivery as "delivery: Delivery",
+                (select name from stats_destination
+                    where name = destination(recipient) and since <= accepted_at and until > accepted_at
+                    limit 1) as destination,
                 case when is_batch_claim(phase, due_at) then owner end as claim,
                 error.reason, error.code, send_at, last_request_at, settled_at,
                 -- Up to 70 bytes of text are one segment.
@@ -118,6 +124,8 @@ impl Ledger {
             select notification_id as "id!", accepted_at as "accepted_at!", '' as "channel!",
                 provider as "provider!", phone_prefix, phase::phase as "phase!: Phase",
                 delivery::delivery as "delivery: Delivery", claim,
+                (select name from stats_destination
+                    where name = phone_prefix and since <= accepted_at and until > accepted_at limit 1) as destination,
                 error.reason, error.code, send_at, last_request_at, settled_at, null::bytea as content,
                 changes as "changes!"
             from (

@@ -20,6 +20,10 @@ const DELETE_BATCH: i64 = 20_000;
 /// The trigger stops logging after seven days without a collector.
 const MAX_DOWNTIME: TimeDelta = TimeDelta::days(6);
 
+/// How far `stats_state.updated_at` is dated ahead. Collectors of earlier releases, which count neither destinations nor
+/// deferrals, skip their passes until then.
+pub(super) const PRECEDENCE_SECONDS: f64 = 30.0;
+
 pub(super) struct StatsState {
     pub now: DateTime<Utc>,
     pub has_trigger: bool,
@@ -88,6 +92,10 @@ impl Ledger {
             self.delete_rollups(resolution.seconds, range, false)
                 .await?;
         }
+        let unused = sqlx::query!(
+            "delete from stats_destination where until < coalesce((select min(accepted_at) from entry), now())"
+        );
+        self.execute(unused).await?;
         Ok(())
     }
 
@@ -96,13 +104,14 @@ impl Ledger {
             r#"
             select now() as "now!", t.oid is not null as "has_trigger!", s.version as "version?",
                 s.counted_from as "counted_from?", s.counted_until as "counted_until?", s.frozen_before,
-                s.missing_before, s.updated_at as "updated_at?",
+                s.missing_before, s.updated_at - make_interval(secs => $1) as "updated_at?",
                 coalesce((select min(accepted_at) from entry) < s.counted_from, false) as "backfilling!"
             from (select) one
             left join pg_trigger t on tgrelid = 'entry'::regclass and tgname = 'stats_change'
             -- There are two rows if a backup was restored into a ledger that had one.
             left join stats_state s on s.trigger_oid = t.oid and (select count(*) from stats_state) = 1
-            "#
+            "#,
+            PRECEDENCE_SECONDS,
         );
         let row = self.fetch_one(query).await?;
         let cursor = || {
@@ -127,9 +136,10 @@ impl Ledger {
     /// If two processes both succeed, the next pass starts over again.
     pub(super) async fn restart_stats(&self, now: DateTime<Utc>) -> Result<(), LedgerError> {
         let query = sqlx::query_scalar!(
-            "with discarded as (delete from stats_state where updated_at < $1)
+            "with discarded as (delete from stats_state where updated_at - make_interval(secs => $2) < $1)
              select max(before) from forgotten",
             now,
+            PRECEDENCE_SECONDS,
         );
         let today = period::floor(now, DAY.seconds);
         let frozen_before = (self.fetch_one(query).await?)
@@ -139,8 +149,8 @@ impl Ledger {
                 .await?;
         }
         let statement = sqlx::query!(
-            "insert into stats_state (trigger_oid, frozen_before, missing_before)
-             select t.oid, $1, coalesce((
+            "insert into stats_state (trigger_oid, updated_at, frozen_before, missing_before)
+             select t.oid, now() + make_interval(secs => $3), $1, coalesce((
                 -- The kept rollups count if they reach up to the new ones.
                 select min(at) from stats_rollup where seconds = $2 and detail = 0
                 having max(at) >= $1::timestamptz - interval '24 hours'), $1)
@@ -150,6 +160,7 @@ impl Ledger {
                 and pg_try_advisory_xact_lock(4850195)",
             frozen_before,
             DAY.seconds,
+            PRECEDENCE_SECONDS,
         );
         self.execute(statement).await?;
         Ok(())
@@ -167,7 +178,7 @@ impl Ledger {
                 sqlx::query!(
                     "delete from stats_rollup where ctid = any(array(
                         select ctid from stats_rollup
-                        where seconds = $1 and detail = any('{0,1,2,3}')
+                        where seconds = $1 and detail = any('{0,1,2,3,4}')
                             and at >= coalesce($2::timestamptz, '-infinity')
                             and at < coalesce($3::timestamptz, 'infinity')
                             and not ($4 and exists (select from stats_state))

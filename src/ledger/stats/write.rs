@@ -4,7 +4,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::rows::RowState;
-use super::state::Cursor;
+use super::state::{Cursor, PRECEDENCE_SECONDS};
 use crate::domain::stats::Histogram;
 use crate::domain::stats::rollup::{RollupKey, RollupValues};
 use crate::ledger::{Ledger, LedgerError, to_usize};
@@ -62,7 +62,8 @@ impl Ledger {
             r#"
             with fence as (
                 update stats_state set
-                    version = gen_random_uuid(), updated_at = now(), counted_from = $2, counted_until = $3,
+                    version = gen_random_uuid(), updated_at = now() + make_interval(secs => $11),
+                    counted_from = $2, counted_until = $3,
                     -- Notifications may have been pruned before the backfill reached them.
                     missing_before = coalesce((
                         select max(before) from forgotten
@@ -121,6 +122,7 @@ impl Ledger {
             &accepted,
             &providers as &[&str],
             &prefixes as &[Option<&str>],
+            PRECEDENCE_SECONDS,
         );
         self.fetch_optional(query).await
     }

@@ -36,18 +36,18 @@ impl Ledger {
         let now = coverage.now;
         let query = sqlx::query!(
             r#"select start as "start!", channel as "channel!", provider as "provider!", nullif(country, '') as country,
-                array_agg(status) as "statuses!", array_agg(count) as "counts!"
+                domain, array_agg(status) as "statuses!", array_agg(count) as "counts!"
              from (
                 select case when at >= $5 then at else to_timestamp(floor(date_part('epoch', at) / 300) * 300) end as start,
-                    channel, provider, country, status, sum(count)::bigint as count
+                    channel, provider, country, nullif(domain, 'other') as domain, status, sum(count)::bigint as count
                 from (
-                    select * from stats_rollup where seconds = 3600 and detail = 1 and at >= $3 and at < $4
+                    select * from stats_rows(3600, 1::int2, $3, $4, true)
                     union all
-                    select * from stats_rollup where seconds = 60 and detail = 1 and at >= $4
+                    select * from stats_rows(60, 1::int2, $4, 'infinity', true)
                 ) buckets
                 where channel = any($1) and provider = any($2)
-                group by 1, 2, 3, 4, 5) sums
-             group by 1, 2, 3, 4"#,
+                group by 1, 2, 3, 4, 5, 6) sums
+             where count > 0 group by 1, 2, 3, 4, 5"#,
             channels,
             providers,
             now - MAX_WINDOW,
@@ -64,10 +64,12 @@ impl Ledger {
                 channel: row.channel,
                 provider: row.provider,
                 country: row.country,
+                domain: row.domain,
                 refused: totals.refused,
                 sent: totals.sent,
                 reported: totals.sent - totals.without_receipt,
                 delivered: totals.delivered,
+                deferred: totals.deferred,
                 undelivered: totals.undelivered,
                 bounced: totals.bounced,
                 complained: totals.complained,

@@ -12,5 +12,6 @@ pub mod orphans;
 pub mod outboxes;
 pub mod pending;
 pub mod processes;
+pub mod ranges;
 pub mod unlisted;
 pub mod waiting;

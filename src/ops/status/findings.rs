@@ -4,7 +4,7 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
-use super::{StatusSnapshot, evidence, losses, outboxes};
+use super::{StatusSnapshot, evidence, losses, outboxes, pumping};
 use crate::config::ConfiguredNames;
 use crate::domain::capability::ReceiptSupport;
 use crate::domain::health::rates::{self, RateFinding, Sample};
@@ -22,6 +22,10 @@ pub(crate) struct HealthFinding {
     pub channel: Option<String>,
     pub provider: Option<String>,
     pub country: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub domain: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outbox: Option<String>,
     /// The cause of the doubt, of the provider's outage, or of the loss.
@@ -70,6 +74,8 @@ impl HealthFinding {
             channel: None,
             provider: None,
             country: None,
+            domain: None,
+            prefix: None,
             outbox: None,
             cause: None,
             example: None,
@@ -102,6 +108,8 @@ const fn runbook(code: FindingCode) -> &'static str {
         FindingCode::OutboxUnreadable | FindingCode::OutboxDelayed => {
             "runbook.md#task-an-outbox-is-not-relayed"
         }
+        FindingCode::Deferred => "runbook.md#task-a-mailbox-provider-defers-or-bounces-email",
+        FindingCode::Pumping => "runbook.md#task-sms-pumping",
         FindingCode::Refusals => "runbook.md#task-most-messages-are-refused",
         FindingCode::Budget => "runbook.md#task-a-budget-is-running-out",
         FindingCode::BacklogExpiring => "runbook.md#task-a-backlog-will-expire",
@@ -186,6 +194,8 @@ impl StatusSnapshot {
                 found.map(|(code, level, run)| reconciliation(code, level, provider, run, now)),
             );
         }
+        let ranges = self.health.dense_ranges.iter();
+        all.extend(ranges.map(|range| pumping::finding(range, now)));
         all.extend(self.health.outboxes.iter().filter_map(outboxes::finding));
         all.extend(
             self.health
@@ -209,6 +219,7 @@ fn rate(finding: &RateFinding<'_>, now: DateTime<Utc>) -> HealthFinding {
         channel,
         provider,
         country,
+        domain,
         sample,
     } = *finding;
     let Sample {
@@ -227,9 +238,11 @@ fn rate(finding: &RateFinding<'_>, now: DateTime<Utc>) -> HealthFinding {
         route += channel;
     }
     filter += &format!(" --provider {provider}");
-    if let Some(country) = country {
-        filter += &format!(" --country {country}");
-        route += &format!(" to {country}");
+    for (flag, name) in [("country", country), ("domain", domain)] {
+        if let Some(name) = name {
+            filter += &format!(" --{flag} {name}");
+            route += &format!(" to {name}");
+        }
     }
     let by_error = format!("nuncio stats {filter} --by error");
     let by_channel = format!("nuncio stats {filter} --by channel");
@@ -239,8 +252,15 @@ fn rate(finding: &RateFinding<'_>, now: DateTime<Utc>) -> HealthFinding {
             format!("Provider {provider} refused {counts} {period}. They are not retried."),
             by_error,
         ],
+        FindingCode::Deferred => [
+            format!("{share} deferred on {route}"),
+            format!(
+                "{counts} sent {period} are still deferred. Provider {provider} retries them: do not resend."
+            ),
+            by_error,
+        ],
         FindingCode::Bounces => [
-            format!("{share} bounced at {provider}"),
+            format!("{share} bounced at {provider}{route}"),
             format!(
                 "{counts} bounced {period}. Providers may review an account at 5 %, and suspend it at 10 %."
             ),
@@ -270,6 +290,7 @@ fn rate(finding: &RateFinding<'_>, now: DateTime<Utc>) -> HealthFinding {
         channel: channel.map(str::to_owned),
         provider: Some(provider.to_owned()),
         country: country.map(str::to_owned),
+        domain: domain.map(str::to_owned),
         count,
         total,
         since: Some(since),

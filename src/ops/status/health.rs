@@ -16,6 +16,7 @@ use crate::ledger::control::log_controls::MissingControl;
 use crate::ledger::status::evidence::EvidenceStatus;
 use crate::ledger::status::expiry::ChannelExpiry;
 use crate::ledger::status::losses::Loss;
+use crate::ledger::status::ranges::DenseRange;
 use crate::ledger::{Ledger, LedgerError};
 
 /// Recent outcomes and reconciliations of the configured channels and providers.
@@ -34,6 +35,7 @@ pub(crate) struct HealthData {
     pub budgets: Vec<(String, Quota, BudgetUsage)>,
     pub evidence: Vec<EvidenceStatus>,
     pub losses: Vec<Loss>,
+    pub dense_ranges: Vec<DenseRange>,
     pub outboxes: Vec<OutboxStatus>,
     pub missing_controls: Vec<MissingControl>,
 }
@@ -53,6 +55,7 @@ impl HealthData {
             budgets: budgets.collect(),
             evidence: ledger.evidence_statuses(&names.providers).await?,
             losses: ledger.recent_losses(&names.channels).await?,
+            dense_ranges: ledger.dense_ranges().await?,
             outboxes: ledger.outbox_statuses(&names.outboxes).await?,
             missing_controls: ledger.missing_controls(&names.providers).await?,
             now: Some(recent.now),

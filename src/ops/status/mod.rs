@@ -11,6 +11,7 @@ mod interruptions;
 mod losses;
 pub(crate) mod outages;
 mod outboxes;
+mod pumping;
 pub mod queues;
 mod stalls;
 

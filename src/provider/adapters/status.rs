@@ -9,9 +9,14 @@ use crate::domain::log_record::LogRecord;
 use crate::domain::receipt::{Delivery, Receipt, ReceiptScope};
 use crate::provider::listing::ExportedStatus;
 
-/// A receipt with only a status. It has `code` if the delivery failed.
+/// A receipt with only a status. It has `code` if the delivery failed or is deferred.
 pub(super) fn status_receipt(delivery: Delivery, code: &str) -> Receipt {
-    let has_failed = matches!(delivery, Delivery::Undelivered | Delivery::Bounced);
+    let code = match delivery {
+        Delivery::Undelivered | Delivery::Bounced => Some(code),
+        // Why a mail server has deferred an email.
+        Delivery::Forwarded => enhanced_code(code),
+        Delivery::Accepted | Delivery::Delivered | Delivery::Complained => None,
+    };
     Receipt {
         reference: None,
         provider_id: None,
@@ -19,7 +24,7 @@ pub(super) fn status_receipt(delivery: Delivery, code: &str) -> Receipt {
         opted_out: false,
         at: None,
         text: String::new(),
-        error_code: has_failed.then(|| error_code::clean(code)).flatten(),
+        error_code: code.and_then(error_code::clean),
         beyond: ReceiptScope::Nothing,
     }
 }

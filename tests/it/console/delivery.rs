@@ -82,6 +82,43 @@ async fn a_failing_country_is_reported_with_links_to_its_notifications() {
 }
 
 #[tokio::test]
+async fn suppressed_messages_and_domains_have_figures_that_link_to_their_notifications() {
+    let world = World::new().await;
+    let mut process = world.start_with_roles(&config(&world, ""), "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    let suppressed = "
+        insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, settled_at)
+        select gen_random_uuid(), 'sms', 'k-' || n, n || case when n <= 25 then '@large.example' else '@small.example' end,
+            '{}', at, 'suppressed', 0, 0, 'sms', at
+        from generate_series(1, 27) n, (select now() - interval '5 minutes' as at) time";
+    for statement in [suppressed, "delete from stats_state"] {
+        let done = sqlx::query(statement).execute(&world.database.pool).await;
+        done.expect("the fixture is valid");
+    }
+    let json = async |path: &str| {
+        console
+            .get(path, &[("accept", "application/json")])
+            .await
+            .json()
+    };
+    wait_until("they are counted", async || {
+        (json("/").await["groups"][0]["suppressed"] == 27).then_some(())
+    })
+    .await;
+    for (path, marker, count) in [
+        ("/", "<dt>Suppressed</dt>", 27),
+        ("/", "data-label=\"Suppressed\"", 27),
+        ("/stats?by=domain", "data-label=\"Suppressed\"", 25),
+    ] {
+        let href = link_after(&console.get(path, &[]).await.text, marker);
+        assert_eq!(json(&href).await["count"], count, "{href}");
+    }
+    let html = console.get("/stats?by=domain", &[]).await.text;
+    assert!(html.contains(">Other</th>") && html.contains("<rect class=\"suppressed\""));
+    process.stop().await;
+}
+
+#[tokio::test]
 async fn an_incomplete_reconciliation_says_why_and_is_not_green() {
     let world = World::new().await;
     let mut process = world.start_with_roles(&config(&world, ""), "console").await;

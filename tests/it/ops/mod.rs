@@ -28,6 +28,6 @@ mod providers;
 pub mod prune;
 mod resend;
 mod resolve;
-mod stats;
+pub mod stats;
 mod suppress;
 mod workers;

@@ -199,8 +199,9 @@ async fn every_aws_sms_event_is_mapped() {
 #[tokio::test]
 async fn every_postmark_bounce_type_is_mapped() {
     let account = Account::open(sns, postmark::SETTINGS).await;
-    let post = async |kind: &str, _: &str, _: &str| {
-        let event = json!({ "RecordType": "Bounce", "Type": kind, "Metadata": null });
+    let post = async |kind: &str, reply: &str, _: &str| {
+        let event =
+            json!({ "RecordType": "Bounce", "Type": kind, "Details": reply, "Metadata": null });
         account.post("", &[BASIC], &event.to_string())
     };
     let table = [
@@ -208,6 +209,7 @@ async fn every_postmark_bounce_type_is_mapped() {
         ("BadEmailAddress", "bounced BadEmailAddress"),
         ("SpamComplaint", "complained"),
         ("Transient, DnsError, OpenRelayTest", "forwarded"),
+        ("Transient smtp;421-4.7.28", "forwarded 4.7.28"),
         (
             "AutoResponder, AddressChange, ChallengeVerification, Subscribe",
             "accepted",
@@ -259,6 +261,7 @@ async fn every_sendgrid_event_is_mapped() {
     let account = Account::open(sns, &sendgrid::settings(&key)).await;
     let table = [
         ("processed", "accepted"),
+        ("deferred - 421 4.7.28 Slow down", "forwarded 4.7.28"),
         ("deferred", "forwarded"),
         ("delivered", "delivered"),
         ("bounce bounce 550 5.1.1 No such user", "bounced 5.1.1"),
@@ -276,7 +279,12 @@ async fn every_sendgrid_event_is_mapped() {
         ("open, click, group_resubscribe, account_status_change", ""),
     ];
     check(&table, async |event, kind, reason| {
-        let body = json!([{ "event": event, "type": kind, "reason": reason }]).to_string();
+        let field = if event == "deferred" {
+            "response"
+        } else {
+            "reason"
+        };
+        let body = json!([{ "event": event, "type": kind, field: reason }]).to_string();
         let at = seconds(SystemTime::now()).to_string();
         let signature = key.sign(&SystemRandom::new(), format!("{at}{body}").as_bytes());
         let headers = [
@@ -297,6 +305,7 @@ async fn every_mailgun_event_is_mapped_with_its_variables_as_a_string() {
     let table = [
         ("accepted", "accepted"),
         ("failed temporary generic", "forwarded"),
+        ("failed temporary espblock", "forwarded 4.7.28"),
         ("delivered", "delivered"),
         ("failed permanent bounce", "bounced 5.1.1"),
         (
@@ -329,7 +338,10 @@ async fn every_mailgun_event_is_mapped_with_its_variables_as_a_string() {
             "signature": { "timestamp": at, "token": "token", "signature": signature },
             "event-data": {
                 "event": event, "severity": severity, "reason": reason,
-                "delivery-status": { "enhanced-code": if reason == "bounce" { "5.1.1" } else { "" } },
+                "delivery-status": {
+                    "enhanced-code": if reason == "bounce" { "5.1.1" } else { "" },
+                    "message": if reason == "espblock" { "421 4.7.28 Slow down" } else { "" }
+                },
                 "user-variables": json!({ "ref": account.reference() }).to_string()
             }
         });
@@ -375,6 +387,7 @@ async fn every_ses_event_is_mapped() {
     let table = [
         ("Send, Subscription, Complaint auth-failure", "accepted"),
         ("DeliveryDelay", "forwarded"),
+        ("DeliveryDelay - 4.4.1", "forwarded 4.4.1"),
         ("Delivery, Complaint not-spam", "delivered"),
         ("Bounce Permanent 5.1.1", "bounced 5.1.1"),
         ("Bounce Transient", "undelivered Transient/General"),
@@ -388,9 +401,14 @@ async fn every_ses_event_is_mapped() {
         ("Open, Click", ""),
     ];
     check(&table, async |event, kind, status| {
+        let recipients = if event == "DeliveryDelay" {
+            "delayedRecipients"
+        } else {
+            "bouncedRecipients"
+        };
         let details = json!({
             "bounceType": kind, "bounceSubType": "General", "complaintFeedbackType": kind,
-            "bouncedRecipients": [{ "emailAddress": "ann@example.org", "status": status }]
+            recipients: [{ "emailAddress": "ann@example.org", "status": status }]
         });
         let event = json!({ "eventType": event.replace('_', " "), "bounce": details });
         post_to_topic(&account, &event).await

@@ -78,13 +78,18 @@ impl MailgunEvent {
             _ => return None,
         };
         let status = self.delivery_status["enhanced-code"].as_str();
+        let reply = self.delivery_status["message"].as_str();
+        let reply = reply.filter(|_| delivery == Delivery::Forwarded);
         let receipt = Receipt {
             reference: self.reference().parse().ok(),
             provider_id: self.message_id(),
             opted_out: self.event == "unsubscribed" || reason == "suppress-unsubscribe",
             at: self.at(),
-            text: sanitize(reason, 100),
-            ..status_receipt(delivery, status.and_then(enhanced_code).unwrap_or(reason))
+            text: sanitize(reply.unwrap_or(reason), 100),
+            ..status_receipt(
+                delivery,
+                status.and_then(enhanced_code).or(reply).unwrap_or(reason),
+            )
         };
         Some(receipt.sent_to(self.recipient.as_deref()))
     }

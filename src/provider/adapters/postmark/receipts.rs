@@ -26,6 +26,8 @@ pub(super) struct PostmarkEvent {
     suppression_reason: Option<String>,
     /// Any origin other than `Recipient` means that the account's owner blocked the address.
     origin: Option<String>,
+    /// The SMTP reply.
+    details: Option<String>,
     delivered_at: Option<DateTime<Utc>>,
     bounced_at: Option<DateTime<Utc>>,
     changed_at: Option<DateTime<Utc>>,
@@ -64,14 +66,16 @@ impl PostmarkEvent {
         };
         let change = (self.suppression_reason.as_deref(), self.origin.as_deref());
         let unsubscribed = change == (Some("ManualSuppression"), Some("Recipient"));
+        let reply = self.details.filter(|_| delivery == Delivery::Forwarded);
+        let reason = reply.as_deref().unwrap_or(bounce);
         let receipt = Receipt {
             reference: Reference::parse(self.metadata),
             provider_id: self.message_id.as_deref().and_then(clean_id),
             opted_out: bounce == "Unsubscribe"
                 || unsubscribed && self.record_type == "SubscriptionChange",
             at: self.delivered_at.or(self.bounced_at).or(self.changed_at),
-            text: sanitize(bounce, 100),
-            ..status_receipt(delivery, bounce)
+            text: sanitize(reason, 100),
+            ..status_receipt(delivery, reason)
         };
         Some(receipt.sent_to(self.email.or(self.recipient).as_deref()))
     }

@@ -19,6 +19,8 @@ pub(super) struct SendGridEvent {
     timestamp: Option<i64>,
     #[serde(default)]
     reason: String,
+    /// The SMTP reply of a deferral.
+    response: Option<String>,
     /// The SMTP status of a bounce.
     #[serde(default)]
     status: Value,
@@ -28,7 +30,9 @@ pub(super) struct SendGridEvent {
 
 impl SendGridEvent {
     pub(super) fn receipt(self) -> Option<Receipt> {
-        let status = parse_status(&self.event, &self.kind, &scalar(&self.status), &self.reason)?;
+        let reply = self.response.filter(|_| self.event == "deferred");
+        let reason = reply.unwrap_or(self.reason);
+        let status = parse_status(&self.event, &self.kind, &scalar(&self.status), &reason)?;
         // An asynchronous bounce has neither our reference nor a message id.
         let id = self.sg_message_id.as_deref().unwrap_or_default();
         let beyond = match (status.delivery, self.email.clone()) {

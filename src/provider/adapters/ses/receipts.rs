@@ -44,8 +44,12 @@ struct SesEventDetails {
     timestamp: Option<DateTime<Utc>>,
     bounce_type: String,
     bounce_sub_type: String,
-    /// For a bounce or complaint. Our emails have one recipient.
-    #[serde(rename = "bouncedRecipients", alias = "complainedRecipients")]
+    /// For a bounce, complaint or delay. Our emails have one recipient.
+    #[serde(
+        rename = "bouncedRecipients",
+        alias = "complainedRecipients",
+        alias = "delayedRecipients"
+    )]
     recipients: Vec<SesRecipient>,
     /// For a complaint, if the mailbox provider reports it.
     complaint_feedback_type: Option<String>,
@@ -56,8 +60,10 @@ struct SesEventDetails {
 #[serde(rename_all = "camelCase")]
 struct SesRecipient {
     email_address: String,
-    /// The enhanced status code of a bounce.
+    /// The enhanced status code of a bounce or delay.
     status: Option<String>,
+    /// The SMTP reply.
+    diagnostic_code: Option<String>,
 }
 
 /// Subscription preferences. Leaving a single topic is not an opt-out.
@@ -88,16 +94,16 @@ impl SesEvent {
             "" => self.event_type.replace(' ', ""),
             kind => format!("{kind}/{}", details.bounce_sub_type),
         };
-        let status = details
-            .recipients
-            .first()
-            .and_then(|one| one.status.as_deref());
+        let first = details.recipients.first();
+        let status = first.and_then(|one| one.status.as_deref());
+        let reply = first.and_then(|one| one.diagnostic_code.as_deref());
+        let reply = reply.filter(|_| delivery == Delivery::Forwarded);
         let code = status
             .and_then(enhanced_code)
             .unwrap_or(kind.trim_end_matches('/'));
         let tags = self.mail.tags.get(REFERENCE);
         // An identity notification has no tags, and rows cannot be found by its id.
-        let recipient = details.recipients.first().map(|one| &one.email_address);
+        let recipient = first.map(|one| &one.email_address);
         let beyond = match recipient.filter(|_| tags.is_none()) {
             Some(recipient) => ReceiptScope::Of(recipient.clone()),
             None => ReceiptScope::Nothing,
@@ -107,7 +113,7 @@ impl SesEvent {
             provider_id: self.mail.message_id.as_deref().and_then(clean_id),
             opted_out: details.new_topic_preferences.unsubscribe_all,
             at: details.timestamp.or(self.mail.timestamp),
-            text: sanitize(&details.bounce_type, 100),
+            text: sanitize(reply.unwrap_or(&details.bounce_type), 100),
             beyond,
             ..status_receipt(delivery, code)
         };

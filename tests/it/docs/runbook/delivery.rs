@@ -214,7 +214,7 @@ fn undelivered(rule: &str) -> FaultPlan {
     }
 }
 
-fn edit_config(system: &mut System, from: &str, to: &str) {
+pub fn edit_config(system: &mut System, from: &str, to: &str) {
     let file = system.config.whole.as_mut().expect("the example");
     assert!(file.contains(from), "the example lacks {from}");
     *file = file.replace(from, to);

@@ -197,7 +197,7 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
             ("--resend", "200 notifications changed"),
         ],
     ),
-    ("a budget is running out", &[("stats", "COUNTRY")]),
+    ("a budget is running out", &[("stats", "PREFIX")]),
     (
         "bounces or complaints are high",
         &[("stats", "bounced"), ("--delivery", "12 notifications.")],

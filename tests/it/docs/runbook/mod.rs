@@ -5,6 +5,7 @@
 //! in a comment is an expected fragment; times and durations may differ. [`expected_output`] has the rest.
 
 mod delivery;
+mod destinations;
 mod expected_output;
 mod incidents;
 mod page;
@@ -77,6 +78,8 @@ task_tests! {
     a_recipient_got_duplicates,
     messages_are_not_being_delivered,
     bounces_or_complaints_are_high,
+    a_mailbox_provider_defers_or_bounces_email,
+    sms_pumping,
     the_log_or_the_bill_differs_from_the_ledger,
     continuous_reconciliation_is_failing,
     statistics_are_stale,
@@ -178,6 +181,7 @@ async fn run_task(test_name: &str) {
         "tests/it/docs/runbook/expected_output.rs has no expected output for {unchecked:#?}"
     );
     delivery::assert_solved(task, &system).await;
+    destinations::assert_solved(task, &system).await;
     system.stop_workers().await;
     wrong_text::assert_solved(task, &system).await;
 }

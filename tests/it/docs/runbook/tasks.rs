@@ -10,7 +10,7 @@ use nuncio::ledger::transition::Move;
 use serde_json::json;
 
 use super::system::System;
-use super::{delivery, incidents};
+use super::{delivery, destinations, incidents};
 use crate::harness::{Channel, Supports, body};
 use crate::intake::dead_letters::dead;
 use crate::ops::harness::notification;
@@ -71,6 +71,11 @@ pub async fn prepare(task: &str, system: &mut System) {
         "bounces or complaints are high" => delivery::a_list_bounces(system).await,
         "an outbox is not relayed" => delivery::the_outbox_table_is_missing(system).await,
         "a budget is running out" => delivery::the_budget_is_nearly_used(system).await,
+        destinations::GMAIL => {
+            destinations::add_email_channel(system);
+            destinations::gmail_defers(system).await;
+        }
+        destinations::PUMPING => destinations::codes_are_pumped(system).await,
         "a backlog will expire" => delivery::codes_wait_on_a_paused_channel(system).await,
         "continuous reconciliation is failing" => delivery::no_resolver_reconciles(system).await,
         "statistics are stale" => delivery::no_process_collects(system).await,

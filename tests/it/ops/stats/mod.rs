@@ -1,6 +1,7 @@
 //! Delivery statistics, error codes, and the filters by country and error.
 
 mod command;
+pub mod destinations;
 mod errors;
 mod recovery;
 mod rollups;
@@ -100,13 +101,19 @@ const DIRECT: &str = "
 /// Collects, and compares the rollups of every resolution with a direct count.
 async fn assert_matches_direct_count(ledger: &Ledger, pool: &PgPool) {
     ledger.catch_up_stats().await.expect("collected");
+    let by = [
+        Dimension::Channel,
+        Dimension::Provider,
+        Dimension::Country,
+        Dimension::Error,
+    ];
     for (step, period) in [(60, DAY / 8), (3600, DAY * 10), (86_400, DAY * 10)] {
-        let query = StatsQuery::last(period, &Dimension::ALL);
+        let query = StatsQuery::last(period, &by);
         let series = ledger.stats_series(&query, Duration::from_secs(step));
         let series = series.await.expect("statistics can be read");
         let mut counted = Vec::new();
         for line in &series.lines {
-            let key = Dimension::ALL.map(|one| line.key.get(one).unwrap_or("-"));
+            let key = by.map(|one| line.key.get(one).unwrap_or("-"));
             for (start, point) in series.starts.iter().zip(&line.points) {
                 let Some(totals) = point.as_ref().filter(|it| **it != Default::default()) else {
                     continue;

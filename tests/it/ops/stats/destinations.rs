@@ -1,0 +1,162 @@
+//! Statistics, filters and findings by email domain and number prefix.
+
+use nuncio::domain::receipt::Delivery;
+use nuncio::domain::stats::Dimension::{self, Domain, Error, Prefix};
+use nuncio::ledger::query::notifications::Filter;
+use nuncio::ledger::stats::StatsQuery;
+use uuid::Uuid;
+
+use super::{DAY, execute, forget, receipt, recorder, report};
+use crate::ops::harness::{Harness, on_a_fresh_ledger};
+
+/// Inserts notifications that were sent `minutes` ago. `to` is an SQL expression of `n`, which counts from 0.
+pub async fn insert(h: &Harness, count: u32, to: &str, minutes: u32) -> Vec<Uuid> {
+    let insert = format!(
+        "insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, owner,
+            settled_by, settled_at)
+         select id, 'sms', id::text, {to}, '{{\"text\":\"hello\"}}', at, 'sent', 1, 1, 'gateway', id, 'answer', at
+         from (select n, (left(md5(random()::text), 28) || '0001')::uuid as id, now() - interval '{minutes} min' as at
+            from generate_series(0, {count} - 1) n) rows
+         returning id"
+    );
+    let ids = sqlx::query_scalar(sqlx::AssertSqlSafe(insert)).fetch_all(&h.pool);
+    ids.await.expect("rows are inserted")
+}
+
+/// Records a receipt with an SMTP reply for each notification.
+pub async fn receive(h: &Harness, ids: &[Uuid], delivery: Delivery, code: Option<&str>) {
+    let receipts: Vec<_> = ids.iter().map(|id| receipt(*id, delivery, code)).collect();
+    let recorder = recorder(&h.ledger);
+    recorder.receive(&receipts).await.expect("recorded");
+}
+
+/// Each group's name, and how many were sent and deferred.
+async fn groups(h: &Harness, by: Dimension) -> Vec<String> {
+    h.ledger.catch_up_stats().await.unwrap();
+    let grouped = report(&h.ledger, 1, &[by]).await;
+    assert_eq!(grouped.total(), report(&h.ledger, 1, &[]).await.total());
+    let groups = grouped.groups.iter().map(|group| {
+        let name = group.key.get(by).unwrap_or("-");
+        format!("{name} {} {}", group.totals.sent, group.totals.deferred)
+    });
+    groups.collect()
+}
+
+#[test]
+fn only_destinations_with_many_recipients_are_named_and_the_rest_is_other() {
+    on_a_fresh_ledger(async |h| {
+        insert(&h, 20, "n || '@large.example'", 5).await;
+        insert(&h, 19, "n || '@small.example'", 5).await;
+        insert(&h, 50, "'ann+' || n || '@ann-smith.example'", 5).await;
+        insert(&h, 30, "'+4917112' || 10000 + n", 5).await;
+        insert(&h, 4, "'+3361234567' || n", 5).await;
+        let domains = ["- 34 0", "large.example 20 0", "other 69 0"];
+        assert_eq!(groups(&h, Domain).await, domains);
+        assert_eq!(
+            groups(&h, Prefix).await,
+            ["- 89 0", "+4917112 30 0", "other 4 0"]
+        );
+        let stored =
+            "select count(*) from (select name from stats_destination union all select country from stats_rollup) s
+             where name like '%sm%'";
+        let stored = sqlx::query_scalar::<_, i64>(stored).fetch_one(&h.pool);
+        assert_eq!(stored.await.unwrap(), 0);
+
+        let small = StatsQuery {
+            domain: Some("small.example".into()),
+            ..StatsQuery::last(DAY, &[])
+        };
+        let coverage = h.ledger.stats(&small).await.unwrap().coverage;
+        assert!(!coverage.is_complete() && coverage.warnings().concat().contains("nuncio list"));
+        for (domain, prefix, count) in [
+            (Some("small.example"), None, 19),
+            (Some("example"), None, 0),
+            (None, Some("+49171121001"), 10),
+        ] {
+            let filter = Filter {
+                domain: domain.map(str::to_owned),
+                prefix: prefix.map(str::to_owned),
+                ..Filter::default()
+            };
+            assert_eq!(h.ledger.rows(&filter, 100).await.unwrap().len(), count);
+        }
+
+        forget(&h, "+491711210000").await;
+        assert_eq!(
+            groups(&h, Prefix).await,
+            ["- 90 0", "+4917112 29 0", "other 4 0"]
+        );
+    });
+}
+
+#[test]
+fn a_notification_stays_in_the_group_in_which_it_was_first_counted() {
+    on_a_fresh_ledger(async |h| {
+        let early = insert(&h, 15, "n || '@grows.example'", 5).await;
+        assert_eq!(groups(&h, Domain).await, ["other 15 0"]);
+        let late = insert(&h, 10, "'late' || n || '@grows.example'", 0).await;
+        assert_eq!(
+            groups(&h, Domain).await,
+            ["grows.example 10 0", "other 15 0"]
+        );
+        receive(&h, &[early, late].concat(), Delivery::Forwarded, None).await;
+        assert_eq!(
+            groups(&h, Domain).await,
+            ["grows.example 10 10", "other 15 15"]
+        );
+    });
+}
+
+#[test]
+fn an_email_is_deferred_with_its_reason_until_it_is_delivered_and_an_sms_never_is() {
+    on_a_fresh_ledger(async |h| {
+        let emails = insert(&h, 2, "n || '@example.org'", 5).await;
+        let sms = insert(&h, 1, "'+33612345678'", 5).await;
+        h.ledger.catch_up_stats().await.unwrap();
+        let all = [emails.clone(), sms.clone()].concat();
+        receive(&h, &all, Delivery::Forwarded, Some("4.7.28")).await;
+        assert_eq!(groups(&h, Error).await, ["- 1 0", "4.7.28 2 2"]);
+        receive(&h, &emails[..1], Delivery::Delivered, None).await;
+        assert_eq!(groups(&h, Error).await, ["- 2 0", "4.7.28 1 1"]);
+        for id in all {
+            let row = h.ledger.rows_by_id(vec![id]).await.unwrap().remove(0);
+            let expected = [Some("deferred"), Some("4.7.28"), Some("error 4.7.28")];
+            assert_eq!(
+                [&row.reason, &row.error_code, &row.last_text].map(Option::as_deref),
+                if id == emails[1] { expected } else { [None; 3] }
+            );
+        }
+    });
+}
+
+#[test]
+fn consecutive_numbers_are_a_dense_range_until_it_is_blocked_and_a_campaign_is_none() {
+    on_a_fresh_ledger(async |h| {
+        // A customer in every fifth number, and a company's 300 phones.
+        insert(&h, 2000, "'+3361234' || lpad((n * 5)::text, 4, '0')", 5).await;
+        insert(&h, 300, "'+44740012' || 1000 + n", 5).await;
+        assert_eq!(h.ledger.dense_ranges().await.unwrap(), []);
+        insert(&h, 1000, "'+491711234' || 1500 + n", 5).await;
+        let found = async || {
+            let ranges = h.ledger.dense_ranges().await.unwrap().into_iter();
+            Vec::from_iter(ranges.map(|range| format!("{} {}", range.prefix, range.numbers)))
+        };
+        assert_eq!(found().await, ["+491711234 1000"]);
+        h.ledger.block_range("+4917", "ann", "fraud").await.unwrap();
+        assert!(found().await.is_empty());
+        let unblocked = h.ledger.unblock_range("+4917", "ann", "too wide").await;
+        assert!(unblocked.unwrap());
+        assert_eq!(found().await.len(), 1);
+        let audit = h.ledger.audit_log(None, None, 10).await.unwrap();
+        assert_eq!(
+            Vec::from_iter(audit.iter().map(|entry| &*entry.detail)),
+            [
+                "unblocked the prefix +4917: too wide",
+                "blocked the prefix +4917: fraud"
+            ]
+        );
+        let yesterday = "update entry set accepted_at = accepted_at - interval '1 day'";
+        execute(&h.pool, yesterday).await;
+        assert!(found().await.is_empty());
+    });
+}
