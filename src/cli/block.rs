@@ -36,7 +36,7 @@ enum BlockCommand {
         #[arg(long)]
         yes: bool,
     },
-    /// Unblock a range. What it has suppressed is not sent.
+    /// Unblock a range. What it has suppressed is not resent.
     Remove(RangeArgs),
     /// List the blocked ranges.
     List,

@@ -11,6 +11,7 @@ use super::find::unless_sealed;
 use super::suppress::describe_reason;
 use crate::config::{ConfiguredNames, GateSettings};
 use crate::domain::consent::SuppressionReason;
+use crate::domain::destination::in_range;
 use crate::domain::gate::{Blocked, Facts, Path, evaluate, final_phase};
 use crate::domain::notification::{Content, Notification};
 use crate::domain::outcome::NotSent;
@@ -19,6 +20,7 @@ use crate::domain::quota::Quota;
 use crate::domain::regions::RegionFault;
 use crate::ledger::Ledger;
 use crate::ledger::claim::content::hash;
+use crate::ledger::control::blocks::BlockedRange;
 use crate::ledger::query::row::Row;
 use crate::ledger::suppression::SuppressionPeriod;
 use crate::section::values::unknown_name;
@@ -40,6 +42,7 @@ pub(super) struct ResendCheck {
     pub declined: HashMap<Uuid, Declined>,
     /// This process lacks the secret for the keyed hashes.
     pub is_list_unread: bool,
+    blocks: Vec<BlockedRange>,
     /// Resends that have passed and will newly count against `per_recipient`, by recipient.
     counted: HashMap<String, u32>,
     /// The texts of those that have passed, for `same_text_within`.
@@ -59,6 +62,7 @@ impl ResendCheck {
         let Some(channel) = rows.first().map(|row| &row.channel) else {
             return Ok(check);
         };
+        check.blocks = ledger.blocked_ranges().await?;
         let settings = names.gates.get(channel).cloned().unwrap_or_default();
         let category = names.categories.get(channel).map(String::as_str);
         for page in rows.chunks(PAGE_SIZE) {
@@ -97,6 +101,7 @@ impl ResendCheck {
             suppressed: listed_for.is_some(),
             not_in_only_to: (settings.only_to.as_ref()).is_some_and(|only| !only.allows(to)),
             region_fault: RegionFault::of(to, settings.regions.as_ref(), is_served),
+            range_blocked: self.blocks.iter().any(|block| in_range(to, &block.prefix)),
             ..Facts::default()
         };
         let mut notification = without_content(row);

@@ -99,7 +99,7 @@ pub async fn assert_solved(task: &Task, system: &System) {
     let explained = json("explain waiting --json").await;
     assert_eq!(explained["notifications"][0]["reason"], "blocked_range");
 
-    let resend = "resolve --channel sms --prefix +4917112342 --suppressed-by blocked_range --since 1h --resend --reason users --by ann --dry-run";
+    let resend = "resolve --prefix +4917112342 --suppressed-by blocked_range --since 1h --resend --reason users --by ann --dry-run";
     let plan = world
         .nuncio(config, &Vec::from_iter(resend.split(' ')))
         .await;
