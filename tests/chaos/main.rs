@@ -16,6 +16,7 @@ mod action;
 mod clocks;
 mod draw;
 mod features;
+mod findings;
 mod fleet;
 mod guarantees;
 mod judge_tests;

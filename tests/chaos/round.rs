@@ -12,13 +12,13 @@ use tokio::time::Instant;
 
 use crate::action::Action;
 use crate::fleet::Fleet;
-use crate::guarantees;
 use crate::harness::{Audit, Backup, Channel, Config, Deadline, Flow, Proxy, Supports, World};
 use crate::load::{Message, Producer, Republisher, messages};
 use crate::schedule::{Schedule, When};
 use crate::servers::{Servers, WATERMARK};
 use crate::tally::Tally;
 use crate::witness::Witness;
+use crate::{findings, guarantees};
 
 /// Outlasts any lease of a killed process. A resolver's is the longest: 356 s with a request timeout of 24 s.
 const MAX_LEASE: Duration = Duration::from_secs(400);
@@ -54,6 +54,7 @@ pub async fn run(schedule: &Schedule) -> Tally {
     let confirmed = runner.execute(schedule, &load).await;
     runner.heal().await;
     runner.drain(&load).await;
+    findings::assert_none_remain(&world, &config, !schedule.steps.is_empty()).await;
 
     let seen = witness.seen();
     let mut audit = Audit::default();
@@ -181,6 +182,7 @@ impl Runner<'_> {
         let before_the_workers = setup.over.is_zero();
         if before_the_workers {
             producer.publish_all(load, setup).await;
+            self.assert_unsent_are_reported().await;
         }
         self.fleet.start(setup.workers);
         if !before_the_workers {
@@ -313,12 +315,20 @@ impl Runner<'_> {
         .await;
         self.fleet.stop().await;
         self.world.advance_time(MAX_LEASE).await;
+        self.assert_unsent_are_reported().await;
         self.fleet.start(1);
         self.fleet.ready().await;
         self.progress("every row is final or parked", |at| {
             at.terminal == all && at.ready == 0
         })
         .await;
+    }
+
+    async fn assert_unsent_are_reported(&mut self) {
+        let channels = ["amo", "alo", "amo-full", "alo-log"];
+        let reported =
+            findings::assert_unsent_are_reported(self.world, self.config, &channels).await;
+        self.tally.count("channels with a finding", reported);
     }
 
     /// Waits for a condition, and times out only if progress stops.

@@ -87,6 +87,15 @@ rounds! {
         shared("restore-alone", 1), &["workers said: the ledger has a gap"];
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_healthy_round_has_findings_only_until_its_workers_start() {
+    let _shared = SERVERS.read().await;
+    let schedule = "schedule healthy seed 1; \
+        setting workers 2 pool 4 messages 40 copies 1 over 0ms clocks 0 lease 30000ms provider busy";
+    let tally = round::run(&schedule.parse().expect("a valid schedule")).await;
+    assert!(tally.of("channels with a finding") >= 4, "{tally}");
+}
+
 /// What the operators of most feature rounds do.
 const ACTIONS: &[&str] = &["Request", "Paused", "OptedOut", "Rescheduled"];
 

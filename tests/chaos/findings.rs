@@ -1,0 +1,86 @@
+//! The rule for findings, in both directions: messages that are not reaching people have one, and a system that has
+//! recovered has none.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use nuncio::domain::phase::Phase;
+use serde_json::Value;
+
+use crate::harness::{Config, Deadline, World};
+
+/// These outlast a fault by design: for a fixed time, or until the next message or lookup.
+const LASTING: [&str; 4] = [
+    "crash_loop",
+    "provider_unavailable",
+    "log_unreliable",
+    "quarantined",
+];
+
+/// With no worker running, every channel that has unsent messages must have a finding. Returns how many there are.
+pub async fn assert_unsent_are_reported(world: &World, config: &Config, channels: &[&str]) -> u64 {
+    // `World::advance_time` ages only the rows in `sending`.
+    let aged =
+        "update entry set due_at = least(due_at, now()) - interval '6 min' where phase = 'queued'";
+    let aged = sqlx::query(aged).execute(&world.database.pool).await;
+    aged.expect("the ledger can be written");
+    let (rows, queues) = (world.rows().await, world.broker.queues().await);
+    let mut unsent = channels.to_vec();
+    unsent.retain(|channel| {
+        let is_queued = queues
+            .get(&config.queue(channel))
+            .is_some_and(|(ready, _)| *ready > 0);
+        is_queued || (rows.iter()).any(|row| row.channel == *channel && !row.phase.is_final())
+    });
+    let what = format!("each of {unsent:?} has a finding");
+    assert_eventually(world, config, &what, |findings| {
+        // Each channel's provider has its name.
+        unsent.iter().all(|name| {
+            (findings.iter()).any(|one| one["channel"] == *name || one["provider"] == *name)
+        })
+    })
+    .await;
+    unsent.len() as u64
+}
+
+/// Once every row is final or parked, the findings are the parked rows, and after a fault perhaps [`LASTING`] ones.
+pub async fn assert_none_remain(world: &World, config: &Config, had_faults: bool) {
+    let rows = world.rows().await;
+    let parked = rows.iter().filter(|row| row.phase == Phase::Parked).count() as u64;
+    let what = format!("the only findings are {parked} parked rows");
+    assert_eventually(world, config, &what, |findings| {
+        let (mut reported, mut others) = (0, BTreeSet::new());
+        for one in findings {
+            match one["code"].as_str().expect("a code") {
+                "parked" => reported += one["count"].as_u64().expect("a count"),
+                code => others.extend([code]),
+            }
+        }
+        reported == parked && (others.iter()).all(|code| had_faults && LASTING.contains(code))
+    })
+    .await;
+}
+
+/// Polls, because queue depths lag, and a provider's Retry-After may still be running.
+async fn assert_eventually(
+    world: &World,
+    config: &Config,
+    what: &str,
+    holds: impl Fn(&[Value]) -> bool,
+) {
+    let mut deadline = Deadline::new();
+    loop {
+        let list = world.nuncio(config, &["list", "--stuck", "--json"]).await;
+        let json: Value = serde_json::from_str(&list.stdout).unwrap_or_default();
+        if json["health"].as_array().is_some_and(|all| holds(all)) {
+            return;
+        }
+        assert!(
+            !deadline.has_expired(),
+            "expected that {what}: {:#} {}",
+            json["health"],
+            list.stderr
+        );
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
