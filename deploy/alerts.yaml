@@ -177,6 +177,46 @@ groups:
           summary: "Channel {{ $labels.channel }} sends to consecutive numbers"
           runbook_url: runbook.md#task-sms-pumping
 
+      # Also fires if some process still runs, such as the HTTP API. A warning while the providers only cannot keep up.
+      - alert: NuncioOverdue
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code=~"no_worker|overdue"}) > 0
+        for: 5m
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "Messages on channel {{ $labels.channel }} are overdue: {{ $labels.code }}"
+          runbook_url: runbook.md#task-a-worker-is-not-ready
+
+      - alert: NuncioUnsent
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code=~"retrying|unsent"}) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Messages on channel {{ $labels.channel }} keep being retried, or have ended unsent"
+          runbook_url: runbook.md#task-messages-are-retried-or-end-unsent
+
+      - alert: NuncioDropped
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="dropped"}) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "A send limit has dropped messages on the at-least-once channel {{ $labels.channel }}"
+          runbook_url: runbook.md#task-a-limit-drops-messages
+
+      - alert: NuncioReceiptsRejected
+        expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="receipts_rejected"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Receipts from provider {{ $labels.provider }} fail authentication, and no valid ones arrive"
+          runbook_url: runbook.md#task-receipts-are-missing
+
+      - alert: NuncioLookupsFailing
+        expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="lookups_failing"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The log of provider {{ $labels.provider }} cannot be searched"
+          runbook_url: runbook.md#task-why-is-it-still-in-doubt
+
       # A warning if an operator has paused the channel.
       - alert: NuncioBacklogExpiring
         expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="backlog_expiring"}) > 0

@@ -326,6 +326,29 @@ tests:
           - { labels: '{alertname="NuncioStatsStale",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioUndelivered",severity="ticket"}', value: 1 }
 
+  - name: unsent messages page only if nothing is sending, and missing evidence raises tickets
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="no_worker",level="critical",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="overdue",level="warning",channel="news"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="retrying",level="warning",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="unsent",level="warning",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="dropped",level="warning",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="paused",level="warning",channel="otp"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="receipts_rejected",level="warning",provider="gateway"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="lookups_failing",level="warning",provider="gateway"}', values: "1x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 18m
+        exp_samples:
+          - { labels: '{alertname="NuncioDropped",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioLookupsFailing",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioOverdue",severity="page"}', value: 1 }
+          - { labels: '{alertname="NuncioOverdue",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioReceiptsRejected",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioUnsent",severity="ticket"}', value: 2 }
+
   - name: an outbox cannot be read
     interval: 1m
     input_series:

@@ -91,9 +91,13 @@ async fn a_shrinking_resolver_backlog_shows_an_estimate_and_is_not_urgent() {
         .expect("written");
     let page = console.get("/", &ANN).await;
     assert_eq!(page.json()["urgent"], 0);
-    assert_eq!(
-        problem_messages(&page)[1],
-        "Resolver backlog at sms: 600 to check. About 5 min left at 120 a minute."
+    let estimate = "Resolver backlog at sms: 600 to check. About 5 min left at 120 a minute.";
+    assert!(
+        problem_messages(&page)
+            .iter()
+            .any(|one| one.ends_with(estimate)),
+        "{}",
+        page.text
     );
     process.stop().await;
 }

@@ -60,12 +60,17 @@ async fn the_overview_reports_waiting_messages_when_no_worker_runs() {
     let bob = [("authorization", "Bearer bobbob")];
     let message = wait_until("the console has seen the queue", async || {
         let page = console.get("/start.json", &bob).await.json();
-        let message = page["troubles"][0]["told"].as_str()?;
-        (page["channels"][0]["in_queue"] == 2).then(|| message.to_owned())
+        let problem = &page["troubles"][0];
+        let message = format!(
+            "{}: {}",
+            problem["headline"].as_str()?,
+            problem["told"].as_str()?
+        );
+        (page["channels"][0]["in_queue"] == 2).then_some(message)
     });
     let message = message.await;
     assert!(
-        message.contains("No worker is running") && message.contains("2 for sms"),
+        message.contains("No worker is running for sms") && message.contains("2 in RabbitMQ"),
         "{message}"
     );
     process.stop().await;

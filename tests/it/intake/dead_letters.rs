@@ -458,9 +458,10 @@ async fn dead_letters_are_in_the_stuck_list_and_the_metrics() {
     dead(&world, &config, &["order-1", "order-2"]).await;
     let listed = world.nuncio(&config, &["list", "--stuck"]).await.stdout;
     let queue = format!("{}.dead", config.queue("sms"));
-    let line = listed.lines().find(|line| line.contains(&queue));
-    let columns = line.map(|line| line.split_whitespace().collect::<Vec<_>>());
-    assert_eq!(columns, Some(vec!["2", "sms", &*queue]), "{listed}");
+    assert!(
+        listed.contains("2 dead-lettered on sms") && listed.contains(&queue),
+        "{listed}"
+    );
     insta::assert_snapshot!(last_line(&listed), @"Nothing else is stuck.");
     let listed = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
     let listed: Value = serde_json::from_str(&listed.stdout).expect("JSON");

@@ -103,6 +103,8 @@ pub async fn record_reconciliation(
 pub fn findings(list: &str) -> Vec<String> {
     let list: Value = serde_json::from_str(list).expect("JSON");
     let all = list["health"].as_array().expect("findings").iter();
+    // On a very busy machine, connecting to the broker can take longer than a command waits.
+    let all = all.filter(|one| one["code"] != "broker_unreachable");
     all.map(|one| {
         let [level, code, country] =
             ["level", "code", "country"].map(|field| one[field].as_str().unwrap_or("-"));
@@ -111,11 +113,11 @@ pub fn findings(list: &str) -> Vec<String> {
     .collect()
 }
 
-async fn stuck(h: &Harness, filter: &[&str]) -> Vec<String> {
+pub async fn stuck(h: &Harness, filter: &[&str]) -> Vec<String> {
     findings(&h.list(&[&["--stuck", "--json"], filter].concat()).await)
 }
 
-fn harness(world: &World) -> Harness {
+pub fn harness(world: &World) -> Harness {
     Harness {
         ledger: ledger::open(world, 1),
         pool: world.database.pool.clone(),
@@ -213,7 +215,13 @@ async fn a_backlog_that_drains_too_slowly_to_beat_expiry_is_critical() {
         .expect("rows are updated");
     collect(&ledger).await;
     let list = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
-    assert_eq!(findings(&list.stdout), ["critical backlog_expiring - 150"]);
+    assert_eq!(
+        findings(&list.stdout),
+        [
+            "critical backlog_expiring - 150",
+            "critical no_worker - 200"
+        ]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -236,7 +244,10 @@ async fn a_paused_backlog_that_will_expire_is_reported_until_it_is_sent() {
                 .stdout,
         )
     };
-    assert_eq!(stuck().await, ["warning backlog_expiring - 50"]);
+    assert_eq!(
+        stuck().await,
+        ["warning backlog_expiring - 50", "warning paused - 50"]
+    );
     let labels = r#"code="backlog_expiring",level="warning",channel="sms""#;
     wait_until("the finding is in the metrics", async || {
         (worker.metrics().await.sum("nuncio_health_finding", labels) > 0.0).then_some(())

@@ -30,6 +30,16 @@ fn the_stuck_list_counts_by_cause_and_sorts_oldest_first() {
         h.sending("under-way").await;
         h.sent("sent").await;
         insta::assert_snapshot!(normalize(&h.list(&["--stuck"]).await), @r"
+        CRITICAL: 2 parked on sms
+        2 notifications parked for your decision, in doubt since TIME (SPAN): no complete response within the request timeout.
+        Next: nuncio list --phase parked --channel sms
+        See runbook.md#task-settle-a-parked-notification
+
+        CRITICAL: 1 in doubt on sms
+        The oldest doubt began at TIME (SPAN). They are not being checked. Is a process with the role `resolver` running? Resolver backlog at gateway: 1 to check. No estimate yet.
+        Next: nuncio workers
+        See runbook.md#task-the-resolver-is-stalled
+
         CHANNEL PROVIDER CAUSE PARKED RESOLVING OLDEST (UTC)
         sms gateway timeout 2 0 TIME (SPAN)
         sms gateway worker_lost 0 1 TIME (SPAN)
@@ -38,8 +48,6 @@ fn the_stuck_list_counts_by_cause_and_sorts_oldest_first() {
         TIME (SPAN) sms gateway parked timeout 1 +4917*****67 old
         TIME (SPAN) sms gateway sending worker_lost 1 +4917*****67 stale
         TIME (SPAN) sms gateway parked timeout 1 +4917*****67 young
-
-        Resolver backlog at gateway: 1 to check. No estimate yet.
 
         3 notifications.
         For details: nuncio explain KEY --channel CHANNEL
@@ -67,11 +75,15 @@ fn unavailable_providers_are_listed_first_with_cause_and_next_step() {
         h.accept(notification("sms", "waits")).await;
         // `over` is not listed, because its Retry-After has passed.
         insta::assert_snapshot!(normalize(&h.list(&["--stuck"]).await), @r"
-        UNAVAILABLE PROVIDER SINCE (UTC) WHY NEXT
-        gateway TIME (SPAN) it refuses the account (HTTP 401); check credentials, account and URL test with one message in SPAN
-        late TIME (SPAN) requests keep failing (last: timeout) test with the next message
+        CRITICAL: Provider gateway is unavailable
+        Provider gateway has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL. Next: test with one message in SPAN.
+        Next: nuncio providers try gateway
+        See runbook.md#task-a-provider-is-unavailable
 
-        To test a provider immediately after a fix: nuncio providers try gateway
+        CRITICAL: Provider late is unavailable
+        Provider late has been unavailable since TIME (SPAN): requests keep failing (last: timeout). Next: test with the next message.
+        Next: nuncio providers try late
+        See runbook.md#task-a-provider-is-unavailable
 
         Nothing else is stuck.
         ");

@@ -15,6 +15,7 @@ mod explain_pending;
 pub mod exports;
 mod filters;
 mod find_and_forget;
+mod findings;
 mod gauges;
 pub mod harness;
 pub mod health;

@@ -41,9 +41,13 @@ fn orphaned_rows_are_in_the_stuck_list_with_their_cause() {
         create_orphans(&h).await;
         let text = h.list(&["--stuck"]).await;
         insta::assert_snapshot!(lines_with(&text, "1 queued"), @r"
+        Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 2 sending, 1 parked. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually.
         old gateway not_configured (1 queued) 0 0 TIME (SPAN)
-        Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 2 sending, 1 parked. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio list --stuck --channel old
         ");
+        assert!(
+            text.contains("Next: nuncio list --stuck --channel old"),
+            "{text}"
+        );
         assert!(!text.contains("ours"), "{text}");
         let json: Value = serde_json::from_str(&h.list(&["--stuck", "--json"]).await).unwrap();
         let rows = json["rows"].as_array().unwrap();
@@ -99,7 +103,7 @@ fn a_parked_row_of_a_removed_provider_is_reported() {
         assert_eq!(json["orphaned"], serde_json::json!([]));
         h.set(id, "provider = 'gone'").await;
         let text = h.list(&["--stuck"]).await;
-        insta::assert_snapshot!(lines_with(&text, "Provider gone"), @"Provider gone is not configured here, so nuncio cannot ask it about notifications that are in doubt on channel sms: 1 parked. Resolve them manually: nuncio list --stuck --provider gone");
+        insta::assert_snapshot!(lines_with(&text, "Provider gone"), @"Provider gone is not configured here, so nuncio cannot ask it about notifications that are in doubt on channel sms: 1 parked. Resolve them manually.");
         let (_, explanation) = h.explain(&["k"]).await;
         insta::assert_snapshot!(lines_with(&explanation, "Provider gone"), @"Provider gone is not configured here, so nuncio cannot ask it whether this was sent.");
         // The channel's own providers can send it.

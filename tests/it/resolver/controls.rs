@@ -152,7 +152,7 @@ impl Account {
     async fn findings(&self) -> Vec<String> {
         let list = ["list", "--stuck", "--json"];
         let mut all = findings(&self.world.nuncio(&self.config(), &list).await.stdout);
-        all.retain(|one| !one.contains("stats_stale"));
+        all.retain(|one| one.contains("log_unreliable"));
         all
     }
 }

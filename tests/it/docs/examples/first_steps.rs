@@ -59,6 +59,7 @@ fn isolate(world: &World, generated: &str) -> Config {
     );
     let text = text
         .replace("enabled = true", &broker)
+        .replace("env:NUNCIO_SUPPRESSION_KEY", &"k".repeat(32))
         .replace(INTAKE, "127.0.0.1:0");
     config.whole = Some(format!(
         "{text}\n[database]\nurl = \"{}\"\n[http]\nlisten = \"127.0.0.1:0\"\n",
@@ -218,7 +219,10 @@ async fn a_command_needs_only_the_secret_files_that_it_uses() {
         .replace("env:TWILIO_AUTH_TOKEN", &secret("token"));
     let text = format!("{text}[database]\nurl = \"{}\"\n", secret("database"));
     std::fs::write(directory.join("nuncio.toml"), text).expect("writable");
-    let variables = [("NUNCIO_AMQP_URL", world.broker.url.to_string())];
+    let variables = [
+        ("NUNCIO_AMQP_URL", world.broker.url.to_string()),
+        ("NUNCIO_SUPPRESSION_KEY", "k".repeat(32)),
+    ];
     let code = async |command: &str| shell(&directory, command, &variables).await.status.code();
 
     let preview = "nuncio preview --channel sms-codes --to +442079460018 --text Hello";

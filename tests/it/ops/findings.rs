@@ -1,0 +1,267 @@
+//! Messages that do not reach people, and evidence that has stopped, have a finding.
+
+use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+use nuncio::ledger::control::lookup_failures::WHOLE_LOG;
+use serde_json::{Value, json};
+
+use super::harness::{Harness, on_a_fresh_ledger};
+use super::health::{Sent, collect, findings, harness, stuck};
+use crate::harness::{Channel, Config, Flow, HttpClient, Proxy, Supports, World, body, wait_until};
+
+const NONE: [&str; 0] = [];
+
+async fn execute(h: &Harness, statement: &'static str) {
+    let done = sqlx::query(statement).execute(&h.pool).await;
+    done.expect(statement);
+}
+
+async fn list(world: &World, config: &Config) -> String {
+    world
+        .nuncio(config, &["list", "--stuck", "--json"])
+        .await
+        .stdout
+}
+
+#[test]
+fn due_notifications_are_reported_as_without_a_worker_or_else_as_overdue() {
+    on_a_fresh_ledger(async |h| {
+        let id = h.sending("due").await;
+        h.set(id, "phase = 'queued', due_at = now() + interval '1 day'")
+            .await;
+        assert_eq!(stuck(&h, &[]).await, NONE);
+        h.set(id, "due_at = now() - interval '6 min'").await;
+        assert_eq!(stuck(&h, &[]).await, ["critical no_worker - 1"]);
+        assert_eq!(stuck(&h, &["--channel", "mail"]).await, NONE);
+        let text = h.list(&["--stuck"]).await;
+        assert!(
+            text.starts_with("CRITICAL: No worker is running for sms\n"),
+            "{text}"
+        );
+        assert!(!text.contains("RabbitMQ"), "{text}");
+
+        let running = "insert into process (id, host, pid, version, roles, started_at, seen_at)
+            values ('a', 'web-1', 1, '1', 'worker', now(), now() + interval '1 hour')";
+        execute(&h, running).await;
+        assert_eq!(stuck(&h, &[]).await, ["critical overdue - 1"]);
+    });
+}
+
+#[test]
+fn lasting_doubt_and_retries_are_reported_while_they_back_off() {
+    on_a_fresh_ledger(async |h| {
+        let (doubtful, retried) = (h.doubtful("doubtful").await, h.sending("retried").await);
+        h.set(
+            retried,
+            "phase = 'queued', due_at = now() + interval '1 hour'",
+        )
+        .await;
+        assert_eq!(h.list(&["--stuck"]).await, "Nothing is stuck.\n");
+
+        h.set(doubtful, "doubt_since = now() - interval '6 min'")
+            .await;
+        h.set(retried, "accepted_at = now() - interval '16 min'")
+            .await;
+        let list = h.list(&["--stuck", "--json"]).await;
+        assert_eq!(
+            findings(&list),
+            ["warning retrying - 1", "warning in_doubt - 1"]
+        );
+        let list: Value = serde_json::from_str(&list).unwrap();
+        assert_eq!(list["rows"][0]["key"], "doubtful");
+        assert_eq!(list["groups"][0]["past_lease"], 1);
+
+        let failure =
+            h.ledger
+                .record_lookup_failure("gateway", WHOLE_LOG, std::time::Duration::ZERO);
+        failure.await.unwrap();
+        assert_eq!(stuck(&h, &[]).await.len(), 2);
+        execute(&h, "update lookup_failure set failing_for = 300").await;
+        assert_eq!(stuck(&h, &[]).await[2], "warning lookups_failing - 0");
+    });
+}
+
+#[test]
+fn many_recently_expired_notifications_are_reported() {
+    on_a_fresh_ledger(async |h| {
+        let expired = |count| Sent {
+            phase: "expired",
+            ..Sent::new(count, None)
+        };
+        expired(50).ago(70).insert(&h).await;
+        expired(9).insert(&h).await;
+        collect(&h).await;
+        assert_eq!(stuck(&h, &[]).await, NONE);
+        expired(1).insert(&h).await;
+        collect(&h).await;
+        assert_eq!(stuck(&h, &[]).await, ["warning unsent - 10"]);
+        let list = h.list(&["--phase", "expired", "--error", "expired"]).await;
+        assert!(list.contains("10 notifications"), "{list}");
+    });
+}
+
+#[test]
+fn receipts_that_stopped_days_ago_are_still_reported() {
+    on_a_fresh_ledger(async |h| {
+        Sent::new(30, None).ago(30).insert(&h).await;
+        collect(&h).await;
+        assert_eq!(stuck(&h, &[]).await, NONE);
+        Sent::new(20, Some("delivered"))
+            .ago(3 * 24 * 60)
+            .insert(&h)
+            .await;
+        collect(&h).await;
+        assert_eq!(stuck(&h, &[]).await, ["warning receipts_stopped - 30"]);
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limit_that_drops_messages_is_reported_only_on_an_at_least_once_channel() {
+    let world = World::new().await;
+    let limited = |name, policy| {
+        Channel::new(name, policy, Supports::Nothing).setting("per_recipient = \"2/h\"")
+    };
+    let config = (world.config().channel(limited("orders", AtLeastOnce)))
+        .channel(limited("news", AtMostOnce));
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    for channel in ["orders", "news"] {
+        for number in 0..3 {
+            let mut message = body(channel, &format!("copy/{number}"));
+            message["to"] = "+447400123456".into();
+            publisher.json(channel, &message).await;
+        }
+    }
+    world.wait_until_terminal(6).await;
+    worker.stop().await;
+    collect(&harness(&world)).await;
+    let listed = list(&world, &config).await;
+    assert_eq!(findings(&listed), ["warning dropped - 1"]);
+    let listed: Value = serde_json::from_str(&listed).unwrap();
+    let finding = listed["health"].as_array().unwrap().last().unwrap();
+    assert_eq!(
+        json!([finding["channel"], finding["cause"]]),
+        json!(["orders", "over_recipient_limit"])
+    );
+    let command: Vec<&str> = finding["command"].as_str().unwrap().split(' ').collect();
+    let dropped = world.nuncio(&config, &command[1..]).await;
+    assert!(dropped.stdout.contains("1 notification."), "{dropped:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exhausted_budget_says_how_many_wait_and_how_many_will_expire() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing).setting("budget = \"100/d\"");
+    let (config, h) = (world.config().channel(channel), harness(&world));
+    h.ledger.migrate().await.unwrap();
+    // Dated ahead, so that midnight cannot reset it.
+    execute(
+        &h,
+        "insert into budget_usage values ('sms', 86400, now() + interval '1 hour', 100)",
+    )
+    .await;
+    for (key, expiry) in [("a", "now()"), ("b", "null"), ("c", "null")] {
+        let queued = format!("phase = 'queued', due_at = now(), expires_at = {expiry}");
+        h.set(h.sending(key).await, &queued).await;
+    }
+    world.publisher(&config).await.send("sms", "d").await;
+    let finding = wait_until("the queue's message is counted", async || {
+        let finding =
+            serde_json::from_str::<Value>(&list(&world, &config).await).unwrap()["health"][0]
+                .take();
+        (finding["waiting"] == 4).then_some(finding)
+    })
+    .await;
+    assert_eq!(
+        json!([finding["code"], finding["expiring"]]),
+        json!(["budget", 1])
+    );
+    let expected = "Waiting: 3 notifications in the ledger, and 1 in RabbitMQ. Up to 1 will expire";
+    assert!(
+        finding["details"].as_str().unwrap().contains(expected),
+        "{finding}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_receipts_are_reported_only_while_sent_messages_have_none() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
+    let (config, h) = (world.config().channel(channel).receipts(), harness(&world));
+    let mut process = world.start_with_roles(&config, "receipts").await;
+    let line = process
+        .wait_for_log("listening for receipts address=")
+        .await;
+    let address = line
+        .split("address=")
+        .nth(1)
+        .unwrap()
+        .split_whitespace()
+        .next();
+    let url = format!("http://{}/receipts/sms", address.unwrap());
+    for _ in 0..12 {
+        let response = HttpClient::new()
+            .request(reqwest::Method::POST, &url, "{}".into())
+            .await;
+        assert_eq!(response.status, 401);
+    }
+    wait_until("one row counts the rejections", async || {
+        let counts = sqlx::query_scalar::<_, i64>("select requests from rejected_receipts");
+        (counts.fetch_all(&h.pool).await.unwrap() == [12]).then_some(())
+    })
+    .await;
+    process.stop().await;
+    assert_eq!(findings(&list(&world, &config).await), NONE);
+
+    let sent = |count, delivery| Sent {
+        provider: "sms",
+        ..Sent::new(count, delivery)
+    };
+    sent(25, None).ago(3).insert(&h).await;
+    collect(&h).await;
+    assert_eq!(
+        findings(&list(&world, &config).await),
+        ["warning receipts_rejected - 25"]
+    );
+    sent(1, Some("delivered")).ago(0).insert(&h).await;
+    collect(&h).await;
+    assert_eq!(findings(&list(&world, &config).await), NONE);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_warns_about_abandoned_opt_outs_and_erasure_without_a_key() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing)
+        .setting("category = \"offers\"\nkeep_content = \"1h\"");
+    let (mut config, h) = (world.config().channel(channel), harness(&world));
+    h.ledger.migrate().await.unwrap();
+    let opt_outs = "insert into category_suppression (kind, category, recipient, reason, told_by, detail)
+        values ('sms', 'offers', 'a', 'opted_out', 'ann', ''), ('sms', 'news', 'a', 'opted_out', 'ann', ''),
+            ('sms', 'news', 'b', 'opted_out', 'ann', '')";
+    execute(&h, opt_outs).await;
+    let report = world.nuncio(&config, &["check"]).await.stdout;
+    assert!(
+        report.contains(r#"no sms channel has the category "news", so its opt-outs (2)"#),
+        "{report}"
+    );
+    assert!(!report.contains(r#"category "offers""#), "{report}");
+    assert!(report.contains("without `suppression.key`"), "{report}");
+
+    config.end = format!("[suppression]\nkey = \"{}\"\n", "k".repeat(32));
+    let report = world.nuncio(&config, &["check", "--offline"]).await;
+    assert!(
+        report.code == Some(0) && !report.stdout.contains("suppression.key"),
+        "{report:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queues_that_cannot_be_counted_are_not_an_all_clear() {
+    let world = World::new().await;
+    harness(&world).ledger.migrate().await.unwrap();
+    let broker = Proxy::for_url(&world.broker.url).await;
+    broker.set_flow(Flow::Refuse);
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
+    let config = world.config().channel(channel).broker_via(broker.address);
+    let listed: Value = serde_json::from_str(&list(&world, &config).await).unwrap();
+    assert_eq!(listed["health"][0]["code"], "broker_unreachable");
+}
