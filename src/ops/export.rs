@@ -47,7 +47,7 @@ pub(crate) enum ExportFormat {
 
 pub(crate) struct ExportRequest<'a> {
     pub filter: Filter,
-    /// For a filter of stuck notifications: channels that are not configured, whose waiting rows are stuck too.
+    /// For a filter of stuck notifications: channels that are not configured, whose queued rows are stuck too.
     pub orphaned_channels: Vec<String>,
     pub format: ExportFormat,
     /// The operator who gets full recipients. Without one they are masked.
@@ -59,7 +59,6 @@ pub(crate) struct Export {
     ledger: Ledger,
     /// What is left to read, last first.
     filters: Vec<Filter>,
-    is_stuck: bool,
     /// `None` if recipients are masked.
     audit: Option<BulkAction>,
     /// `None` for CSV.
@@ -84,6 +83,10 @@ impl Export {
         for end in accepted.into_iter().chain(scheduled) {
             *end = end.map(|end| Moment::At(end.at(now)));
         }
+        // The same selection, without naming every phase in the audit log.
+        if filter.phases == Phase::ALL {
+            filter.phases.clear();
+        }
         let selection = filter::describe(&filter) + if filter.stuck { ", stuck" } else { "" };
         let audit = (request.reveal_to).map(|by| BulkAction::new(BulkKind::Export, by, &selection));
         if let Some(audit) = &audit {
@@ -92,14 +95,13 @@ impl Export {
         let orphans = request.orphaned_channels.into_iter().map(|channel| Filter {
             stuck: false,
             channel: Some(channel),
-            phases: vec![Phase::Queued, Phase::Sending],
+            phases: vec![Phase::Queued],
             ..filter.clone()
         });
         let header = COLUMNS.map(|(name, _)| name);
         Ok(Self {
             ledger: ledger.clone(),
             filters: orphans.chain([filter.clone()]).collect(),
-            is_stuck: filter.stuck,
             audit,
             workbook: (request.format == ExportFormat::Xlsx)
                 .then(|| WorkbookWriter::new("notifications", &header)),
@@ -117,10 +119,6 @@ impl Export {
         let mut rows = self.ledger.rows(&filter, PAGE_ROWS).await?;
         // A short page need not be the last: rows may have changed between the statements that read it.
         let next = rows.last().map(Row::position);
-        if self.is_stuck && !filter.stuck {
-            // The filter of stuck notifications has selected these.
-            rows.retain(|row| !row.past_lease());
-        }
         self.filters
             .extend(next.map(|last| filter.starting_after(last)));
         if let Some(audit) = &self.audit {
