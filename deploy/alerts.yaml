@@ -198,7 +198,7 @@ groups:
         expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="dropped"}) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "A send limit has dropped messages on the at-least-once channel {{ $labels.channel }}"
+          summary: "A send limit or a blocked range has dropped messages on channel {{ $labels.channel }}"
           runbook_url: runbook.md#task-a-limit-drops-messages
 
       - alert: NuncioReceiptsRejected

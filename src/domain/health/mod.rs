@@ -80,7 +80,7 @@ codes! {
         NotConfigured = "not_configured",
         /// A channel's dead-letter queue has messages.
         DeadLetters = "dead_letters",
-        /// A send limit suppresses messages of an at-least-once channel.
+        /// A blocked range suppresses messages, or a send limit those of an at-least-once channel.
         Dropped = "dropped",
         /// Many notifications have expired or run out of attempts.
         Unsent = "unsent",

@@ -11,6 +11,8 @@ pub struct Loss {
     /// See [`crate::domain::failure`].
     pub reason: String,
     pub count: i64,
+    /// The channel's notifications that were sent, failed or expired within the last hour.
+    pub ended: i64,
     /// The start of the earliest period that has any.
     pub since: DateTime<Utc>,
 }
@@ -20,16 +22,21 @@ impl Ledger {
     pub async fn recent_losses(&self, channels: &[String]) -> Result<Vec<Loss>, LedgerError> {
         let query = sqlx::query_as!(
             Loss,
-            r#"select channel as "channel!", reason as "reason!", sum(count)::bigint as "count!", min(at) as "since!"
+            r#"with last_hour as (
+                select channel, status, count, at from stats_rollup
+                where seconds = 60 and detail = 0 and at > now() - interval '1 hour'
+                    -- The first two count notifications a second time, and the others were not meant to be sent.
+                    and status not in ('accepted', 'deferred', 'suppressed', 'cancelled', 'superseded')
+             )
+             select channel as "channel!", reason as "reason!", sum(count)::bigint as "count!", min(at) as "since!",
+                (select coalesce(sum(h.count), 0)::bigint from last_hour h where h.channel = lost.channel) as "ended!"
              from (
                 select channel, error as reason, count, at from stats_rollup
                 where seconds = 3600 and detail = 2 and at > now() - interval '1 day' and status = 'suppressed'
                 union all
-                select channel, status, count, at from stats_rollup
-                where seconds = 60 and detail = 0 and at > now() - interval '1 hour'
-                    and status in ('expired', 'attempts_exhausted')
-             ) ended
-             where channel = any($1) group by 1, 2 order by 1, 2"#,
+                select * from last_hour where status in ('expired', 'attempts_exhausted')
+             ) lost
+             where channel = any($1) group by channel, reason order by 1, 2"#,
             channels,
         );
         self.fetch_all(query).await

@@ -8,58 +8,66 @@ use crate::domain::health::Level;
 use crate::ledger::status::losses::Loss;
 use crate::output::format::number;
 
-/// A few expired codes or foreign numbers are part of a healthy day.
-const MIN_LOST: i64 = 10;
+/// A few foreign numbers are part of a healthy day.
+const MIN_FOREIGN: i64 = 10;
+
+/// So are a few expired codes: fewer than this, or than [`MIN_UNSENT_PERCENT`] of the channel's messages.
+const MIN_UNSENT: i64 = 3;
+const MIN_UNSENT_PERCENT: i64 = 1;
 
 pub(super) fn finding(loss: &Loss, names: &ConfiguredNames) -> Option<HealthFinding> {
     let Loss {
-        channel, reason, ..
+        channel,
+        reason,
+        count,
+        ..
     } = loss;
-    let (code, min_count, phase, details) = match reason.as_str() {
-        "over_recipient_limit" => (
+    // An at-most-once channel prefers a loss, so there a limit works as intended.
+    let is_at_least_once = names.at_least_once.contains(channel);
+    let is_many = *count >= MIN_UNSENT && count * 100 >= loss.ended * MIN_UNSENT_PERCENT;
+    let list = |phase| {
+        format!("nuncio list --channel {channel} --phase {phase} --error {reason} --since 2d")
+    };
+    let (code, state, details, command) = match reason.as_str() {
+        "over_recipient_limit" if is_at_least_once => (
             Dropped,
-            1,
-            "suppressed",
+            "dropped by a limit",
             "`per_recipient` suppressed them within the last day, although the channel is at-least-once.",
+            list("suppressed"),
         ),
-        "outside_regions" => (
+        "outside_regions" if is_at_least_once && *count >= MIN_FOREIGN => (
             Dropped,
-            MIN_LOST,
-            "suppressed",
+            "dropped by a limit",
             "`regions` suppressed them within the last day, although the channel is at-least-once.",
+            list("suppressed"),
         ),
-        "expired" => (
+        "blocked_range" => (
+            Dropped,
+            "dropped by a block",
+            "Their numbers were in a blocked range within the last day. Remove a block that is too wide or no longer needed.",
+            "nuncio block list".to_owned(),
+        ),
+        "expired" if is_many => (
             Unsent,
-            MIN_LOST,
-            "expired",
+            "ended unsent",
             "They expired within the last hour.",
+            list("expired"),
         ),
-        ATTEMPTS_EXHAUSTED => (
+        ATTEMPTS_EXHAUSTED if is_many => (
             Unsent,
-            MIN_LOST,
-            "failed",
+            "ended unsent",
             "They ran out of attempts within the last hour.",
+            list("failed"),
         ),
         _ => return None,
     };
-    // An at-most-once channel prefers a loss, so there a limit works as intended.
-    if loss.count < min_count || (code == Dropped && !names.at_least_once.contains(channel)) {
-        return None;
-    }
-    let state = if code == Dropped {
-        "dropped by a limit"
-    } else {
-        "ended unsent"
-    };
-    let text = [
-        format!("{} {state} on {channel}", number(loss.count)),
-        details.to_owned(),
-        format!("nuncio list --channel {channel} --phase {phase} --error {reason} --since 2d"),
-    ];
+    let headline = format!("{} {state} on {channel}", number(*count));
+    let text = [headline, details.to_owned(), command];
+    let total = if code == Unsent { loss.ended } else { *count };
     Some(HealthFinding {
         cause: Some(reason.clone()),
         since: Some(loss.since),
-        ..HealthFinding::new(code, Level::Warning, text)
-            .on_channel(channel, loss.count.unsigned_abs())
+        total: total.unsigned_abs(),
+        ..HealthFinding::new(code, Level::Warning, text).on_channel(channel, count.unsigned_abs())
     })
 }

@@ -81,21 +81,30 @@ fn lasting_doubt_and_retries_are_reported_while_they_back_off() {
 }
 
 #[test]
-fn many_recently_expired_notifications_are_reported() {
+fn recently_expired_notifications_are_reported_by_their_share() {
     on_a_fresh_ledger(async |h| {
         let expired = |count| Sent {
             phase: "expired",
             ..Sent::new(count, None)
         };
         expired(50).ago(70).insert(&h).await;
-        expired(9).insert(&h).await;
+        expired(2).insert(&h).await;
         collect(&h).await;
         assert_eq!(stuck(&h, &[]).await, NONE);
         expired(1).insert(&h).await;
         collect(&h).await;
-        assert_eq!(stuck(&h, &[]).await, ["warning unsent - 10"]);
+        assert_eq!(stuck(&h, &[]).await, ["warning unsent - 3"]);
+        Sent::new(398, Some("delivered")).insert(&h).await;
+        collect(&h).await;
+        assert_eq!(stuck(&h, &[]).await, NONE);
+        expired(1).insert(&h).await;
+        collect(&h).await;
+        assert_eq!(stuck(&h, &[]).await, NONE);
+        expired(1).insert(&h).await;
+        collect(&h).await;
+        assert_eq!(stuck(&h, &[]).await, ["warning unsent - 5"]);
         let list = h.list(&["--phase", "expired", "--error", "expired"]).await;
-        assert!(list.contains("10 notifications"), "{list}");
+        assert!(list.contains("5 notifications"), "{list}");
     });
 }
 

@@ -98,6 +98,14 @@ pub async fn assert_solved(task: &Task, system: &System) {
     assert_eq!(world.sandbox.counts().await.values().sum::<u64>(), 1);
     let explained = json("explain waiting --json").await;
     assert_eq!(explained["notifications"][0]["reason"], "blocked_range");
+    collect(&system.ledger).await;
+    let stuck = json("list --stuck --json").await;
+    let mut findings = stuck["health"].as_array().expect("findings").iter();
+    let dropped = findings.find(|one| one["cause"] == "blocked_range");
+    assert_eq!(
+        dropped.map(|one| ["level", "count", "command"].map(|field| one[field].clone())),
+        Some(["warning".into(), 2.into(), "nuncio block list".into()])
+    );
 
     let resend = "resolve --prefix +4917112342 --suppressed-by blocked_range --since 1h --resend --reason users --by ann --dry-run";
     let plan = world
