@@ -10,6 +10,7 @@ use super::process::queue_of;
 use crate::domain::capability::Capability;
 use crate::domain::only_to::OnlyTo;
 use crate::domain::quota::Quota;
+use crate::domain::rate::Rate;
 use crate::domain::recipient;
 use crate::domain::regions::Regions;
 use crate::section::Section;
@@ -32,6 +33,8 @@ pub struct ConfiguredNames {
     pub budgets: Vec<(String, Quota)>,
     /// The channels whose policy prefers a duplicate to a loss.
     pub at_least_once: Vec<String>,
+    /// The providers that have a `rate`.
+    pub rates: HashMap<String, Rate>,
     /// Each provider's capability, where it is known.
     pub capabilities: HashMap<String, Capability>,
     /// The providers whose log is reconciled continuously.
@@ -63,6 +66,10 @@ impl ConfiguredNames {
         }
         for (name, provider) in entries(file, "providers") {
             names.providers.push(name.to_owned());
+            let rate = provider.pointer("/rate").and_then(Value::as_str);
+            if let Some(Ok(rate)) = rate.map(str::parse) {
+                names.rates.insert(name.to_owned(), rate);
+            }
             if provider.pointer("/reconcile_every").is_some() {
                 names.reconciled.push(name.to_owned());
             }

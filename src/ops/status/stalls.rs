@@ -7,7 +7,9 @@ use super::{OVERDUE_AFTER, StatusSnapshot};
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode;
 use crate::domain::health::Level::{Critical, Warning};
+use crate::domain::health::backlog::Progress;
 use crate::domain::outcome::{Doubt, describe_doubt};
+use crate::domain::rate::Rate;
 use crate::ledger::query::stuck::StuckGroup;
 use crate::ledger::status::channel_stats::{ChannelCounts, MAX_COUNTED};
 use crate::ledger::status::missing_template::MissingTemplate;
@@ -22,6 +24,9 @@ const UNCLAIMED_AFTER: TimeDelta = TimeDelta::seconds(30);
 /// Fewer notifications in doubt are reported only after [`OVERDUE_AFTER`]: a healthy day has some timeouts.
 const MANY_IN_DOUBT: i64 = 20;
 
+/// A channel that reaches this share of its provider's `rate` is sending as fast as it was configured to.
+const PACED_SHARE: f64 = 0.8;
+
 impl StatusSnapshot {
     pub(super) fn stalls(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
         let mut all: Vec<_> = self.stuck.iter().filter_map(parked).collect();
@@ -30,7 +35,10 @@ impl StatusSnapshot {
             let channel = counts.channel.as_str();
             // An outage or a budget has its own finding, which says what waits.
             if !stopped.contains(&channel) && self.health.exhausted_budget(channel).is_none() {
-                all.extend(self.no_worker(counts).or_else(|| overdue(counts)));
+                let progress = self.progress(names, channel, counts.now);
+                let provider = names.providers_of(channel).first();
+                let rate = provider.and_then(|name| names.rates.get(name));
+                all.extend((self.no_worker(counts)).or_else(|| overdue(counts, progress, rate)));
                 all.extend(retrying(counts));
             }
             all.extend(self.in_doubt(counts));
@@ -131,11 +139,24 @@ fn parked(group: &StuckGroup) -> Option<HealthFinding> {
     })
 }
 
-fn overdue(counts: &ChannelCounts) -> Option<HealthFinding> {
+fn overdue(
+    counts: &ChannelCounts,
+    progress: Option<Progress>,
+    rate: Option<&Rate>,
+) -> Option<HealthFinding> {
     let channel = &counts.channel;
     let since = (counts.waiting_since).filter(|since| counts.now - *since > OVERDUE_AFTER)?;
-    let (level, cause) = match counts.in_flight {
-        0 => (
+    let per_minute = match progress {
+        Some(Progress::Sending(per_minute)) => per_minute,
+        Some(Progress::Stopped { .. }) | None => 0,
+    };
+    // If that is too slow, `backlog_expiring` says so.
+    if rate.is_some_and(|rate| per_minute as f64 >= rate.per_second() * 60.0 * PACED_SHARE) {
+        return None;
+    }
+    // Requests in flight show a channel that has not sent for long enough to be measured.
+    let (level, cause) = match (per_minute, counts.in_flight) {
+        (0, 0) => (
             Critical,
             ". Nothing is being sent. Is a worker running for this channel?",
         ),

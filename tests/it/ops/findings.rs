@@ -46,6 +46,35 @@ fn due_notifications_are_reported_as_without_a_worker_or_else_as_overdue() {
     });
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_that_drains_is_a_warning_and_none_at_the_configured_rate() {
+    let world = World::new().await;
+    let h = harness(&world);
+    h.ledger.migrate().await.unwrap();
+    let running = "insert into process (id, host, pid, version, roles, started_at, seen_at)
+        values ('a', 'web-1', 1, '1', 'worker', now(), now() + interval '1 hour')";
+    execute(&h, running).await;
+    let due = "phase = 'queued', provider = 'sms', due_at = now() - interval '6 min'";
+    h.set(h.sending("due").await, due).await;
+    // Also dated ahead, so that the rate holds however long the test takes.
+    for minutes_ago in -5..3 {
+        let sent = Sent {
+            provider: "sms",
+            ..Sent::new(6, Some("delivered"))
+        };
+        sent.ago(minutes_ago).insert(&h).await;
+    }
+    let accepted = "update entry set accepted_at = now() - interval '10 min'";
+    execute(&h, accepted).await;
+    collect(&h).await;
+    for (rate, expected) in [("60/m", vec!["warning overdue - 1"]), ("6/m", vec![])] {
+        let mut channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
+        channel.provider_extra = format!("rate = \"{rate}\"");
+        let config = world.config().channel(channel);
+        assert_eq!(findings(&list(&world, &config).await), expected);
+    }
+}
+
 #[test]
 fn lasting_doubt_and_retries_are_reported_while_they_back_off() {
     on_a_fresh_ledger(async |h| {
