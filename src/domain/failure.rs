@@ -10,6 +10,7 @@ use super::phase::Phase;
 pub const ATTEMPTS_EXHAUSTED: &str = "attempts_exhausted";
 
 /// The reason of an email that the recipient's server has not accepted yet. Its delivery status is `forwarded`.
+/// A receipt shows a deferral by having an error code, which is this one if the provider gave none.
 pub const DEFERRED: &str = "deferred";
 
 /// Parses a code or a reason to filter by.

@@ -103,8 +103,10 @@ impl Ledger {
         let deliveries: Vec<Delivery> = each().map(|t| t.delivery).collect();
         let timestamps: Vec<Option<DateTime<Utc>>> = each().map(|t| t.at).collect();
         let codes: Vec<Option<&str>> = each().map(|t| t.error_code).collect();
-        let has_reason = |status: Delivery| status.is_failure() || status == Delivery::Forwarded;
-        let texts = each().map(|t| has_reason(t.delivery).then_some(t.text));
+        let texts = each().map(|t| {
+            let is_deferral = t.delivery == Delivery::Forwarded && t.error_code.is_some();
+            (t.delivery.is_failure() || is_deferral).then_some(t.text)
+        });
         let failures: Vec<Option<&str>> = texts.collect();
         let query = sqlx::query!(
             r#"
@@ -138,7 +140,7 @@ impl Ledger {
                     provider_id = coalesce(o.provider_id, n.provider_id,
                         case when n.provider = u.provider then u.provider_id end)
                 from u join notification o on o.id = u.id
-                -- A forwarded email is deferred, and a forwarded SMS is on its way.
+                -- Only an email can be deferred.
                 cross join lateral (
                     select can_defer, case when u.delivery <> 'forwarded' or can_defer then u.failure end as failure
                     from (select strpos(o.recipient, '@') > 0
@@ -156,7 +158,8 @@ impl Ledger {
             ), explained as (
                 insert into error_detail (notification_id, attempt, status, at, reason, code)
                 select id, attempt, delivery, delivery_at,
-                    case when delivery = 'forwarded' then 'deferred' else delivery::text end, code
+                    case when delivery = 'forwarded' then 'deferred' else delivery::text end,
+                    case when delivery <> 'forwarded' or code <> 'deferred' then code end
                 from updated where has_failed
             )
             select id as "id!", attempt as "attempt!", provider as "provider!", provider_id,

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use crate::domain::consent::InboundText;
 use crate::domain::error_code;
+use crate::domain::failure::DEFERRED;
 use crate::domain::log_record::LogRecord;
 use crate::domain::receipt::{Delivery, Receipt, ReceiptScope};
 use crate::provider::listing::ExportedStatus;
@@ -27,6 +28,15 @@ pub(super) fn status_receipt(delivery: Delivery, code: &str) -> Receipt {
         error_code: code.and_then(error_code::clean),
         beyond: ReceiptScope::Nothing,
     }
+}
+
+/// [`status_receipt`] for a provider that reports `Forwarded` only for a deferral, which must have a code.
+pub(super) fn email_receipt(delivery: Delivery, code: &str) -> Receipt {
+    let mut receipt = status_receipt(delivery, code);
+    if delivery == Delivery::Forwarded {
+        receipt.error_code.get_or_insert_with(|| DEFERRED.into());
+    }
+    receipt
 }
 
 /// An inbound text. It names no notification, so its delivery status is never used.

@@ -208,7 +208,7 @@ async fn every_postmark_bounce_type_is_mapped() {
         ("HardBounce", "bounced HardBounce"),
         ("BadEmailAddress", "bounced BadEmailAddress"),
         ("SpamComplaint", "complained"),
-        ("Transient, DnsError, OpenRelayTest", "forwarded"),
+        ("Transient, DnsError, OpenRelayTest", "forwarded deferred"),
         ("Transient smtp;421-4.7.28", "forwarded 4.7.28"),
         (
             "AutoResponder, AddressChange, ChallengeVerification, Subscribe",
@@ -230,7 +230,7 @@ async fn every_resend_event_is_mapped() {
     let account = Account::open(sns, resend::SETTINGS).await;
     let table = [
         ("sent, scheduled", "accepted"),
-        ("delivery_delayed", "forwarded"),
+        ("delivery_delayed", "forwarded deferred"),
         ("delivered", "delivered"),
         ("bounced Permanent General", "bounced Permanent/General"),
         (
@@ -262,7 +262,7 @@ async fn every_sendgrid_event_is_mapped() {
     let table = [
         ("processed", "accepted"),
         ("deferred - 421 4.7.28 Slow down", "forwarded 4.7.28"),
-        ("deferred", "forwarded"),
+        ("deferred", "forwarded deferred"),
         ("delivered", "delivered"),
         ("bounce bounce 550 5.1.1 No such user", "bounced 5.1.1"),
         (
@@ -304,7 +304,7 @@ async fn every_mailgun_event_is_mapped_with_its_variables_as_a_string() {
     let account = Account::open(sns, mailgun::SETTINGS).await;
     let table = [
         ("accepted", "accepted"),
-        ("failed temporary generic", "forwarded"),
+        ("failed temporary generic", "forwarded deferred"),
         ("failed temporary espblock", "forwarded 4.7.28"),
         ("delivered", "delivered"),
         ("failed permanent bounce", "bounced 5.1.1"),
@@ -357,7 +357,7 @@ async fn every_brevo_event_is_mapped() {
     let account = Account::open(sns, brevo::SETTINGS).await;
     let table = [
         ("request", "accepted"),
-        ("deferred", "forwarded"),
+        ("deferred", "forwarded deferred"),
         ("delivered", "delivered"),
         ("soft_bounce 552-5.2.2", "undelivered 5.2.2"),
         ("hard_bounce", "bounced hard_bounce"),
@@ -386,7 +386,7 @@ async fn every_ses_event_is_mapped() {
     let account = Account::open(sns, ses::SETTINGS).await;
     let table = [
         ("Send, Subscription, Complaint auth-failure", "accepted"),
-        ("DeliveryDelay", "forwarded"),
+        ("DeliveryDelay", "forwarded deferred"),
         ("DeliveryDelay - 4.4.1", "forwarded 4.4.1"),
         ("Delivery, Complaint not-spam", "delivered"),
         ("Bounce Permanent 5.1.1", "bounced 5.1.1"),

@@ -62,6 +62,6 @@ pub(super) fn parse_status(event: &str, reason: &str) -> Option<Receipt> {
             true => ReceiptScope::Sender,
             false => ReceiptScope::Nothing,
         },
-        ..status_receipt(delivery, enhanced_code(reason).unwrap_or(event))
+        ..email_receipt(delivery, enhanced_code(reason).unwrap_or(event))
     })
 }

@@ -12,9 +12,14 @@ use super::conditions::JsonConditions;
 use super::extract::first;
 use super::records::path;
 use crate::domain::error_code;
+use crate::domain::failure::DEFERRED;
 use crate::domain::receipt::Delivery;
+use crate::provider::adapters::status::enhanced_code;
 use crate::provider::response::clean_id;
 use crate::section::{Section, values};
+
+/// Parts of the statuses with which gateways report a deferral.
+const DEFERRAL_WORDS: [&str; 3] = ["defer", "delay", "soft"];
 
 /// The meaning of one of the gateway's statuses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +100,7 @@ pub(super) struct RecordValues {
     pub(super) status_name: Option<String>,
     /// `None` if it is absent or not in `statuses`.
     pub(super) status: Option<Status>,
-    /// Only of a failure, since many gateways report a code such as 0 for success.
+    /// Only of a failure or a deferral, since many gateways report a code such as 0 for success.
     pub(super) error_code: Option<String>,
 }
 
@@ -152,18 +157,27 @@ impl RecordFields {
             }
             None => (None, None),
         };
-        let has_failed = matches!(
-            status.and_then(Status::delivery),
-            Some(Delivery::Undelivered | Delivery::Bounced)
-        );
+        let code = match status.and_then(Status::delivery) {
+            Some(Delivery::Undelivered | Delivery::Bounced) => code.as_deref(),
+            Some(Delivery::Forwarded) => deferral_code(status_name.as_deref(), code.as_deref()),
+            Some(Delivery::Accepted | Delivery::Delivered | Delivery::Complained) | None => None,
+        };
         RecordValues {
             provider_id: field(&self.id).and_then(|id| clean_id(&id)),
             reference: field(&self.reference).and_then(|text| text.parse().ok()),
             status_name,
             status,
-            error_code: code
-                .filter(|_| has_failed)
-                .and_then(|code| error_code::clean(&code)),
+            error_code: code.and_then(error_code::clean),
         }
     }
+}
+
+/// The code of a `forwarded` message, if its code or status shows that it is deferred and not just on its way.
+fn deferral_code<'c>(status: Option<&str>, code: Option<&'c str>) -> Option<&'c str> {
+    let status = status.unwrap_or_default().to_lowercase();
+    let is_named = DEFERRAL_WORDS.iter().any(|word| status.contains(word));
+    let code = code
+        .and_then(enhanced_code)
+        .filter(|code| code.starts_with('4'));
+    code.or(is_named.then_some(DEFERRED))
 }

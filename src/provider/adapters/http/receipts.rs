@@ -13,6 +13,7 @@ use super::receipt_auth::ReceiptAuth;
 use super::records::{path, time};
 use crate::domain::capability::ReceiptSupport;
 use crate::domain::error_code;
+use crate::domain::failure::DEFERRED;
 use crate::domain::receipt::{Receipt, ReceiptScope};
 use crate::provider::settings::CommonSettings;
 use crate::provider::{BasicAuth, WebhookError, WebhookRequest};
@@ -146,8 +147,8 @@ impl ConfiguredReceipts {
                 .as_ref()
                 .and_then(|at| time(at.query(event).first()?)),
             text: match &values.error_code {
-                Some(code) => format!("{name} {code}"),
-                None => name,
+                Some(code) if code != DEFERRED => format!("{name} {code}"),
+                Some(_) | None => name,
             },
             error_code: values.error_code,
             beyond: ReceiptScope::Nothing,

@@ -86,7 +86,7 @@ impl MailgunEvent {
             opted_out: self.event == "unsubscribed" || reason == "suppress-unsubscribe",
             at: self.at(),
             text: sanitize(reply.unwrap_or(reason), 100),
-            ..status_receipt(
+            ..email_receipt(
                 delivery,
                 status.and_then(enhanced_code).or(reply).unwrap_or(reason),
             )

@@ -39,7 +39,7 @@ impl PostmarkEvent {
             return Some(Receipt {
                 at: self.changed_at,
                 beyond: ReceiptScope::Unsuppressed(self.recipient?),
-                ..status_receipt(Delivery::Accepted, "")
+                ..email_receipt(Delivery::Accepted, "")
             });
         }
         let bounce = self.bounce.as_deref().unwrap_or_default();
@@ -75,7 +75,7 @@ impl PostmarkEvent {
                 || unsubscribed && self.record_type == "SubscriptionChange",
             at: self.delivered_at.or(self.bounced_at).or(self.changed_at),
             text: sanitize(reason, 100),
-            ..status_receipt(delivery, reason)
+            ..email_receipt(delivery, reason)
         };
         Some(receipt.sent_to(self.email.or(self.recipient).as_deref()))
     }

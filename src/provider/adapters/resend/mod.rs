@@ -289,6 +289,6 @@ fn parse_status(event: &str, bounce: &Value) -> Option<Receipt> {
     let code = code.as_deref().unwrap_or(event);
     Some(Receipt {
         text: sanitize(&subtype, 100),
-        ..status_receipt(delivery, code.trim_end_matches('/'))
+        ..email_receipt(delivery, code.trim_end_matches('/'))
     })
 }

@@ -75,6 +75,6 @@ pub(super) fn parse_status(event: &str, kind: &str, status: &str, reason: &str) 
     Some(Receipt {
         opted_out: event.ends_with("unsubscribe"),
         text: sanitize(reason, 100),
-        ..status_receipt(delivery, code)
+        ..email_receipt(delivery, code)
     })
 }

@@ -115,7 +115,7 @@ impl SesEvent {
             at: details.timestamp.or(self.mail.timestamp),
             text: sanitize(reply.unwrap_or(&details.bounce_type), 100),
             beyond,
-            ..status_receipt(delivery, code)
+            ..email_receipt(delivery, code)
         };
         Some(
             receipt.sent_to(

@@ -99,7 +99,8 @@ fn a_notification_stays_in_the_group_in_which_it_was_first_counted() {
             groups(&h, Domain).await,
             ["grows.example 10 0", "other 15 0"]
         );
-        receive(&h, &[early, late].concat(), Delivery::Forwarded, None).await;
+        let all = [early, late].concat();
+        receive(&h, &all, Delivery::Forwarded, Some("deferred")).await;
         assert_eq!(
             groups(&h, Domain).await,
             ["grows.example 10 10", "other 15 15"]
@@ -126,6 +127,23 @@ fn an_email_is_deferred_with_its_reason_until_it_is_delivered_and_an_sms_never_i
                 if id == emails[1] { expected } else { [None; 3] }
             );
         }
+    });
+}
+
+#[test]
+fn a_forwarded_email_is_deferred_only_if_its_receipt_has_a_code() {
+    on_a_fresh_ledger(async |h| {
+        let emails = insert(&h, 3, "n || '@example.org'", 5).await;
+        receive(&h, &emails[..2], Delivery::Forwarded, None).await;
+        receive(&h, &emails[2..], Delivery::Forwarded, Some("deferred")).await;
+        assert_eq!(groups(&h, Error).await, ["- 2 0", "deferred 1 1"]);
+        let row = h
+            .ledger
+            .rows_by_id(vec![emails[2]])
+            .await
+            .unwrap()
+            .remove(0);
+        assert_eq!(row.error_code, None);
     });
 }
 

@@ -43,7 +43,7 @@ async fn resend_lists_the_whole_period_and_a_bounce_suppresses_nobody() {
     id-clicked delivered
     id-complained complained
     id-delivered delivered
-    id-delivery_delayed forwarded
+    id-delivery_delayed forwarded deferred
     id-failed undelivered failed
     id-opened delivered
     id-queued accepted
@@ -134,7 +134,7 @@ async fn brevo_lists_events_by_offset_back_to_the_start_of_the_period() {
     delivered ours delivered
     spam ours complained
     invalid ours bounced invalid_email
-    deferred ours forwarded
+    deferred ours forwarded deferred
     blocked ours undelivered blocked
     unsubscribed ours accepted opted_out
     error ours undelivered error

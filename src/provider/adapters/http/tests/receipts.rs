@@ -23,7 +23,7 @@ fn with_receipts(receipts: &str) -> Result<Provider, ConfigErrors> {
     let toml = format!(
         r#"[providers.p]
         kind = "http"
-        statuses = {{ delivered = "ok", undelivered = ["failed", 2], opted_out = "stop", ignored = "open" }}
+        statuses = {{ delivered = "ok", undelivered = ["failed", 2], opted_out = "stop", ignored = "open", forwarded = ["sent", "Soft_Bounce"] }}
         [providers.p.send]
         url = "https://p.example/"
         json = {{ to = "{{{{ to }}}}", ref = "{{{{ send_key }}}}" }}
@@ -120,6 +120,22 @@ fn json_batches_forms_and_queries_yield_the_same_receipt() {
             (receipt.delivery, receipt.error_code.as_deref()),
             (Delivery::Undelivered, Some("34"))
         );
+    }
+}
+
+#[test]
+fn a_forwarded_message_has_a_code_only_if_it_is_deferred() {
+    for (state, code, expected) in [
+        ("sent", "", None),
+        ("sent", "250", None),
+        ("sent", "2.0.0", None),
+        ("sent", "4.7.28", Some("4.7.28")),
+        ("Soft_Bounce", "", Some("deferred")),
+    ] {
+        let body = format!("id=m1&state={state}&err={code}");
+        let receipts = post(TOKEN, WITH_TOKEN, &[], &body).expect("accepted");
+        assert_eq!(receipts[0].delivery, Delivery::Forwarded);
+        assert_eq!(receipts[0].error_code.as_deref(), expected, "{body}");
     }
 }
 
