@@ -19,6 +19,8 @@ use crate::section::Section;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfiguredNames {
     pub channels: Vec<String>,
+    /// Those of them that send SMS.
+    pub sms_channels: Vec<String>,
     /// The category of each channel that has one.
     pub categories: HashMap<String, String>,
     pub outboxes: Vec<String>,
@@ -91,6 +93,9 @@ impl ConfiguredNames {
         let budget = text("budget").and_then(parse_quota);
         if text("policy") == Some("at-least-once") {
             self.at_least_once.push(name.to_owned());
+        }
+        if text("kind") == Some("sms") {
+            self.sms_channels.push(name.to_owned());
         }
         self.channels.push(name.to_owned());
         self.channel_providers.insert(name.to_owned(), providers);

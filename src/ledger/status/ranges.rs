@@ -4,8 +4,15 @@ use chrono::{DateTime, Utc};
 
 use crate::ledger::{Ledger, LedgerError};
 
-/// The newest notifications that are examined. Every process does so several times a minute.
+/// How many of a channel's newest notifications are examined. Every process does so several times a minute.
 const SAMPLE: i64 = 20_000;
+
+/// The most rows that are read to find them. No index has the channel, so statistics choose the minutes to read.
+const MAX_SCANNED: i64 = 50_000;
+
+/// Minutes with more rows than this for each of the channel's are read last, so that a campaign cannot use up
+/// [`MAX_SCANNED`]. The other minutes yield twice [`MIN_NUMBERS`] within it.
+const MAX_DILUTION: i64 = 50;
 
 /// How many of a hundred consecutive numbers must be recipients. No customer base is that dense, even in a campaign.
 const MIN_DENSITY: i64 = 80;
@@ -30,29 +37,49 @@ pub struct DenseRange {
 }
 
 impl Ledger {
-    /// The dense ranges of the last 24 hours that are not blocked, largest first.
-    pub async fn dense_ranges(&self) -> Result<Vec<DenseRange>, LedgerError> {
+    /// These channels' dense ranges of the last 24 hours that are not blocked, largest first.
+    pub async fn dense_ranges(&self, channels: &[String]) -> Result<Vec<DenseRange>, LedgerError> {
         let query = sqlx::query_as!(
             DenseRange,
             r#"
-            with hundreds as (
-                select channel, left(recipient, -2) collate "C" as hundred,
-                    count(distinct recipient collate "C") as numbers,
+            with minutes as materialized (
+                select channel, at, sum(count) as own, sum(sum(count)) over (partition by at) as total
+                from stats_rollup
+                where seconds = 60 and detail = 0 and at > now() - interval '24 hours' and status = 'accepted'
+                group by 1, 2
+            ), sample as materialized (
+                select s.* from unnest($1::text[]) c(name) cross join lateral (
+                    select channel, recipient collate "C", accepted_at from (
+                        select e.* from (
+                            select at from minutes where channel = c.name order by total > own * $2::bigint, at desc) m
+                        cross join lateral (
+                            select channel, recipient, accepted_at, phase, send_at from entry
+                            where accepted_at >= m.at and accepted_at < m.at + interval '1 minute'
+                            order by accepted_at desc offset 0) e
+                        limit $3) scanned
+                    -- A stranger cannot make an application schedule messages.
+                    where channel = c.name and send_at is null and phase not in ('suppressed', 'cancelled')
+                    limit $4) s
+                where (select sum(own) from minutes where channel = c.name) >= $6::bigint
+            ), hundreds as (
+                select channel, left(recipient, -2) as hundred, count(distinct recipient) as numbers,
                     min(accepted_at) as first_at, max(accepted_at) as last_at
-                from (
-                    select channel, recipient, accepted_at, phase, send_at from entry
-                    where accepted_at > now() - interval '24 hours' order by accepted_at desc limit $1) sample
-                -- A stranger cannot make an application schedule messages.
-                where phone_prefix(recipient) is not null and send_at is null and phase not in ('suppressed', 'cancelled')
+                from sample
+                -- Spares the sort on a healthy day.
+                where left(recipient, -4) = any(array(select left(recipient, -4) from sample group by 1 having count(*) >= $6))
+                    and phone_prefix(recipient) is not null
                 group by 1, 2
             )
             select channel as "channel!", left(hundred, -2) as "prefix!", sum(numbers)::bigint as "numbers!",
                 min(first_at) as "first_at!", max(last_at) as "last_at!"
             from hundreds
-            where numbers >= $2 and not exists (
+            where numbers >= $5 and not exists (
                 select from pause where part = 'prefix' and ended_at is null and starts_with(hundred, name))
-            group by 1, 2 having sum(numbers)::bigint >= $3 order by 3 desc, 1, 2 limit $4
+            group by 1, 2 having sum(numbers)::bigint >= $6 order by 3 desc, 1, 2 limit $7
             "#,
+            channels,
+            MAX_DILUTION,
+            MAX_SCANNED,
             SAMPLE,
             MIN_DENSITY,
             MIN_NUMBERS,

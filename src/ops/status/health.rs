@@ -55,7 +55,7 @@ impl HealthData {
             budgets: budgets.collect(),
             evidence: ledger.evidence_statuses(&names.providers).await?,
             losses: ledger.recent_losses(&names.channels).await?,
-            dense_ranges: ledger.dense_ranges().await?,
+            dense_ranges: ledger.dense_ranges(&names.sms_channels).await?,
             outboxes: ledger.outbox_statuses(&names.outboxes).await?,
             missing_controls: ledger.missing_controls(&names.providers).await?,
             now: Some(recent.now),

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::{DAY, execute, forget, receipt, recorder, report};
 use crate::ops::harness::{Harness, on_a_fresh_ledger};
+use crate::ops::health::collect;
 
 /// Inserts notifications that were sent `minutes` ago. `to` is an SQL expression of `n`, which counts from 0.
 pub async fn insert(h: &Harness, count: u32, to: &str, minutes: u32) -> Vec<Uuid> {
@@ -153,12 +154,25 @@ fn consecutive_numbers_are_a_dense_range_until_it_is_blocked_and_a_campaign_is_n
         // A customer in every fifth number, and a company's 300 phones.
         insert(&h, 2000, "'+3361234' || lpad((n * 5)::text, 4, '0')", 5).await;
         insert(&h, 300, "'+44740012' || 1000 + n", 5).await;
-        assert_eq!(h.ledger.dense_ranges().await.unwrap(), []);
-        insert(&h, 1000, "'+491711234' || 1500 + n", 5).await;
         let found = async || {
-            let ranges = h.ledger.dense_ranges().await.unwrap().into_iter();
+            let channels = ["sms".to_owned()];
+            let ranges = h.ledger.dense_ranges(&channels).await.unwrap().into_iter();
             Vec::from_iter(ranges.map(|range| format!("{} {}", range.prefix, range.numbers)))
         };
+        collect(&h).await;
+        assert!(found().await.is_empty());
+        insert(&h, 1000, "'+491711234' || 1500 + n", 5).await;
+        // A later newsletter, larger than the scan, with one code in the same minute.
+        insert(&h, 1, "'+33700000000'", 2).await;
+        collect(&h).await;
+        let newsletter = "
+            with code as (select accepted_at as at from entry where recipient = '+33700000000'), counted as (
+                insert into stats_rollup
+                select 60, 0, date_trunc('minute', at), 'mail', 'relay', '', '', 'accepted', 50000, 0, '' from code)
+            insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, settled_at)
+            select gen_random_uuid(), 'mail', n::text, n || '@example.org', '{}', at, 'expired', 0, 0, 'relay', at
+            from code, generate_series(1, 50000) n";
+        execute(&h.pool, newsletter).await;
         assert_eq!(found().await, ["+491711234 1000"]);
         h.ledger.block_range("+4917", "ann", "fraud").await.unwrap();
         assert!(found().await.is_empty());
@@ -173,7 +187,8 @@ fn consecutive_numbers_are_a_dense_range_until_it_is_blocked_and_a_campaign_is_n
                 "blocked the prefix +4917: fraud"
             ]
         );
-        let yesterday = "update entry set accepted_at = accepted_at - interval '1 day'";
+        let yesterday =
+            "update entry set accepted_at = accepted_at - interval '1 day' where channel = 'sms'";
         execute(&h.pool, yesterday).await;
         assert!(found().await.is_empty());
     });
