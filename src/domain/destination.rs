@@ -1,6 +1,6 @@
 //! Groups of recipients: the domain of an email address, and the number range of a phone number.
 
-use super::mailbox;
+use super::{mailbox, recipient};
 
 /// The group of all domains or prefixes that statistics do not name.
 pub const OTHER: &str = "other";
@@ -23,13 +23,20 @@ pub fn parse_domain(text: &str) -> Result<String, String> {
 /// Parses the first digits of international numbers. Spaces and hyphens are ignored.
 ///
 /// # Errors
-/// If it has no plus, because national digits would select another country, or too many digits.
+/// If it has no plus, because national digits would select another country, has too many digits, or is a whole
+/// number.
 pub fn parse_prefix(text: &str) -> Result<String, String> {
     let prefix = text.replace([' ', '-'], "");
     let digits = prefix.strip_prefix('+').unwrap_or_default();
     let is_valid = (1..=MAX_PREFIX_DIGITS).contains(&digits.len())
         && !digits.starts_with('0')
         && digits.bytes().all(|byte| byte.is_ascii_digit());
+    // Where lengths vary, as in Germany, a valid number can also be the range that the pumping finding names.
+    if recipient::is_valid_number(&prefix)
+        && recipient::phone(&format!("{prefix}0000"), None).is_err()
+    {
+        return Err("this is a whole phone number: use `nuncio suppress` to block it, or `--to` to select it".into());
+    }
     is_valid.then_some(prefix).ok_or_else(|| {
         format!("expected a plus and the first 1 to {MAX_PREFIX_DIGITS} digits of the numbers, such as +4917112")
     })
@@ -83,6 +90,29 @@ mod tests {
         for text in ["", "+", "49171", "0171", "+0171", "+49*", "+491711234567"] {
             assert!(parse_prefix(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_whole_number_is_no_prefix_but_its_range_is() {
+        for number in ["+14155552671", "+33612345678", "+4520123456"] {
+            assert!(
+                parse_prefix(number).is_err_and(|error| error.contains("suppress")),
+                "{number}"
+            );
+        }
+        let mut ranges = 0;
+        for code in 1..1000 {
+            for digits in ["30123456789012", "66412345678901", "21234567890123"] {
+                for length in 4..=digits.len() {
+                    if let Ok(to) = recipient::phone(&format!("+{code}{}", &digits[..length]), None)
+                    {
+                        assert!(parse_prefix(&to[..to.len() - 4]).is_ok(), "{to}");
+                        ranges += 1;
+                    }
+                }
+            }
+        }
+        assert!(ranges > 1000);
     }
 
     #[test]

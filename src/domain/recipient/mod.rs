@@ -12,7 +12,9 @@ use super::mailbox;
 use super::notification::Kind;
 
 use bare::{bare, bare_for};
-pub use phone::{is_mobile_number, is_premium_rate, load_plans, parts, phone, region};
+pub use phone::{
+    is_mobile_number, is_premium_rate, is_valid_number, load_plans, parts, phone, region,
+};
 
 /// The canonical form of a recipient: E.164 for a phone number, [`mailbox::address`] for email.
 ///

@@ -211,6 +211,12 @@ pub fn is_mobile_number(canonical: &str) -> bool {
     parsed(canonical, None).is_ok_and(|number| is_mobile(&number))
 }
 
+/// Whether an international number is complete and in an assigned range.
+#[must_use]
+pub fn is_valid_number(number: &str) -> bool {
+    parsed(number, None).is_ok_and(|number| number.is_valid())
+}
+
 /// Whether a number in canonical form is in a premium-rate range.
 #[must_use]
 pub fn is_premium_rate(canonical: &str) -> bool {
