@@ -95,6 +95,7 @@ fn other_counts(report: &Reconciliation) -> String {
         ("Delivery states without a receipt", counts.deliveries),
         ("STOP and START texts", counts.keywords),
         ("Extra copies, counted or not", counts.extra_copies),
+        ("Earlier sends and other attempts", counts.other_attempts),
         ("Still in doubt", counts.in_doubt),
         (
             "Sent by another provider on this account",

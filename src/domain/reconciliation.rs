@@ -85,6 +85,9 @@ pub struct ReconciliationCounts {
     pub extra_copies: u64,
     /// Those of them that the ledger did not count.
     pub uncounted_copies: u64,
+    /// Messages of a notification that no other count has: a send before a resend that has not gone out, a refused
+    /// attempt, or a request in flight.
+    pub other_attempts: u64,
     /// Messages that belong to no notification.
     pub only_in_log: u64,
     /// Messages of another configured provider that uses the same account.

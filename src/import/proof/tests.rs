@@ -31,6 +31,7 @@ fn row(n: u32) -> Row {
         attempt: 2,
         sends: 1,
         generation: 1,
+        was_resent: false,
         provider: "gateway".into(),
         due_at: None,
         first_request_at: Some(at),

@@ -229,6 +229,8 @@ impl Ledger {
                 stream, n.seq, send_at, expires_at, accepted_at as "accepted_at!",
                 phase as "phase!: Phase", attempt as "attempt!", sends as "sends!",
                 generation as "generation!", provider as "provider!",
+                case when generation > 1 then (select true from sent_again a where a.notification_id = n.id) end
+                    is true as "was_resent!",
                 case when phase = 'sending' then lease_end(due_at, last_request_at) else due_at end as due_at,
                 first_request_at, last_request_at, doubt_since, doubt_cause, checks as "checks!",
                 possible_duplicates as "possible_duplicates!", provider_id, settled_by, settled_at,
@@ -299,6 +301,7 @@ impl Ledger {
                 attempt: count(row.attempt),
                 sends: count(row.sends),
                 generation: count(row.generation),
+                was_resent: row.was_resent,
                 provider: row.provider,
                 due_at: row.due_at,
                 first_request_at: row.first_request_at,

@@ -45,6 +45,8 @@ pub struct Row {
     pub sends: u32,
     /// Which send key is in use.
     pub generation: u32,
+    /// An operator has resent it after the provider accepted it and reported that it did not arrive.
+    pub was_resent: bool,
     /// The provider of the last attempt, or of the first to come.
     pub provider: String,
     /// When it is next processed: its due time, or the end of its lease.

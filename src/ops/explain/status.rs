@@ -68,6 +68,11 @@ pub(crate) fn status_lines(row: &Row) -> Vec<RichText> {
             "However, the provider reports it as {delivery}, so it was sent after all: see the history."
         )]);
     }
+    if row.was_resent && row.phase != Phase::Sent {
+        lines.push(text![
+            "This is the status of a resend. The provider accepted an earlier send, and reported that it did not arrive."
+        ]);
+    }
     lines
 }
 
@@ -93,6 +98,7 @@ fn queued(row: &Row) -> Vec<RichText> {
             text!["Queued to be sent again. ", doubt],
             "It may arrive twice, and is counted as a possible duplicate.".into(),
         ],
+        None if row.was_resent => vec!["Queued to be sent again.".into()],
         None if row.attempt > 0 => vec![text![format!(
             "Queued for another attempt: attempt {} did not send it.",
             row.attempt

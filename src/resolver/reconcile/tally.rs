@@ -106,6 +106,17 @@ impl<'s> Tally<'s> {
             Presence::NotCompared(reason) => *self.limitations.entry(reason).or_default() += 1,
             Presence::NotExpected => {}
         }
+        let counted = match judged.presence {
+            Presence::Present => usize::from(is_sent),
+            Presence::Contradicted | Presence::NotCompared(_) => 1,
+            Presence::OtherProvider => judged.links.len(),
+            Presence::Missing
+            | Presence::MayBeQueued
+            | Presence::InDoubt
+            | Presence::NotExpected => 0,
+        };
+        let rest = (judged.links.len()).saturating_sub(counted + judged.extra_copies);
+        self.counts.other_attempts += rest as u64;
         self.counts.extra_copies += judged.extra_copies as u64;
         self.counts.uncounted_copies += judged.uncounted_copies as u64;
         if judged.uncounted_copies > 0 {

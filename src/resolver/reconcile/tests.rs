@@ -155,7 +155,10 @@ fn a_held_claim_is_left_alone() {
     let mut held = row("a", Phase::Sending);
     held.is_held = true;
     assert_eq!(summary(&scope(), &[held.clone()], &[]), "SettleTime 1");
-    assert_eq!(summary(&scope(), &[held], &[referenced("x", "a", 1)]), "");
+    assert_eq!(
+        summary(&scope(), &[held], &[referenced("x", "a", 1)]),
+        "other_attempts 1"
+    );
 }
 
 #[test]
@@ -207,17 +210,27 @@ fn only_copies_that_the_ledger_did_not_count_are_discrepancies() {
 
 #[test]
 fn a_message_that_an_operator_has_resent_is_no_evidence() {
-    let mut queued = row("a", Phase::Queued);
-    (queued.generation, queued.first_generation) = (2, 2);
-    for old in [referenced("x", "a", 1), record("x")] {
-        assert_eq!(summary(&scope(), &[queued.clone()], &[old]), "");
+    for phase in [
+        Phase::Queued,
+        Phase::Cancelled,
+        Phase::Expired,
+        Phase::Suppressed,
+    ] {
+        let mut unsent = row("a", phase);
+        (unsent.generation, unsent.first_generation) = (2, 2);
+        for old in [referenced("x", "a", 1), record("x")] {
+            assert_eq!(
+                summary(&scope(), &[unsent.clone()], &[old]),
+                "other_attempts 1"
+            );
+        }
     }
     let mut sent = row("a", Phase::Sent);
     (sent.generation, sent.first_generation) = (2, 2);
     let records = [referenced("x", "a", 1), referenced("a", "a", 2)];
     assert_eq!(
         summary(&scope(), &[sent.clone()], &records[..1]),
-        "missing 1"
+        "missing 1, other_attempts 1"
     );
     let found = summary(&scope(), &[sent], &records);
     assert_eq!(found, "deliveries 1, extra_copies 1, matched 1");

@@ -3,6 +3,7 @@
 use nuncio::domain::identity::{notification_id, send_key};
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::receipt::Delivery;
 use nuncio::ledger::control::pauses::PauseTarget;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use std::time::Duration;
@@ -43,6 +44,26 @@ fn explain_shows_a_parked_row_with_its_three_actions() {
           To close it without sending it again, whether or not it was sent:
             nuncio resolve order/42:shipped --channel sms --attempt 1 --close --reason TEXT
         ");
+    });
+}
+
+#[test]
+fn explain_mentions_the_accepted_send_before_a_cancelled_resend() {
+    on_a_fresh_ledger(async |h| {
+        let id = h.sent("k").await;
+        super::bounces::report(&h, id, Delivery::Undelivered).await;
+        let earlier = "The provider accepted an earlier send";
+        assert!(!h.explain(&["k"]).await.1.contains(earlier));
+        for (decision, status) in [
+            ("--resend", "Queued to be sent again."),
+            ("--cancel", "Cancelled at"),
+        ] {
+            let attempt = h.row(id).await.attempt.to_string();
+            let (code, text) = h.resolve(&["k", "--attempt", &attempt, decision]).await;
+            assert_eq!(code, 0, "{text}");
+            let (_, text) = h.explain(&["k"]).await;
+            assert!(text.contains(status) && text.contains(earlier), "{text}");
+        }
     });
 }
 

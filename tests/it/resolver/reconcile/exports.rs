@@ -53,7 +53,7 @@ async fn an_export_is_compared_like_a_listing() {
     assert_eq!((code, limitations(&report)), (1, vec!["not_covered"]));
     assert_eq!(
         counts(&report),
-        "deliveries 2, in_doubt 1, ledger_messages 3, log_messages 4, matched 2, only_in_log 1, settled 1"
+        "deliveries 2, in_doubt 1, ledger_messages 3, log_messages 4, matched 2, only_in_log 1, other_attempts 1, settled 1"
     );
     assert_eq!(
         world.row("sms", "fine").await.delivery,
