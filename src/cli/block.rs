@@ -1,6 +1,10 @@
 //! `nuncio block`.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
+use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::OperatorArg;
@@ -9,9 +13,16 @@ use crate::cli::terminal::{Confirmation, Terminal};
 use crate::domain::{country, destination};
 use crate::ledger::Ledger;
 use crate::ledger::control::blocks::BLOCKS_MIGRATION;
+use crate::ledger::query::notifications::{Filter, Moment};
 use crate::ops::{OpsError, operator};
 use crate::output::format;
 use crate::output::table::{indented, table};
+
+/// The preview stops counting here, because counting reads every match.
+const MAX_COUNT: u32 = 10_000;
+
+/// No index serves the count, and it must not delay a block during an attack.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Block a range of phone numbers, such as one used for SMS pumping.
 ///
@@ -24,18 +35,15 @@ pub struct BlockArgs {
     /// Print JSON.
     #[arg(long, global = true)]
     json: bool,
+    /// Do not ask for confirmation. Only `add` asks.
+    #[arg(long, global = true)]
+    yes: bool,
 }
 
 #[derive(Clone, Debug, Subcommand)]
 enum BlockCommand {
     /// Block a range.
-    Add {
-        #[command(flatten)]
-        range: RangeArgs,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
-    },
+    Add(RangeArgs),
     /// Unblock a range. What it has suppressed is not resent.
     Remove(RangeArgs),
     /// List the blocked ranges.
@@ -60,16 +68,19 @@ pub(super) async fn run(
     args: &BlockArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
-    let mut warnings = Vec::new();
+    let (mut warnings, mut covers) = (Vec::new(), None);
     let (code, message) = match &args.command {
-        BlockCommand::Add { range, yes } => {
+        BlockCommand::Add(range) => {
             let (prefix, by) = (&range.prefix, &range.operator.by);
-            let region = country::of(prefix).map_or_else(String::new, |code| format!(" ({code})"));
+            let preview = covers.insert(RangePreview::read(ledger, prefix).await?);
+            if !args.json {
+                terminal.print(&preview.render(prefix))?;
+            }
             let confirmed = terminal.confirm(&Confirmation {
-                yes: *yes,
+                yes: args.yes,
                 json: args.json,
                 question: &format!(
-                    "Suppress every new and waiting SMS to numbers that start with {prefix}{region}?"
+                    "Suppress every new and waiting SMS to numbers that start with {prefix}?"
                 ),
                 remedy: "use --yes",
             })?;
@@ -98,7 +109,8 @@ pub(super) async fn run(
     // Every command lists the blocks, because a wider one may still cover a range that was unblocked.
     let blocks = ledger.blocked_ranges().await?;
     if args.json {
-        terminal.print_json(&json!({ "blocks": blocks, "warnings": warnings }))?;
+        terminal
+            .print_json(&json!({ "blocks": blocks, "covers": covers, "warnings": warnings }))?;
         return Ok(code);
     }
     let mut table = table(["BLOCKED PREFIX", "SINCE (UTC)", "BY", "REASON"]);
@@ -113,4 +125,48 @@ pub(super) async fn run(
     let lines = [list].into_iter().chain(warnings).map(|line| line + "\n");
     terminal.print(&(message + &lines.collect::<String>()))?;
     Ok(code)
+}
+
+/// What a new block covers.
+#[derive(Serialize)]
+struct RangePreview {
+    countries: BTreeSet<&'static str>,
+    /// Notifications to the range in the last 24 hours, up to [`MAX_COUNT`]. `None` if counting took too long.
+    recent_notifications: Option<usize>,
+}
+
+impl RangePreview {
+    async fn read(ledger: &Ledger, prefix: &str) -> Result<Self, OpsError> {
+        let countries = country::in_range(prefix).ok_or_else(|| {
+            OpsError::Usage(format!(
+                "{prefix} is shorter than a calling code, so it would block unrelated countries: give at least a \
+                 whole code, such as +49"
+            ))
+        })?;
+        let filter = Filter {
+            prefix: Some(prefix.to_owned()),
+            since: Some(Moment::Ago(Duration::from_secs(24 * 3600))),
+            ..Filter::default()
+        };
+        let rows = tokio::time::timeout(COUNT_TIMEOUT, ledger.rows(&filter, MAX_COUNT)).await;
+        Ok(Self {
+            countries,
+            recent_notifications: rows.ok().transpose()?.map(|rows| rows.len()),
+        })
+    }
+
+    fn render(&self, prefix: &str) -> String {
+        let countries = match self.countries.is_empty() {
+            true => "no country".to_owned(),
+            false => Vec::from_iter(self.countries.iter().copied()).join(", "),
+        };
+        let recent = match self.recent_notifications {
+            Some(count) if count < MAX_COUNT as usize => format::number(count),
+            Some(count) => format!("at least {}", format::number(count)),
+            None => "unknown, because counting took too long".to_owned(),
+        };
+        format!(
+            "{prefix} covers numbers in {countries}. Notifications to them in the last 24 hours: {recent}.\n"
+        )
+    }
 }

@@ -3,7 +3,7 @@
 //! Statistics and the `--country` filter share this rule. It needs only the first digits, so it also holds for numbers
 //! that are not assigned, and Postgres can evaluate it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use rlibphonenumber::PHONE_NUMBER_UTIL;
@@ -11,7 +11,7 @@ use rlibphonenumber::PHONE_NUMBER_UTIL;
 use super::recipient::region;
 
 /// The longest prefix, with its plus. The SQL function `phone_prefix` keeps as much.
-const MAX_PREFIX_LEN: usize = 8;
+pub const MAX_PREFIX_LEN: usize = 8;
 
 /// Regions that share a calling code with a larger one, and their ranges. Saint Barthélemy and Saint Martin share their
 /// mobile ranges with Guadeloupe, and count as that. Western Sahara counts as Morocco.
@@ -85,6 +85,16 @@ pub fn of(recipient: &str) -> Option<&'static str> {
     prefixes.find_map(|len| Some(REGIONS.get(recipient.get(..len)?)?.as_str()))
 }
 
+/// The regions that have numbers with this prefix. `None` if it is shorter than a calling code.
+#[must_use]
+pub fn in_range(prefix: &str) -> Option<BTreeSet<&'static str>> {
+    // Codes without a region, such as +882, have three digits.
+    let has_code = of(prefix).is_some() || prefix.len() >= "+882".len();
+    let narrower = REGIONS.iter().filter(|(own, _)| own.starts_with(prefix));
+    let narrower = narrower.map(|(_, region)| region.as_str());
+    has_code.then(|| narrower.chain(of(prefix)).collect())
+}
+
 /// Parses a region code in any case.
 ///
 /// # Errors
@@ -141,6 +151,20 @@ mod tests {
             assert_eq!(of(recipient), country, "{recipient}");
         }
         assert!(REGIONS.keys().all(|prefix| prefix.len() <= MAX_PREFIX_LEN));
+    }
+
+    #[test]
+    fn a_range_has_the_regions_of_all_its_numbers_and_needs_a_calling_code() {
+        for (prefix, regions) in [
+            ("+4", None),
+            ("+87", None),
+            ("+7", Some(vec!["KZ", "RU"])),
+            ("+44", Some(vec!["GB", "GG", "IM", "JE"])),
+            ("+4917112", Some(vec!["DE"])),
+            ("+882", Some(vec![])),
+        ] {
+            assert_eq!(in_range(prefix).map(Vec::from_iter), regions, "{prefix}");
+        }
     }
 
     /// Fails when an update of the library assigns a range differently.

@@ -115,6 +115,22 @@ pub async fn assert_solved(task: &Task, system: &System) {
 
     let listed = json("block list --json").await;
     assert_eq!(listed["blocks"][0]["prefix"], "+491711234");
-    let removed = json("block remove +491711234 --reason over --by ann --json").await;
+    let removed = json("block remove +491711234 --reason over --by ann --yes --json").await;
     assert_eq!(removed["blocks"], serde_json::json!([]));
+
+    let block = async |prefix: &str| {
+        let line = ["block", "add", prefix, "--reason", "r", "--by", "ann"];
+        world.nuncio(config, &line).await
+    };
+    let too_short = block("+4").await;
+    assert_eq!(too_short.code, Some(64));
+    assert!(too_short.stderr.contains("calling code"), "{too_short:?}");
+    let unconfirmed = block("+491711234").await;
+    let preview =
+        "+491711234 covers numbers in DE. Notifications to them in the last 24 hours: 1,002.\n";
+    assert_eq!(unconfirmed.stdout, preview);
+    let added = json("block add +7 --reason r --by ann --yes --json").await;
+    let covers = serde_json::json!({ "countries": ["KZ", "RU"], "recent_notifications": 0 });
+    assert_eq!(added["covers"], covers);
+    assert_eq!(added["blocks"].as_array().map(Vec::len), Some(1));
 }
