@@ -57,11 +57,22 @@ pub struct StatsArgs {
     #[arg(long, value_parser = destination::parse_domain, help_heading = "Filters")]
     domain: Option<String>,
     /// Only this number prefix, as `--by prefix` names it.
-    #[arg(long, value_name = "DIGITS", value_parser = destination::parse_prefix, help_heading = "Filters")]
+    #[arg(long, value_name = "DIGITS", value_parser = parse_counted_prefix, help_heading = "Filters")]
     prefix: Option<String>,
     /// Only this error, such as 30005.
     #[arg(long, value_name = "CODE", value_parser = failure::parse_filter, help_heading = "Filters")]
     error: Option<String>,
+}
+
+/// Refuses a prefix that is longer than any that statistics count, since it would select nothing.
+fn parse_counted_prefix(text: &str) -> Result<String, String> {
+    let prefix = destination::parse_prefix(text)?;
+    match prefix.split_at_checked(country::MAX_PREFIX_LEN) {
+        Some((counted, rest)) if !rest.is_empty() => Err(format!(
+            "statistics count at most seven digits: use --prefix {counted}, or `nuncio list --prefix {prefix} --since 24h`"
+        )),
+        Some(_) | None => Ok(prefix),
+    }
 }
 
 fn dimension() -> impl TypedValueParser<Value = Dimension> {
@@ -216,6 +227,8 @@ fn render(report: &StatsReport, by: &[Dimension]) -> String {
         }
         align_right(&mut table, by.len());
         out = indented(&table) + "\n";
+    } else if coverage.has_data() && coverage.is_unnamed {
+        out += "There are no figures under this name, but notifications may have gone to it.\n";
     } else if coverage.has_data() {
         out += "No notifications were counted.\n";
     }

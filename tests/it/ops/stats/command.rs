@@ -122,6 +122,24 @@ async fn workers_without_a_console_count_by_country_and_error() {
         Some(64)
     );
 
+    let too_long = world
+        .nuncio(&config, &["stats", "--prefix", "+336123456"])
+        .await;
+    assert_eq!(too_long.code, Some(64));
+    assert!(
+        too_long.stderr.contains("use --prefix +3361234,"),
+        "{too_long:?}"
+    );
+    for prefix in ["+33", "+3361234"] {
+        let unnamed = world.nuncio(&config, &["stats", "--prefix", prefix]).await;
+        assert!(
+            unnamed
+                .stdout
+                .starts_with("There are no figures under this name"),
+            "{unnamed:?}"
+        );
+    }
+
     // The workers have been stopped for an hour.
     let stopped = "update stats_state set counted_until = counted_until - interval '1 hour'";
     execute(&world.database.pool, stopped).await;
