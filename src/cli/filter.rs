@@ -37,25 +37,28 @@ impl<const SCOPE: u8> FilterArgs<SCOPE> {
         self.typed == Filter::default() && self.keys_file.is_none()
     }
 
-    /// The filter for notifications. Warns about lines of the keys file that match none.
+    /// The filter for notifications. Prints and returns a warning about lines of the keys file that match none.
     pub(crate) async fn filter(
         &self,
         ledger: &Ledger,
         names: &ConfiguredNames,
         terminal: &mut Terminal<'_>,
-    ) -> Result<Filter, OpsError> {
+    ) -> Result<(Filter, Vec<String>), OpsError> {
         let mut filter = filter::normalize(self.typed.clone(), names)?;
+        let mut warnings = Vec::new();
         if let Some(path) = &self.keys_file {
             let file = terminal.file(path).and_then(KeyFile::read);
             let file = file.map_err(unreadable(path))?;
             let (name, channel) = (display(path), self.channel.as_deref());
             let (ids, warning) = keys::find_ids(&name, file, channel, ledger, names).await?;
             if let Some(warning) = warning {
-                print_stderr(&format_args!("{name}: {warning}"));
+                let warning = format!("{name}: {warning}");
+                print_stderr(&format_args!("{warning}"));
+                warnings.push(warning);
             }
             filter.ids = Some(ids);
         }
-        Ok(filter)
+        Ok((filter, warnings))
     }
 
     /// The filter for messages of a channel, or of all channels, that are not in the ledger.

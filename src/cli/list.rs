@@ -58,17 +58,16 @@ pub async fn run(
     args: &ListArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
-    let mut filter = args.which.filter(ledger, names, terminal).await?;
+    let (mut filter, mut warnings) = args.which.filter(ledger, names, terminal).await?;
     filter.stuck = args.stuck;
     if let Some(target) = args.export.target() {
         return export::run(ledger, names, filter, &args.export, target, terminal).await;
     }
     let listing = list::read(ledger, names, queues, filter.clone(), args.limit).await?;
-    let mut warnings = Vec::new();
     if listing.rows.is_empty() {
         let (channel, provider) = (filter.channel.as_deref(), filter.provider.as_deref());
         let known = names::require_exist(ledger, names, channel, provider).await;
-        warnings = warn_if_json(known, args.json)?;
+        warnings.extend(warn_if_json(known, args.json)?);
     }
     terminal.print(&match args.json {
         true => json::print(&json::WithWarnings {

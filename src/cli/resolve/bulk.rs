@@ -153,8 +153,9 @@ async fn request(
                 .to_owned(),
         ));
     }
+    let (filter, _) = args.shared.filter.filter(ledger, names, terminal).await?;
     Ok(BulkRequest {
-        filter: args.shared.filter.filter(ledger, names, terminal).await?,
+        filter,
         action: match &args.action.proof_file {
             Some(path) => BulkAction::ByFile(args.file.read(path, terminal)?),
             None => BulkAction::All(args.decision()),

@@ -70,11 +70,14 @@ async fn every_command_reports_an_unknown_key_as_json() {
 #[tokio::test]
 async fn an_unknown_name_is_listed_in_warnings() {
     let world = World::new().await;
+    let keys = world.file(&config(&world)).with_file_name("keys.txt");
+    std::fs::write(&keys, "typo/1\n").unwrap();
     for line in [
         "list --channel typo",
         "list --stuck --provider typo",
         "stats --channel typo",
         "quarantine list --for typo",
+        "quarantine list --queue typo",
     ] {
         let (code, json) = run_json(&world, line).await;
         assert!(json["warnings"].to_string().contains("typo"), "{json}");
@@ -83,6 +86,12 @@ async fn an_unknown_name_is_listed_in_warnings() {
     }
     let (_, json) = run_json(&world, "list --channel sms").await;
     assert_eq!(json["warnings"], serde_json::json!([]));
+    let (_, json) = run_json(&world, &format!("list --keys {}", keys.display())).await;
+    let warning = json["warnings"][0].as_str().unwrap_or_default();
+    assert!(warning.contains("line 1 matches no notification"), "{json}");
+    let line = ["quarantine", "list", "--channel", "typo", "--json"];
+    let exit = world.nuncio(&config(&world), &line).await;
+    assert_eq!((exit.code, &*exit.stdout), (Some(64), ""));
 }
 
 #[tokio::test]
