@@ -8,7 +8,8 @@ use crate::ops::list_export::{audit, column, read_table, send_campaign};
 
 pub const TASK: &str = "list who got a wrong text";
 
-/// More notifications than `list` shows, and older than its default period. Twenty were cancelled in time.
+/// More notifications than `list` shows, and older than its default period. Twenty were cancelled in time, and three
+/// are in doubt.
 pub async fn prepare(system: &System) {
     let pool = &system.ledger.pool;
     send_campaign(pool, "spring", 300).await;
@@ -16,6 +17,23 @@ pub async fn prepare(system: &System) {
     let cancel = "update entry set phase = 'cancelled', sends = 0, settled_by = null
         where starts_with(key, 'spring/') and recipient > '+491510000280'";
     super::incidents::execute(&system.ledger, cancel).await;
+    for (key, state) in [
+        ("spring/1", "phase = 'unconfirmed'"),
+        (
+            "spring/2",
+            "phase = 'parked', settled_at = null, parked_at = now()",
+        ),
+        (
+            "spring/3",
+            "phase = 'sending', settled_at = null, due_at = now() + interval '1 day'",
+        ),
+    ] {
+        let doubt = format!(
+            "update entry set {state}, settled_by = null, doubt_since = now(), doubt_cause = 'timeout',
+                doubt_generation = 1, request_hash = sha256('') where key = '{key}'"
+        );
+        super::incidents::execute(&system.ledger, &doubt).await;
+    }
 }
 
 pub async fn assert_solved(task: &Task, system: &System) {
