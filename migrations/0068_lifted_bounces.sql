@@ -43,6 +43,22 @@ declare
     line bigint;
 begin
     perform lock_suppressions();
+    -- Earlier versions recorded no cause for a complaint after the bounce, but its receipt is in the history.
+    with bounces as materialized (
+        select b.kind, b.hash, b.address, s.since
+        from caused_bounces(ids, inner_key, outer_key) b join suppression s on (s.recipient, s.kind) = (b.hash, b.kind)
+        where not exists (select from suppression_cause c
+            where (c.recipient, c.kind, c.reason) = (b.hash, b.kind, 'complained')
+                and (c.category <> '' or c.happened_at >= s.since))
+    ), complaints as materialized (
+        select e.recipient, e.provider, h.at from history h join entry e on e.id = h.notification_id
+        where h.event = 'receipt' and h.at >= (select min(since) from bounces) and h.detail like '%complained%'
+            and e.delivery = 'complained')
+    insert into suppression_cause
+    select b.kind, '', b.hash, 'complained', c.provider, 'said in a receipt', max(c.at)
+    from bounces b join complaints c on lower(c.recipient) = lower(b.address) and c.at >= b.since
+    group by b.kind, b.hash, c.provider
+    on conflict (recipient, kind, category, told_by, reason) do update set happened_at = excluded.happened_at;
     for bounce in select * from caused_bounces(ids, inner_key, outer_key) loop
         perform backfill_suppression_causes(bounce.kind, '', array[bounce.hash]);
         delete from suppression_cause

@@ -182,7 +182,7 @@ impl BulkPlan {
             Some(Action::Close) => "These may have been sent. They will not be sent again.".to_owned(),
             Some(Action::Sent) => "These will count as sent, and will not be sent again.".to_owned(),
             Some(Action::LiftBounces) => {
-                "Their recipients get messages again, unless they opted out, complained or were added manually. Nothing is resent yet."
+                "Their recipients get messages again, unless they opted out, complained or were added manually. Releases up to 0d731e0 did not record an opt-out or manual entry that followed the bounce. Nothing is resent yet."
                     .to_owned()
             }
             None => String::new(),

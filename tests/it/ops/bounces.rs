@@ -176,3 +176,20 @@ fn the_bounce_of_a_refusal_is_lifted_even_if_an_older_version_recorded_it() {
         assert_eq!(listed_for(&h, to).await, None);
     });
 }
+
+#[test]
+fn a_complaint_for_which_an_older_version_recorded_no_cause_stays() {
+    on_a_fresh_ledger(async |h| {
+        let (ann, bob) = ("ann@example.org", "bob@example.org");
+        let earlier = sent(&h, "earlier", "Ann@example.org").await;
+        for to in [ann, bob] {
+            report(&h, sent(&h, to, to).await, Bounced).await;
+        }
+        report(&h, earlier, Complained).await;
+        let without_causes = sqlx::query("delete from suppression_cause");
+        without_causes.execute(&h.pool).await.unwrap();
+        lift(&h, &[], "2").await;
+        assert_eq!(listed_for(&h, ann).await.as_deref(), Some("complained"));
+        assert_eq!(listed_for(&h, bob).await, None);
+    });
+}
