@@ -161,9 +161,9 @@ pub(super) fn parse(fields: &[(&str, &str)]) -> Result<ListQuery, ConsoleError> 
 impl Console {
     /// The length of a list that has more than one page.
     pub(super) async fn total(&self, filter: &Filter) -> Result<Total, ConsoleError> {
-        let rows = timeout(COUNT_TIMEOUT, self.ledger.rows(filter, MAX_COUNT + 1)).await;
-        Ok(match rows.ok().transpose()? {
-            Some(rows) if rows.len() <= MAX_COUNT as usize => Total::exactly(rows.len()),
+        let count = timeout(COUNT_TIMEOUT, self.ledger.count_rows(filter, MAX_COUNT + 1)).await;
+        Ok(match count.ok().transpose()? {
+            Some(count) if count <= MAX_COUNT as usize => Total::exactly(count),
             Some(_) => Total::above(MAX_COUNT),
             None => Total::above(FETCH - 1),
         })

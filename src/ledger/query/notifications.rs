@@ -1,5 +1,6 @@
 //! The filter, and the queries that return notifications and their histories to operators.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -90,6 +91,9 @@ pub struct Filter {
     pub after: Option<RowPosition>,
 }
 
+/// Orders notifications newest first.
+pub(super) type SortKey = (Reverse<DateTime<Utc>>, Uuid);
+
 /// A notification's sort key in [`Ledger::rows`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RowPosition {
@@ -148,13 +152,13 @@ impl Filter {
 /// Builds a `$query!` from `$select`, the conditions that all lists share, and `$order`. `$select` must name its rows
 /// `n` and end in a `where` clause. Further arguments begin at `$23`.
 macro_rules! filtered {
-    ($query:ident, $filter:ident, $limit:ident, $select:literal, $order:literal, $($arguments:tt)*) => {{
+    ($query:ident, $filter:ident, $limit:ident, [$($select:literal),*], $order:literal, $($arguments:tt)*) => {{
         let (since, since_ago) = moment_params($filter.since);
         let (until, until_ago) = moment_params($filter.until);
         let (send_from, send_from_ago) = moment_params($filter.send_from);
         let (send_before, send_before_ago) = moment_params($filter.send_before);
         sqlx::$query!(
-            $select + "
+            $($select +)* "
                 and ($1::uuid[] is null or id = any($1))
                 and (not $2::bool or phase = 'parked'
                     or (phase = 'sending' and is_stuck(lease_end(due_at, last_request_at), doubt_since)))
@@ -203,6 +207,37 @@ macro_rules! filtered {
     }};
 }
 
+/// [`filtered`] with the conditions on phase, delivery status and error. `$select` must also name its errors `error`.
+macro_rules! matching {
+    ($filter:ident, $limit:ident, $select:literal) => {
+        filtered!(query, $filter, $limit, [$select, r#"
+            -- Only a row that is sending in `entry` can be in another phase. Without this condition Postgres
+            -- underestimates the matches and sorts all rows.
+            where (cardinality($23::phase[]) = 0 or entry_phase <> 'sending' or phase = any($23))
+                and case when cardinality($23) = 0 then true
+                    -- For one phase, the index `entry_phase` returns the newest first. A range plus a sort key forces
+                    -- that index: Postgres would otherwise prefer the one by time.
+                    when $1::uuid[] is null and cardinality($23) = 1 and 'sent' <> all($23)
+                        then entry_phase >= ($23)[1] and entry_phase <= ($23)[1]
+                    else entry_phase = any($23) or (entry_phase = 'sending' and 'sent' = any($23)) end
+                and (cardinality($24::delivery[]) = 0 or delivery = any($24))
+                and ($25::text is null or coalesce(error.code, error.reason) = $25
+                    -- Older versions keep the code only in the provider's message.
+                    or not error.is_recorded and case when error.reason = delivery::text
+                        then exists (select from history h where h.notification_id = n.id and h.event = 'receipt'
+                            and substring(h.detail from ' reports: ' || error.reason || '(.*)') ~ $26)
+                        else error.reason <> 'expired' and last_text ~ $26 end)"#],
+            "case when $1 is null and cardinality($23) = 1 and 'sent' <> all($23) then entry_phase end desc,
+             -- Keeps Postgres from scanning the time index when ids are given.
+             case when $1 is null then accepted_at else accepted_at + interval '0' end desc",
+            &$filter.phases as &[Phase],
+            &$filter.deliveries as &[Delivery],
+            $filter.error,
+            $filter.error.as_deref().map(failure::code_pattern),
+        )
+    };
+}
+
 impl Ledger {
     /// The rows with these ids, newest first.
     pub async fn rows_by_id(&self, ids: Vec<Uuid>) -> Result<Vec<Row>, LedgerError> {
@@ -220,8 +255,7 @@ impl Ledger {
         filter: &Filter,
         limit: u32,
     ) -> Result<Vec<Row>, LedgerError> {
-        let query = filtered!(
-            query,
+        let query = matching!(
             filter,
             limit,
             r#"
@@ -249,30 +283,7 @@ impl Ledger {
                 where t.id = s.taken_by and n.waits_since is not null
             ) turn on true
             left join lateral notification_error(id, attempt, phase::text, settled_at, delivery::text, delivery_at)
-                error on true
-            -- Only a row that is sending in `entry` can be in another phase. Without this condition Postgres
-            -- underestimates the matches and sorts all rows.
-            where (cardinality($23::phase[]) = 0 or entry_phase <> 'sending' or phase = any($23))
-                and case when cardinality($23) = 0 then true
-                    -- For one phase, the index `entry_phase` returns the newest first. A range plus a sort key forces
-                    -- that index: Postgres would otherwise prefer the one by time.
-                    when $1::uuid[] is null and cardinality($23) = 1 and 'sent' <> all($23)
-                        then entry_phase >= ($23)[1] and entry_phase <= ($23)[1]
-                    else entry_phase = any($23) or (entry_phase = 'sending' and 'sent' = any($23)) end
-                and (cardinality($24::delivery[]) = 0 or delivery = any($24))
-                and ($25::text is null or coalesce(error.code, error.reason) = $25
-                    -- Older versions keep the code only in the provider's message.
-                    or not error.is_recorded and case when error.reason = delivery::text
-                        then exists (select from history h where h.notification_id = n.id and h.event = 'receipt'
-                            and substring(h.detail from ' reports: ' || error.reason || '(.*)') ~ $26)
-                        else error.reason <> 'expired' and last_text ~ $26 end)"#,
-            "case when $1 is null and cardinality($23) = 1 and 'sent' <> all($23) then entry_phase end desc,
-             -- Keeps Postgres from scanning the time index when ids are given.
-             case when $1 is null then accepted_at else accepted_at + interval '0' end desc",
-            &filter.phases as &[Phase],
-            &filter.deliveries as &[Delivery],
-            filter.error,
-            filter.error.as_deref().map(failure::code_pattern),
+                error on true"#
         );
         let rows = self.fetch_all(query).await?;
         Ok(rows
@@ -321,6 +332,27 @@ impl Ledger {
             .collect())
     }
 
+    /// [`Ledger::rows_in`], reading only the sort keys.
+    pub(super) async fn keys_in(
+        &self,
+        filter: &Filter,
+        limit: u32,
+    ) -> Result<Vec<SortKey>, LedgerError> {
+        let query = matching!(
+            filter,
+            limit,
+            r#"
+            select accepted_at as "accepted_at!", id as "id!" from notification n
+            left join lateral (
+                select * from notification_error(id, attempt, phase::text, settled_at, delivery::text, delivery_at)
+                -- The offset lets Postgres skip the function unless the filter has an error.
+                where $25::text is not null offset 0
+            ) error on true"#
+        );
+        let rows = self.fetch_all(query).await?.into_iter();
+        Ok(rows.map(|row| (Reverse(row.accepted_at), row.id)).collect())
+    }
+
     /// Up to `limit` open notifications that match the filter, ignoring its deliveries, in the order of
     /// [`Ledger::rows`].
     pub(crate) async fn open_ids(
@@ -336,7 +368,7 @@ impl Ledger {
             query_scalar,
             filter,
             limit,
-            r#"
+            [r#"
             select id as "id!" from (
                 select id, channel, provider, phase, attempt, accepted_at, doubt_since, doubt_cause,
                     due_at, null::timestamptz as last_request_at, key, recipient, stream, send_at, content
@@ -359,7 +391,7 @@ impl Ledger {
             ) n
             where phase = any($23::phase[]) and ($24::bool or attempt > 0)
                 -- Only final notifications have errors.
-                and not $25::bool"#,
+                and not $25::bool"#],
             "accepted_at desc",
             phases as &[Phase],
             // Rows in doubt have always been attempted.

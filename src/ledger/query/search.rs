@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use uuid::Uuid;
 
-use super::notifications::{Filter, moment_params};
+use super::notifications::{Filter, SortKey, moment_params};
 use super::row::Row;
 use super::stuck::MAX_DETAIL_MATCHES;
 use super::time_ranges::{TimeRange, TimeRangeCursor};
@@ -68,9 +68,53 @@ impl Filter {
     }
 }
 
+/// What a search reads of each notification.
+trait Projection: Sized + Send {
+    fn read(
+        ledger: &Ledger,
+        filter: &Filter,
+        limit: u32,
+    ) -> impl Future<Output = Result<Vec<Self>, LedgerError>> + Send;
+
+    fn sort_key(&self) -> SortKey;
+}
+
+impl Projection for Row {
+    async fn read(ledger: &Ledger, filter: &Filter, limit: u32) -> Result<Vec<Self>, LedgerError> {
+        ledger.rows_in(filter, limit).await
+    }
+
+    fn sort_key(&self) -> SortKey {
+        (Reverse(self.accepted_at), self.id)
+    }
+}
+
+impl Projection for SortKey {
+    async fn read(ledger: &Ledger, filter: &Filter, limit: u32) -> Result<Vec<Self>, LedgerError> {
+        ledger.keys_in(filter, limit).await
+    }
+
+    fn sort_key(&self) -> SortKey {
+        *self
+    }
+}
+
 impl Ledger {
     /// Up to `limit` matching rows, newest first. With `stuck`, the oldest doubt comes first.
     pub async fn rows(&self, filter: &Filter, limit: u32) -> Result<Vec<Row>, LedgerError> {
+        self.search(filter, limit).await
+    }
+
+    /// How many [rows](Ledger::rows) match, up to `limit`.
+    pub async fn count_rows(&self, filter: &Filter, limit: u32) -> Result<usize, LedgerError> {
+        Ok(self.search::<SortKey>(filter, limit).await?.len())
+    }
+
+    async fn search<T: Projection>(
+        &self,
+        filter: &Filter,
+        limit: u32,
+    ) -> Result<Vec<T>, LedgerError> {
         if filter.ids.is_none()
             && !filter.stuck
             && let Some(ids) = self.by_details(filter).await?
@@ -79,24 +123,28 @@ impl Ledger {
                 ids: Some(ids),
                 ..filter.clone()
             };
-            return self.rows_in(&selection, limit).await;
+            return T::read(self, &selection, limit).await;
         }
         let parts = filter.parts();
-        let mut rows = Vec::new();
+        let mut rows: Vec<T> = Vec::new();
         for part in &parts {
-            rows.extend(self.rows_of(part, limit).await?);
+            rows.extend(self.rows_of::<T>(part, limit).await?);
         }
         if parts.len() > 1 {
-            rows.sort_by_key(|row| (Reverse(row.accepted_at), row.id));
+            rows.sort_by_key(T::sort_key);
             // A row may have moved from one part to another between the queries.
-            rows.dedup_by_key(|row| row.id);
+            rows.dedup_by_key(|row| row.sort_key());
             rows.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
         }
         Ok(rows)
     }
 
     /// The rows of one of the filter's [parts](Filter::parts).
-    async fn rows_of(&self, part: &Filter, limit: u32) -> Result<Vec<Row>, LedgerError> {
+    async fn rows_of<T: Projection>(
+        &self,
+        part: &Filter,
+        limit: u32,
+    ) -> Result<Vec<T>, LedgerError> {
         let mut phases = part.phases.iter();
         let has_phases = !part.phases.is_empty();
         let is_tried = part.stuck || (has_phases && phases.all(|phase| part.is_tried(*phase)));
@@ -111,10 +159,10 @@ impl Ledger {
                 ids: Some(self.open_ids(part, max).await?),
                 ..part.clone()
             };
-            return self.rows_in(&open, limit).await;
+            return T::read(self, &open, limit).await;
         }
         if part.ids.is_some() || (has_phases && !part.phases.contains(&Phase::Sent)) {
-            return self.rows_in(part, limit).await;
+            return T::read(self, part, limit).await;
         }
         let mut rows = Vec::new();
         let mut pages = TimeRangeCursor::of(part.since, part.until);
@@ -125,7 +173,7 @@ impl Ledger {
                 ..part.clone()
             };
             let found = u32::try_from(rows.len()).unwrap_or(u32::MAX);
-            rows.extend(self.rows_in(&page, limit.saturating_sub(found)).await?);
+            rows.extend(T::read(self, &page, limit.saturating_sub(found)).await?);
             if rows.len() >= limit as usize {
                 break;
             }
@@ -135,7 +183,7 @@ impl Ledger {
                     ids: Some(ids),
                     ..part.clone()
                 };
-                return self.rows_in(&selection, limit).await;
+                return T::read(self, &selection, limit).await;
             }
         }
         Ok(rows)
