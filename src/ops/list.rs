@@ -130,7 +130,7 @@ fn concerns(finding: &HealthFinding, names: &ConfiguredNames, filter: &Filter) -
     has_channel && has_provider
 }
 
-/// Rows waiting on channels that are not configured. Parked rows and expired leases are stuck on any channel.
+/// Rows waiting on channels that are not configured.
 async fn orphaned_rows(
     ledger: &Ledger,
     filter: &Filter,
@@ -149,7 +149,7 @@ async fn orphaned_rows(
     };
     let mut rows = ledger.rows(&selection, limit).await?;
     // A row may have changed between the two queries.
-    rows.retain(|row| !row.phase.is_final() && row.phase != Phase::Parked && !row.past_lease());
+    rows.retain(|row| !row.phase.is_final());
     Ok(rows)
 }
 

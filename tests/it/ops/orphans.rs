@@ -26,7 +26,9 @@ async fn create_orphans(h: &Harness) {
     .await;
     let asked = h.accept(notification("old", "asked")).await;
     h.defer_check(asked, 1).await;
-    h.set(asked, "doubt_since = now() - interval '6 min'").await;
+    // Both stuck and waiting for its next check.
+    let old_doubt = "doubt_since = now() - interval '6 min', due_at = now() + interval '1 h'";
+    h.set(asked, old_doubt).await;
     // Not an orphan: its channel is configured.
     let later = Notification {
         send_at: Some(Utc::now() + TimeDelta::days(1)),
