@@ -55,7 +55,7 @@ pub(super) struct RemainingRows<'a> {
 
 impl ExportTable {
     /// # Errors
-    /// If the file is unreadable or too long.
+    /// If the file is unreadable, too long, or only a header.
     pub(super) fn read(
         file: Box<dyn BufRead + '_>,
         encoding: Option<&'static Encoding>,
@@ -95,6 +95,14 @@ impl ExportTable {
             let is_below_titles = header_row.map_or(values >= MIN_VALUES, |it| it.line < row.line);
             values > 0 && (is_full(row) || is_below_titles) && !is_header(row)
         };
+        // Without any value the delimiter is unknown, so the header may still be one cell.
+        let last = rows.last().into_iter().flat_map(|row| &row.cells);
+        let mut names = last.flat_map(|cell| cell.split([',', ';', '\t', '|']));
+        if is_finished && names.any(is_known_heading) && !rows.iter().any(is_data) {
+            return Err(io::Error::other(
+                "has only a header and no messages. Check the period and filters of the export",
+            ));
+        }
         let top = TableHead::new(sample, is_data, |cell| !is_value(cell, CERTAIN_ID_DIGITS));
         let (first, header, columns) = (top.first, top.header.map(<[String]>::to_vec), top.columns);
         let titles = rows.drain(..first);
@@ -245,15 +253,16 @@ pub(super) fn send_key(cell: &str) -> Option<Uuid> {
 
 /// Whether a row has a well-known column name and nothing that is certainly a value.
 fn is_header(row: &SheetRow) -> bool {
-    let is_known = |cell: &String| {
-        is_status_heading(cell)
-            || ["to", "recipient", "timestamp", "messageid", "id"].contains(&&*squash(cell))
-    };
-    row.cells.iter().any(is_known)
+    row.cells.iter().any(|cell| is_known_heading(cell))
         && !row
             .cells
             .iter()
             .any(|cell| is_value(cell, CERTAIN_ID_DIGITS))
+}
+
+fn is_known_heading(cell: &str) -> bool {
+    is_status_heading(cell)
+        || ["to", "recipient", "timestamp", "messageid", "id"].contains(&&*squash(cell))
 }
 
 fn is_total(row: &SheetRow) -> bool {
@@ -304,6 +313,15 @@ mod tests {
             assert!(table.broken.is_empty());
             let made = table.made_at(None, |stamp| stamp.at(None, Some(Zone::UTC)));
             assert_eq!(made.is_some(), above.starts_with("Report"), "{above}");
+        }
+    }
+
+    #[test]
+    fn a_header_without_messages_is_refused_as_such() {
+        for text in ["Sid,To,Status\n", "Report\nSid;To;Status\n"] {
+            let error = ExportTable::read(Box::new(text.as_bytes()), None).err();
+            let error = error.expect("an error").to_string();
+            assert!(error.starts_with("has only a header"), "{error}");
         }
     }
 
