@@ -94,6 +94,10 @@ fn other_counts(report: &Reconciliation) -> String {
         ("In ledger and log", counts.matched),
         ("Delivery states without a receipt", counts.deliveries),
         ("STOP and START texts", counts.keywords),
+        (
+            "STOP and START texts to other numbers",
+            counts.skipped_keywords,
+        ),
         ("Extra copies, counted or not", counts.extra_copies),
         ("Earlier sends and other attempts", counts.other_attempts),
         ("Still in doubt", counts.in_doubt),

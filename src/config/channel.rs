@@ -149,6 +149,9 @@ fn read(
     let expires_after = section.optional("expires_after", duration);
     let from = section.optional("from", line);
     let from = sender(&section, kind, &listed, from);
+    if let Some(from) = &from {
+        check_other_senders(&section, &listed, from);
+    }
     let default_region = section.optional("default_region", region);
     let max_segments = section.optional("max_segments", integer(1..=255));
     let max_segments = max_segments.unwrap_or(MAX_SEGMENTS);
@@ -264,6 +267,20 @@ fn attachment_limit(value: ValueInner<'_>) -> Result<usize, String> {
         ));
     };
     parse_max_total(text)
+}
+
+/// A reconciliation ignores the messages of `other_senders`, so our own sender there would hide a leaked key.
+fn check_other_senders(section: &Section<'_, '_>, listed: &[&ProviderEntry], from: &str) {
+    for provider in listed.iter().filter_map(|it| it.provider.as_ref()) {
+        if provider.from.is_none() && mailbox::has_sender(&provider.other_senders, from) {
+            let name = &provider.name;
+            let remedy = "list only senders of other applications there";
+            section.error(
+                "from",
+                format!("is in the `other_senders` of {name}: {remedy}"),
+            );
+        }
+    }
 }
 
 /// Validates `from`.

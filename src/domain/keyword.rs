@@ -95,6 +95,8 @@ pub struct InboundText {
     pub from: String,
     /// Our number.
     pub to: Option<String>,
+    /// The messaging service that has the number, if the log names one.
+    pub service: Option<String>,
     pub text: String,
     /// The keyword that the adapter recognized. [`ConsentRules::keyword`] knows more.
     pub keyword: Option<Keyword>,
@@ -114,6 +116,7 @@ impl InboundText {
             id: id.map(str::to_owned),
             from: from.to_owned(),
             to: to.map(str::to_owned),
+            service: None,
             text: text.to_owned(),
             keyword: Keyword::parse(text),
             is_continuation: false,

@@ -3,6 +3,7 @@
 use email_address::{EmailAddress, Options};
 use idna::uts46::{AsciiDenyList, DnsLength, Hyphens, Uts46};
 
+use crate::domain::consent::normalize_sender;
 use crate::domain::notification::Kind;
 use crate::domain::sanitize::is_invisible;
 
@@ -121,6 +122,23 @@ pub fn split(mailbox: &str) -> (Option<String>, &str) {
         plain.extend(if c == '\\' { chars.next() } else { Some(c) });
     }
     (Some(plain), bare)
+}
+
+/// The form in which senders are compared. Logs differ in case, display names, separators and the plus sign.
+#[must_use]
+pub fn sender_key(sender: &str) -> String {
+    let address = split(sender.trim()).1.to_lowercase();
+    match address.contains('@') {
+        true => address,
+        false => normalize_sender(&address),
+    }
+}
+
+/// Whether a list has this sender, however it is written.
+#[must_use]
+pub fn has_sender(senders: &[String], sender: &str) -> bool {
+    let key = sender_key(sender);
+    senders.iter().any(|it| sender_key(it) == key)
 }
 
 /// Whether a display name is a quoted string, or has no characters that are special in an address list.

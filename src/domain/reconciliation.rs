@@ -75,6 +75,8 @@ pub struct ReconciliationCounts {
     pub deliveries: u64,
     /// Inbound texts that opt out or in, whether or not they were known.
     pub keywords: u64,
+    /// Such texts that were not applied, because their number is not known to be ours.
+    pub skipped_keywords: u64,
     /// Notifications that are in doubt and not in the log. A listing does not prove absence.
     pub in_doubt: u64,
     /// Notifications that are `sent` and not in the log.
@@ -266,7 +268,7 @@ impl FindingKind {
                 "Check that this is the right account's log, then ask the provider about these ids."
             }
             Self::OnlyInLog => {
-                "Add senders that you recognize to the provider's `other_senders`. Otherwise rotate the key now."
+                "Add senders of other applications to the provider's `other_senders`. Otherwise rotate the key now."
             }
             Self::ExtraSegments => {
                 "Check whether the provider adds text or changes the encoding, and compare its bill."

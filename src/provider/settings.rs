@@ -152,6 +152,11 @@ pub(super) fn read(
     let adapter = own.as_ref().and_then(|own| own.adapter.as_deref());
     let reconcile = read_reconcile(&mut section, adapter);
     let other_senders = section.optional("other_senders", |value| one_or_more(value, line));
+    let other_senders: Vec<String> = other_senders.unwrap_or_default();
+    if (from.as_deref()).is_some_and(|from| mailbox::has_sender(&other_senders, from)) {
+        let message = "has this provider's own `from`: list only senders of other applications";
+        section.error("other_senders", message);
+    }
     if service.is_some() {
         section.finish(); // The valid keys depend on the kind.
     }
@@ -169,7 +174,7 @@ pub(super) fn read(
             request_timeout: common.request_timeout,
             rate,
             reconcile,
-            other_senders: other_senders.unwrap_or_default().into(),
+            other_senders: other_senders.into(),
             smtputf8,
             regions,
             from,

@@ -77,7 +77,9 @@ impl ReceiptRecorder {
         };
         let mut report = report(provider, &from, at);
         report.origin.number = text.to.as_deref();
-        let texted_by = match text.keyword.and(report.origin.number) {
+        // Unless a channel limits it, a STOP covers them all.
+        let is_scoped = text.keyword.is_some() && self.ledger.consent().limits_any_stop();
+        let texted_by = match report.origin.number.filter(|_| is_scoped) {
             Some(number) => self.ledger.channels_that_texted(&from, number).await?,
             None => Vec::new(),
         };

@@ -476,6 +476,24 @@ fn a_url_with_a_placeholder_that_was_not_filled_in_is_refused() {
 }
 
 #[test]
+fn other_senders_cannot_have_a_sender_of_that_provider() {
+    let with = |channel: &str, provider: &str| {
+        let others = "other_senders = [\"44 20 7946 0000\"]";
+        let text = MINIMAL.replace("kind = \"sms\"", &format!("kind = \"sms\"\n{channel}"));
+        text.replace(
+            "kind = \"http\"",
+            &format!("kind = \"http\"\n{others}\n{provider}"),
+        )
+    };
+    let (declared, another) = ("from = \"+442079460000\"", "from = \"+442079460001\"");
+    for text in [with(declared, ""), with(another, declared)] {
+        assert!(errors_of(&text).contains("only senders of other applications"));
+    }
+    parse_valid(&with(another, ""));
+    parse_valid(&with(declared, another));
+}
+
+#[test]
 fn stop_keywords_are_normalized_and_cannot_be_empty_or_opt_in() {
     let with = |list: &str| format!("[suppression]\nstop_keywords = {list}\n{MINIMAL}");
     let config = parse_valid(&with(r#"["Stopp", "no más"]"#));

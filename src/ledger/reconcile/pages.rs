@@ -152,6 +152,16 @@ impl Ledger {
         self.read_rows(None, 0..0, ids).await
     }
 
+    /// The senders of the records that have a notification's id or send key.
+    pub async fn matched_senders(&self, claim: RunClaim) -> Result<Vec<String>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select distinct sender as "sender!" from reconcile_record
+               where run = $1 and owner is not null and sender is not null"#,
+            claim.id,
+        );
+        self.fetch_all(query).await
+    }
+
     /// Whether the recipient at this position has any notification.
     async fn has_staged_rows(&self, claim: RunClaim, position: i64) -> Result<bool, LedgerError> {
         let query = sqlx::query_scalar!(

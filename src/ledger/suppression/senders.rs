@@ -9,16 +9,12 @@ use crate::ledger::schema::indexes::BY_OWN_SENDER;
 use crate::ledger::{Ledger, LedgerError};
 
 impl Ledger {
-    /// The channels that may have sent `recipient` an SMS whose own `from` was `number`. Empty if no channel limits
-    /// a STOP, since it then covers them all.
+    /// The channels that may have sent `recipient` an SMS whose own `from` was `number`.
     pub(crate) async fn channels_that_texted(
         &self,
         recipient: &str,
         number: &str,
     ) -> Result<Vec<String>, LedgerError> {
-        if !self.consent.limits_any_stop() {
-            return Ok(Vec::new());
-        }
         // Until `nuncio migrate` has built the index, only the newest rows are read: all receipts wait for this.
         let mut since = None;
         if self.valid_indexes(&[BY_OWN_SENDER]).await?.is_empty() {
@@ -33,6 +29,9 @@ impl Ledger {
             since,
         );
         let rows = self.fetch_all(query).await?;
+        if rows.is_empty() {
+            return Ok(Vec::new());
+        }
         let key = self.list_key().await?;
         let (hash, number) = (hash_sender(&key, number), normalize_sender(number));
         let is_from_number = |stored: &[u8]| match ErasedContent::read(stored) {

@@ -1,5 +1,6 @@
 //! The state of a run, which is stored after each page.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -38,6 +39,9 @@ pub(super) struct Checkpoint {
     pub(super) failure: Option<String>,
     #[serde(default)]
     pub(super) keywords: u64,
+    /// Keywords that were not applied, by the number that they were sent to.
+    #[serde(default)]
+    pub(super) skipped_keywords: BTreeMap<String, u64>,
     /// The counts of an export that has been read.
     #[serde(skip)]
     pub(super) summary: Option<ExportSummary>,
@@ -123,7 +127,7 @@ impl Checkpoint {
             pruned_before: None,
             gaps: Vec::new(),
             uncovered: partial_export.map(|export| export.explain(&self.period)),
-            other_senders: provider.other_senders.to_vec(),
+            other_senders: Vec::new(),
             test_messages: Vec::new(),
         }
     }

@@ -86,7 +86,7 @@ impl Run<'_> {
             provider: self.provider,
             limiter,
         };
-        let mut cursors = HashSet::new();
+        let (mut cursors, mut deferred) = (HashSet::new(), Vec::new());
         while !state.is_listed && !state.listed.is_empty() {
             progress(ReconcileProgress::Listed(state.records));
             let query = PageQuery {
@@ -101,7 +101,7 @@ impl Run<'_> {
                 Ok(mut page) => {
                     state.cursor = page.next.take();
                     let inbound = std::mem::take(&mut page.inbound);
-                    self.apply_keywords(state, inbound).await?;
+                    deferred.extend(self.apply_keywords(state, inbound).await?);
                     self.stage(state, page).await?;
                 }
                 Err(error) => (state.cursor, state.failure) = (None, Some(sanitize(error, 300))),
@@ -109,6 +109,10 @@ impl Run<'_> {
             state.pages_left = state.pages_left.saturating_sub(1);
             state.truncated |= state.pages_left == 0 && state.cursor.take().is_some();
             state.is_listed = state.cursor.is_none();
+            if state.is_listed {
+                let texts = std::mem::take(&mut deferred);
+                self.apply_deferred(state, texts).await?;
+            }
             self.save(state).await?;
             // Leaves at least half of a limited rate to the resolver's lookups.
             if let (Purpose::Continuous(_), Some(rate)) = (self.purpose, limiter.rate())

@@ -85,6 +85,7 @@ impl Run<'_> {
         // Segments are compared with the ledger's, but prices are only summed.
         state.unreadable = summary.unreadable + summary.segments.unwrap_or_default().unreadable;
         state.summary = Some(summary);
-        Ok(self.apply_keywords(state, keywords).await?)
+        let deferred = self.apply_keywords(state, keywords).await?;
+        Ok(self.apply_deferred(state, deferred).await?)
     }
 }

@@ -3,7 +3,7 @@
 //! | step | module | |
 //! |---|---|---|
 //! | stage | `collect`, `pager`, `export` | the period's notifications and the log go into working tables, with a checkpoint after each page |
-//! | opt out | `keywords` | inbound STOP and START texts apply like pushed ones |
+//! | opt out | `keywords` | inbound STOP and START texts to our numbers apply like pushed ones |
 //! | match | `segments`, `assign` | records are assigned to notifications by [`crate::domain::matching`] |
 //! | decide | `judge`, `scope`, `queued` | what each notification's records prove, and what their absence means |
 //! | apply | `apply` | fenced transitions, and delivery states through the receipt recorder |
@@ -44,6 +44,7 @@ pub(crate) use self::scope::LISTING_MARGIN;
 use self::scope::Scope;
 use self::tally::Tally;
 use crate::config::Channel;
+use crate::domain::mailbox::sender_key;
 use crate::domain::reconciliation::{Finding, Limitation, LimitationReason, Reconciliation};
 use crate::ledger::reconcile::pages::END_POSITION;
 use crate::ledger::reconcile::runs::{NewRun, RUN_LEASE, RunClaim, RunResult};
@@ -271,7 +272,16 @@ impl Run<'_> {
         self.collect(&mut state, source, progress).await?;
         let mut gaps = ledger.gaps().await?;
         gaps.retain(|gap| !gap.nothing_lost);
+        let mut other_senders = self.provider.other_senders.to_vec();
+        if !other_senders.is_empty() {
+            // Declaring one of our own senders would hide the traffic of a leaked key.
+            let own = self.matched_senders().await?;
+            other_senders.retain(|sender| !own.contains(&sender_key(sender)));
+        }
+        let skipped = state.keyword_limitation(&other_senders);
+        report.not_compared.extend(skipped);
         let scope = Scope {
+            other_senders,
             test_messages: ledger.test_messages(&state.listed).await?,
             pruned_before: ledger.pruned_before().await?,
             gaps: gaps
@@ -300,6 +310,7 @@ impl Run<'_> {
         report.finished_at = ledger.now().await?;
         let findings = tally.finish(&mut report);
         (report.counts.keywords, report.export) = (state.keywords, state.summary.take());
+        report.counts.skipped_keywords = state.skipped_keywords.values().sum();
         let result = RunResult {
             report: &report,
             findings: &findings,

@@ -93,13 +93,8 @@ impl Scope {
 
     /// Whether the record's sender is declared as another application's.
     pub(super) fn has_other_sender(&self, record: &StagedRecord) -> bool {
-        // Logs differ in case, display names and the plus sign.
-        let bare = |sender: &str| {
-            let address = mailbox::split(sender.trim()).1;
-            address.trim_start_matches('+').to_lowercase()
-        };
-        let sender = record.sender.as_deref().map(bare);
-        sender.is_some_and(|sender| self.other_senders.iter().any(|it| bare(it) == sender))
+        let sender = record.sender.as_deref();
+        sender.is_some_and(|sender| mailbox::has_sender(&self.other_senders, sender))
     }
 
     pub(super) fn is_test_message(&self, record: &StagedRecord) -> bool {

@@ -279,9 +279,61 @@ async fn listed_keywords_apply_once_and_in_time_order() {
         // Only the operator's: an overridden STOP never applied.
         assert_eq!(count("select count(*) from suppression_past").await, 1);
     }
-    let foreign = format!("{TWILIO}\nother_senders = [\"{OUR_NUMBER}\"]");
-    let account = Account::open("sms", &foreign, page).await;
-    assert_eq!(account.reconcile(None, &[]).await["counts"]["keywords"], 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listed_keywords_apply_only_to_numbers_that_are_known_to_be_ours() {
+    let people = [1, 2, 3, 4, 5].map(|n| format!("+44207946001{n}"));
+    let people = people.each_ref().map(String::as_str);
+    let [stopped, stranger, pooled, branch, serviced] = people;
+    let [foreign, pool, own_from] = ["+442079460001", "+442079460002", "+442079460003"];
+    let messages = [
+        (OUR_NUMBER, (stopped, "STOP", "received", 0, 1)),
+        (foreign, (stopped, "START", "received", 0, 2)),
+        (foreign, (stranger, "Cancel", "received", 0, 2)),
+        (pool, (pooled, "STOP", "received", 0, 2)),
+        (own_from, (branch, "STOP", "received", 0, 2)),
+        (pool, (pooled, "Hello", "delivered", 0, 0)),
+        (pool, (stranger, "Leaked", "delivered", 0, 0)),
+    ];
+    let (mut page, export) = twilio_log(&messages.map(|(_, message)| message));
+    let mut lines: Vec<String> = export.lines().map(str::to_owned).collect();
+    for (n, (number, _)) in messages.into_iter().enumerate() {
+        lines[n + 1] = lines[n + 1].replace(OUR_NUMBER, number);
+        let item = page["messages"][n].to_string().replace(OUR_NUMBER, number);
+        page["messages"][n] = serde_json::from_str(&item).unwrap();
+    }
+    // Only the API names the messaging service.
+    let mut item = page["messages"][3].clone();
+    (item["sid"], item["from"]) = (json!("SM00000009"), json!(serviced));
+    (item["to"], item["messaging_service_sid"]) = (json!("+442079460004"), json!("MG0123"));
+    page["messages"].as_array_mut().unwrap().push(item);
+
+    let export = lines.join("\n");
+    let declared = format!("{TWILIO}\nother_senders = [\"{foreign}\", \"{pool}\"]");
+    for (service, export) in [(TWILIO, None), (&*declared, Some(&*export))] {
+        let account = Account::open("sms", service, page.clone()).await;
+        (account.insert(Uuid::new_v4(), pooled, "Hello", Some("SM00000005"))).await;
+        for (to, from) in [(branch, own_from), (serviced, "MG0123")] {
+            account.insert(Uuid::new_v4(), to, "Hello", Some(to)).await;
+            let before_the_period = sqlx::query(
+                "update entry set content = convert_to($2, 'UTF8'), accepted_at = $3, first_request_at = $3,
+                    last_request_at = $3, settled_at = $3 where key = $1",
+            );
+            let content = json!({ "text": "Hello", "from": from }).to_string();
+            let query = before_the_period.bind(to).bind(content);
+            let query = query.bind(noon() - TimeDelta::days(3));
+            query.execute(&account.world.database.pool).await.unwrap();
+        }
+        let report = account.reconcile(export, &[]).await;
+        let by_service = export.is_none().then_some("opted_out");
+        let reasons = json!(["opted_out", null, "opted_out", "opted_out", by_service]);
+        assert_eq!(account.suppressed(&people).await, reasons, "{report}");
+        let counts = ["skipped_keywords", "only_in_log"].map(|name| &report["counts"][name]);
+        assert_eq!(json!(counts), json!([2, 1]), "{report}");
+        let is_reported = report["not_compared"].to_string().contains(&foreign[1..]);
+        assert_eq!(is_reported, service == TWILIO, "{report}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

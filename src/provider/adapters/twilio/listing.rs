@@ -159,6 +159,7 @@ impl TwilioListItem {
         let (from, to) = (message.from.as_deref()?, message.to.as_deref());
         Some(InboundText {
             listed_at: Some(self.date_created.0),
+            service: message.messaging_service_sid.clone(),
             ..InboundText::new(Some(&message.sid), from, to, message.body.as_deref()?)
         })
     }
