@@ -119,10 +119,9 @@ pub async fn smtp_connections(nuncio: &Path, workers: usize) -> Measurement {
         connections: Some(3),
         ..RelayLimits::default()
     };
-    let ((achieved, counts), (allowed, _)) = tokio::join!(
-        mail_rate(nuncio, workers, limits, "", 200),
-        mail_rate(nuncio, 1, limits, "concurrency = 3", 200)
-    );
+    // One after the other: the teardown of a run blocks this task, and would count as the other's time.
+    let (achieved, counts) = mail_rate(nuncio, workers, limits, "", 200).await;
+    let (allowed, _) = mail_rate(nuncio, 1, limits, "concurrency = 3", 200).await;
     compare_mail_rates(
         achieved,
         allowed,
