@@ -237,8 +237,8 @@ async fn queries_for_attempted_rows_do_not_scan_scheduled_rows() {
         (
             "where phase = any($23::phase[]) and ($24::bool or attempt > 0)",
             format!(
-                "null, true, {}, '{{}}', {}, 51, '{{parked,sending}}', false, false",
-                unset(15),
+                "null, true, {}, '{{}}', null, null, '{{}}', {}, 51, '{{parked,sending}}', false, false",
+                unset(12),
                 unset(3)
             ),
         ),
@@ -341,6 +341,7 @@ fn list_arguments(overrides: &[(usize, &str)]) -> String {
         (23, "'{}'"),
         (22, "51"),
         (24, "'{}'"),
+        (15, "'{}'"),
         (18, "'{}'"),
     ] {
         all[position - 1] = unset;
@@ -388,7 +389,7 @@ async fn every_list_filter_uses_an_index() {
         (vec![(18, r#"'{"%spring%"}'"#)], newest),
         (vec![(17, "'order/'")], newest),
         (vec![(11, "60")], newest),
-        (vec![(15, "'^[+]33'")], newest),
+        (vec![(15, "'{^[+]33}'")], newest),
         (vec![(25, "'30005'"), (26, "'30005'")], newest),
         (vec![(1, "array[gen_random_uuid()]")], "entry_pkey"),
     ] {

@@ -91,7 +91,7 @@ async fn sendgrids_listed_statuses_are_read_like_its_events() {
         .inject(json_fault(200, json!({ "messages": emails })));
     insta::assert_snapshot!(summary(&list(&account, &hour()).await.unwrap().0), @r"
     processed accepted
-    deferred forwarded deferred
+    deferred forwarded 4.7.0
     delivered delivered
     dropped undelivered bounced_address
     blocked undelivered 5.7.1
