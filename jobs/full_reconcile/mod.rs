@@ -14,7 +14,7 @@ use crate::cli::exit::{COULD_NOT_RUN, DONE, USAGE};
 use crate::cli::resolve::ExportFormatArgs;
 use crate::config::Config;
 use crate::domain::reconciliation::{Finding, Reconciliation, ReconciliationStatus};
-use crate::ledger::query::notifications::Moment;
+use crate::ledger::query::filter::Moment;
 use crate::ops::time;
 use crate::output::progress::Progress;
 use crate::output::terminal::{print_result, print_stderr};

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::RunningProcess;
 use crate::broker::pool::{ConnectionPool, release};
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ops::status::queues::{QueueDepths, measure};
 use crate::ops::status::{StatusSection, StatusSnapshot};
 use crate::periodic::repeat;

@@ -18,7 +18,7 @@ use crate::http::probes::{self, Health};
 use crate::http::server::{BoundSocket, HttpListener};
 use crate::intake::submit::Submissions;
 use crate::ledger::LedgerError;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ledger::status::orphans;
 use crate::ledger::transition::templates::StoredTemplate;
 use crate::outbox::{OutboxMonitor, OutboxRelay, OutboxTable};

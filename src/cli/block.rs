@@ -13,7 +13,7 @@ use crate::cli::terminal::{Confirmation, Terminal};
 use crate::domain::{country, destination};
 use crate::ledger::Ledger;
 use crate::ledger::control::blocks::BLOCKS_MIGRATION;
-use crate::ledger::query::notifications::{Filter, Moment};
+use crate::ledger::query::filter::{Filter, Moment};
 use crate::ops::{OpsError, operator};
 use crate::output::format;
 use crate::output::table::{indented, table};

@@ -11,7 +11,7 @@ use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::ledger::Ledger;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ops::export::{Export, ExportFormat, ExportRequest};
 use crate::ops::{OpsError, names, operator};
 use crate::output::progress::Progress;

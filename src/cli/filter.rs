@@ -10,7 +10,7 @@ use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::import::keys::KeyFile;
 use crate::ledger::Ledger;
-use crate::ledger::query::notifications::{Filter, Moment};
+use crate::ledger::query::filter::{Filter, Moment};
 use crate::ops::filter::{self, NOTIFICATIONS, QUARANTINE, QUEUE};
 use crate::ops::{OpsError, keys, time};
 use crate::output::format;

@@ -16,7 +16,7 @@ use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::import::region::{Regions, region};
 use crate::ledger::Ledger;
-use crate::ledger::query::notifications::Moment;
+use crate::ledger::query::filter::Moment;
 use crate::ledger::query::recipient::Erasure;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::ops::find::{FindRequest, FoundNotification, RecipientReport, find};

@@ -9,7 +9,7 @@ use crate::cli::terminal::{Confirmation, Terminal};
 use crate::domain::gap::GapSignal;
 use crate::ledger::Ledger;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
-use crate::ledger::query::notifications::Moment;
+use crate::ledger::query::filter::Moment;
 use crate::ledger::restore::gaps::ByChannel;
 use crate::ledger::restore::report::RecordedGap;
 use crate::ops::restored::{GapPlan, plan_gap, plan_release};

@@ -14,7 +14,7 @@ use crate::config::ConfiguredNames;
 use crate::domain::stats::{Dimension, Totals};
 use crate::domain::{country, destination, failure};
 use crate::ledger::Ledger;
-use crate::ledger::query::notifications::Moment;
+use crate::ledger::query::filter::Moment;
 use crate::ledger::stats::{Coverage, StatsQuery, StatsReport};
 use crate::ops::{OpsError, names, time};
 use crate::output::table::{align_right, indented, table};

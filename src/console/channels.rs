@@ -19,7 +19,7 @@ use crate::config::ConfiguredNames;
 use crate::domain::stats::{Dimension, GroupKey, Totals};
 use crate::ledger::LedgerError;
 use crate::ledger::control::pauses::PauseTarget;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ledger::status::channel_stats::{ChannelCounts, ChannelSample, MAX_COUNTED};
 use crate::ops::pause::affected_channels;
 use crate::ops::status::outages::{PauseJson, describe_provider};

@@ -17,7 +17,7 @@ use super::list::{self, Total};
 use super::page::{ConsoleError, ConsolePage, redirect, wants_json};
 use super::paging::{Pager, Paging};
 use crate::import::region::{Regions, region};
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ops::explain;
 use crate::ops::find::{FindRequest, RecipientReport, find};
 

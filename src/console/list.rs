@@ -21,7 +21,7 @@ use crate::config::ConfiguredNames;
 use crate::domain::outcome::{Doubt, describe_doubt};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::Row;
 use crate::ledger::query::stuck::StuckGroup;
 use crate::ops::json::RowJson;

@@ -12,7 +12,7 @@ use super::retry::form_values;
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
-use crate::ledger::query::notifications::{Filter, Moment};
+use crate::ledger::query::filter::{Filter, Moment};
 use crate::ops::filter::{self, FilterField, NOTIFICATIONS};
 
 /// The default period for final notifications, of which there can be millions a day.

@@ -14,7 +14,7 @@ use super::page::{ConsoleError, ConsolePage};
 use super::paging::{FETCH, PageQuery, Pager, Paging};
 use super::{Console, links};
 use crate::ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ops::OpsError;
 use crate::ops::quarantine::release::{self, ReleaseRequest};
 use crate::ops::quarantine::{self, QuarantinePlan, QuarantineSummary};

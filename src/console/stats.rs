@@ -21,7 +21,7 @@ use super::period::Period;
 use crate::domain::destination::OTHER;
 use crate::domain::stats::{Dimension, GroupKey, Totals};
 use crate::ledger::LedgerError;
-use crate::ledger::query::notifications::{Filter, Moment};
+use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::stats::{Coverage, StatsGroup, StatsQuery};
 use crate::ops::filter::FIELDS;
 use crate::section::values::unknown_name;

@@ -9,7 +9,7 @@ use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::pauses::PauseTarget;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ops::status::queues::{self, BrokerConfigLoader};
 use crate::ops::{OpsError, bulk};
 use crate::output::format;

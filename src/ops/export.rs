@@ -8,7 +8,7 @@ use super::{OpsError, filter};
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
-use crate::ledger::query::notifications::{Filter, Moment};
+use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::query::row::Row;
 use crate::output::workbook::WorkbookWriter;
 use crate::output::{csv, format};

@@ -1,7 +1,7 @@
 //! The conditions that operators can put in a [`Filter`]. Flags, `--help`, console fields and the description of a bulk
 //! decision are all derived from `FIELDS`.
 //!
-//! To add a condition, add its field and SQL to `ledger/query/notifications.rs`, an entry here, and an input to
+//! To add a condition, add its field and SQL to `ledger/query/{filter,notifications}.rs`, an entry here, and an input to
 //! `console/pages/list.html`.
 
 use super::{OpsError, time};
@@ -12,7 +12,7 @@ use crate::domain::receipt::Delivery;
 use crate::domain::{country, destination, failure};
 use crate::import::region::Regions;
 use crate::intake::summary::MessageSummary;
-use crate::ledger::query::notifications::{Filter, Moment};
+use crate::ledger::query::filter::{Filter, Moment};
 use crate::output::format;
 use crate::section::values::unknown_name;
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::json::{HistoryJson, RowJson};
 use super::suppress::is_suppressed;
-use crate::ledger::query::notifications::{Filter, Moment};
+use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::query::recipient::Erasure;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::ledger::{Ledger, LedgerError};

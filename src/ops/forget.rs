@@ -12,7 +12,7 @@ use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::quarantine::StoredMessage;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ledger::query::recipient::Erasure;
 use crate::ledger::query::row::Row;
 use crate::ledger::retention::erase::ErasureRequest;

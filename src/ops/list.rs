@@ -12,7 +12,7 @@ use crate::broker::queue_depth::QueueDepth;
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::domain::sanitize::sanitize;
-use crate::ledger::query::notifications::{Filter, Moment};
+use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::query::row::Row;
 use crate::ledger::status::orphans::Orphans;
 use crate::ledger::{Ledger, LedgerError};

@@ -5,7 +5,7 @@ use crate::config::{Channel, Config, ConfiguredNames};
 use crate::domain::event;
 use crate::intake::REASONS;
 use crate::ledger::Ledger;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::section::values::unknown_name;
 
 /// Checks that the channel and provider exist in the configuration or in the ledger. Only needed for an empty result.

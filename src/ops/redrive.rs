@@ -10,7 +10,7 @@ use crate::config::{Broker, Channel};
 use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ledger::{Ledger, LedgerError};
 
 pub(crate) struct RedriveRequest<'a> {

@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use super::OpsError;
 use crate::domain::gap::{GapSignal, RestoreCheck};
 use crate::ledger::Ledger;
-use crate::ledger::query::notifications::Moment;
+use crate::ledger::query::filter::Moment;
 use crate::ledger::restore::gaps::ByChannel;
 use crate::ledger::restore::release::GapRelease;
 use crate::ledger::restore::report::{DeclaredGap, RecordedGap};

@@ -9,7 +9,7 @@ use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, TimeDelta, Utc};
 
 use super::OpsError;
 use crate::duration;
-use crate::ledger::query::notifications::Moment;
+use crate::ledger::query::filter::Moment;
 
 /// Longer durations are typos, and eventually overflow a Postgres interval.
 const MAX_DURATION: Duration = Duration::from_secs(100 * 366 * 86_400);

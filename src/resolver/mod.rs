@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{Channel, ConfiguredNames};
 use crate::domain::resolve::{Evidence, Verdict, hold_back, resolve};
 use crate::domain::stream::Ordering;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ledger::receipt::IncomingReceipt;
 use crate::ledger::status::backlog::Backlog;
 use crate::ledger::status::orphans::Orphans;

@@ -15,7 +15,7 @@ use crate::import::proof::{
 };
 use crate::import::region::region;
 use crate::import::sheet::lines::encoding;
-use crate::ledger::query::notifications::Moment;
+use crate::ledger::query::filter::Moment;
 use crate::ops::bulk::{ProofRequest, RestAction, tolerance};
 use crate::ops::{OpsError, time};
 use crate::output::format;

@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 
 use super::StoredMessage;
 use crate::ledger::control::bulk_action::BulkAction;
-use crate::ledger::query::notifications::{Filter, moment_params};
+use crate::ledger::query::filter::{Filter, moment_params};
 use crate::ledger::{Ledger, LedgerError};
 
 /// A quarantined message, without its body.

@@ -1,8 +1,9 @@
 //! Read-only queries about notifications, for operators and applications.
 
 pub mod export_evidence;
+pub mod filter;
 pub mod names;
-pub mod notifications;
+mod notifications;
 pub mod recipient;
 pub mod row;
 pub(crate) mod search;

@@ -1,153 +1,19 @@
-//! The filter, and the queries that return notifications and their histories to operators.
+//! The queries that return notifications and their histories to operators.
 
 use std::cmp::Reverse;
-use std::collections::HashSet;
-use std::time::Duration;
 
-use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
+use super::filter::{Filter, SortKey, moment_params};
 use super::row::{HistoryEntry, Row};
+use crate::domain::failure;
 use crate::domain::notification::Content;
 use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::domain::sanitize::redact;
-use crate::domain::{country, destination, failure};
 use crate::ledger::claim::content::{metadata_patterns, read_content};
-use crate::ledger::{Ledger, LedgerError, count, seconds};
-
-/// An absolute or relative time. Queries resolve relative times with the database's clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
-    At(DateTime<Utc>),
-    /// This long ago.
-    Ago(Duration),
-    /// This long from now.
-    In(Duration),
-}
-
-impl Moment {
-    /// The absolute time, given the current one.
-    #[must_use]
-    pub fn at(self, now: DateTime<Utc>) -> DateTime<Utc> {
-        match self {
-            Self::At(time) => time,
-            Self::Ago(age) => now - age,
-            Self::In(wait) => now + wait,
-        }
-    }
-}
-
-/// Selects notifications, quarantined messages or messages in a queue. All given conditions must hold, and the default
-/// selects everything. `ops::filter` says which conditions operators can set, and what each applies to.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Filter {
-    /// One of these notifications.
-    pub ids: Option<Vec<Uuid>>,
-    /// One of these keys. For messages, which have no id yet.
-    pub keys: Option<HashSet<String>>,
-    /// Parked, past its lease, or in doubt for five minutes. Sorts the oldest doubt first.
-    pub stuck: bool,
-    /// In one of these phases.
-    pub phases: Vec<Phase>,
-    /// On this channel.
-    pub channel: Option<String>,
-    /// Last sent, or to be sent, through this provider.
-    pub provider: Option<String>,
-    pub cause: Option<Doubt>,
-    /// With one of these delivery statuses.
-    pub deliveries: Vec<Delivery>,
-    /// To this region: see [`country`].
-    pub country: Option<String>,
-    /// To an address at this domain.
-    pub domain: Option<String>,
-    /// To a phone number that starts with this.
-    pub prefix: Option<String>,
-    /// With this error code, or with this reason and no code.
-    pub error: Option<String>,
-    /// Accepted, or last quarantined, at or after this time.
-    pub since: Option<Moment>,
-    /// Accepted, or last quarantined, before this time.
-    pub until: Option<Moment>,
-    /// To this recipient, in canonical form. Case-insensitive.
-    pub to: Option<String>,
-    pub stream: Option<String>,
-    /// With all of these names and values in its metadata.
-    pub metadata: Vec<(String, String)>,
-    /// With a key that starts with this.
-    pub key_prefix: Option<String>,
-    /// With a `send_at` at or after this time.
-    pub send_from: Option<Moment>,
-    /// With a `send_at` before this time.
-    pub send_before: Option<Moment>,
-    /// Quarantined for one of these reasons.
-    pub reasons: Vec<String>,
-    /// Quarantined from this queue.
-    pub queue: Option<String>,
-    /// Still in quarantine: not released or dropped.
-    pub held: bool,
-    /// Notifications that sort after this one, for keyset pagination.
-    pub after: Option<RowPosition>,
-}
-
-/// Orders notifications newest first.
-pub(super) type SortKey = (Reverse<DateTime<Utc>>, Uuid);
-
-/// A notification's sort key in [`Ledger::rows`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct RowPosition {
-    /// When its doubt began. Only stuck notifications are sorted by it.
-    pub doubt_since: DateTime<Utc>,
-    pub accepted_at: DateTime<Utc>,
-    pub id: Uuid,
-}
-
-impl Row {
-    pub(crate) fn position(&self) -> RowPosition {
-        let doubt_since = self.doubt_since.or(self.due_at).or(self.last_request_at);
-        RowPosition {
-            doubt_since: doubt_since.unwrap_or(self.accepted_at),
-            accepted_at: self.accepted_at,
-            id: self.id,
-        }
-    }
-}
-
-impl Filter {
-    /// The filter for the page that follows this row.
-    pub(crate) fn starting_after(mut self, last: RowPosition) -> Self {
-        self.after = Some(last);
-        if !self.stuck {
-            // Lets the index scan start at the cursor, so that late pages are as fast as the first.
-            let end = (last.accepted_at).checked_add_signed(TimeDelta::microseconds(1));
-            self.until = end.map(Moment::At).or(self.until);
-        }
-        self
-    }
-
-    /// Whether it has conditions that the summary queries do not evaluate. They call [`Ledger::matching_ids`] instead.
-    pub(crate) fn has_details(&self) -> bool {
-        self.to.is_some()
-            || !self.recipient_patterns().is_empty()
-            || self.error.is_some()
-            || self.stream.is_some()
-            || !self.metadata.is_empty()
-            || self.key_prefix.is_some()
-            || self.send_from.is_some()
-            || self.send_before.is_some()
-    }
-
-    /// The regular expressions that the recipient must match.
-    fn recipient_patterns(&self) -> Vec<String> {
-        let patterns = [
-            self.country.as_deref().map(country::pattern),
-            self.domain.as_deref().map(destination::domain_pattern),
-            self.prefix.as_deref().map(destination::range_pattern),
-        ];
-        patterns.into_iter().flatten().collect()
-    }
-}
+use crate::ledger::{Ledger, LedgerError, count};
 
 /// Builds a `$query!` from `$select`, the conditions that all lists share, and `$order`. `$select` must name its rows
 /// `n` and end in a `where` clause. Further arguments begin at `$23`.
@@ -447,15 +313,5 @@ impl Ledger {
             content.map_err(|error| sqlx::Error::Decode(error.into()))
         })
         .await
-    }
-}
-
-/// A moment as two query parameters: an absolute time, or seconds before the database's `now()`.
-pub(crate) fn moment_params(moment: Option<Moment>) -> (Option<DateTime<Utc>>, Option<f64>) {
-    match moment {
-        Some(Moment::At(time)) => (Some(time), None),
-        Some(Moment::Ago(age)) => (None, Some(seconds(age))),
-        Some(Moment::In(wait)) => (None, Some(-seconds(wait))),
-        None => (None, None),
     }
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::notifications::Moment;
+use super::filter::Moment;
 use super::search::IndexedConditions;
 use super::time_ranges::TimeRangeCursor;
 use crate::domain::notification::Kind;

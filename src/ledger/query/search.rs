@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use uuid::Uuid;
 
-use super::notifications::{Filter, SortKey, moment_params};
+use super::filter::{Filter, SortKey, moment_params};
 use super::row::Row;
 use super::stuck::MAX_DETAIL_MATCHES;
 use super::time_ranges::{TimeRange, TimeRangeCursor};

@@ -6,7 +6,7 @@
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use super::notifications::{Filter, moment_params};
+use super::filter::{Filter, moment_params};
 use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
 use crate::ledger::{Ledger, LedgerError};

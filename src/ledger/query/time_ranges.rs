@@ -1,7 +1,7 @@
 //! Time-range pagination, newest first. Without a matching index a search reads every row of its range, which takes too
 //! long for one statement.
 
-use super::notifications::{Moment, moment_params};
+use super::filter::{Moment, moment_params};
 use crate::ledger::{Ledger, LedgerError};
 
 /// Small, because the first page nearly always has the result.

@@ -18,7 +18,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 pub use self::collect::StatsPass;
 pub use self::coverage::Coverage;
-use super::query::notifications::Moment;
+use super::query::filter::Moment;
 use super::{Ledger, LedgerError};
 use crate::domain::stats::period::{self, DAY, MINUTE, RESOLUTIONS, Resolution, Span};
 use crate::domain::stats::{Dimension, GroupKey, Histogram, Totals, rollup};

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
-use crate::ledger::query::notifications::{Filter, moment_params};
+use crate::ledger::query::filter::{Filter, moment_params};
 use crate::ledger::query::row::Row;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;

@@ -2,7 +2,7 @@
 
 use crate::domain::consent::normalize_sender;
 use crate::ledger::claim::content::{ERASED_SENDER, read_content};
-use crate::ledger::query::notifications::moment_params;
+use crate::ledger::query::filter::moment_params;
 use crate::ledger::query::time_ranges::TimeRangeCursor;
 use crate::ledger::retention::tombstone::{ErasedContent, hash_sender};
 use crate::ledger::schema::indexes::BY_OWN_SENDER;

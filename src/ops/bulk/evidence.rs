@@ -13,7 +13,7 @@ use crate::import::proof::{
 };
 use crate::ledger::Ledger;
 use crate::ledger::query::export_evidence::NEARBY;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::Row;
 use crate::ops::OpsError;
 

@@ -20,7 +20,7 @@ pub(crate) use self::summary::PlanGroup;
 use super::OpsError;
 use super::decision::{Decision, Declined, Remedy};
 use crate::ledger::control::decisions::Action;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::Row;
 
 pub(crate) struct BulkRequest {

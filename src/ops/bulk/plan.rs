@@ -13,7 +13,7 @@ use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::ledger::Ledger;
 use crate::ledger::control::decisions::Action;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::Row;
 use crate::ops::decision::{Decision, Declined, Remedy, decide_checked};
 use crate::ops::resend::ResendCheck;

@@ -16,7 +16,7 @@ use crate::import::proof::{
 };
 use crate::import::region::Regions;
 use crate::ledger::Ledger;
-use crate::ledger::query::notifications::Moment;
+use crate::ledger::query::filter::Moment;
 use crate::ledger::query::row::Row;
 use crate::ops::OpsError;
 use crate::ops::decision::{Decision, Declined};

@@ -20,7 +20,7 @@ use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
 use crate::domain::sanitize::{redact_message, sanitize};
 use crate::ledger::control::pauses::PauseTarget;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;

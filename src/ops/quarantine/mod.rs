@@ -17,7 +17,7 @@ use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::output::format;
 
 /// Bodies that are read at once for filtering.

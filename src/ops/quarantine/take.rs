@@ -18,7 +18,7 @@ use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::quarantine::Quarantined;
-use crate::ledger::query::notifications::Filter;
+use crate::ledger::query::filter::Filter;
 use crate::ops::{OpsError, filter};
 
 /// Messages per statement.

@@ -26,7 +26,7 @@ use crate::config::ConfiguredNames;
 pub(crate) use crate::domain::health::backlog::EXPIRY_HORIZON;
 use crate::ledger::event::EventBacklog as WaitingEvents;
 use crate::ledger::quarantine::review::QuarantinedRow;
-use crate::ledger::query::notifications::{Filter, Moment};
+use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::query::stuck::StuckGroup;
 use crate::ledger::status::backlog::Backlog;
 use crate::ledger::status::channel_stats::ChannelCounts;

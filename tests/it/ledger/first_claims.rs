@@ -8,7 +8,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::receipt::Delivery;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::batch::OwnClaim;
-use nuncio::ledger::query::notifications::Filter;
+use nuncio::ledger::query::filter::Filter;
 use nuncio::ledger::query::row::Row;
 use nuncio::ledger::receipt::DeliveryUpdate;
 use nuncio::ledger::transition::Move;

@@ -13,7 +13,7 @@ use nuncio::domain::notification::{Content, Kind, Notification};
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
 use nuncio::ledger::claim::{Claim, ClaimTerms, NewClaim};
-use nuncio::ledger::query::notifications::Filter;
+use nuncio::ledger::query::filter::Filter;
 use nuncio::ledger::query::row::Row;
 use nuncio::ledger::transition::due::DueQuery;
 use nuncio::ledger::transition::{DoubtAfter, Move};

@@ -5,7 +5,7 @@ use nuncio::config::Retention;
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
 use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
-use nuncio::ledger::query::notifications::Filter;
+use nuncio::ledger::query::filter::Filter;
 use nuncio::ledger::transition::Move;
 use nuncio::ledger::transition::templates::StoredTemplate;
 use nuncio::ops::prune::PruneReport;

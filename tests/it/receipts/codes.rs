@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
-use nuncio::ledger::query::notifications::Filter;
+use nuncio::ledger::query::filter::Filter;
 use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::receipts::record::ReceiptRecorder;
 use nuncio::telemetry::metrics::Metrics;

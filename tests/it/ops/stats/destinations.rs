@@ -2,7 +2,7 @@
 
 use nuncio::domain::receipt::Delivery;
 use nuncio::domain::stats::Dimension::{self, Domain, Error, Prefix};
-use nuncio::ledger::query::notifications::Filter;
+use nuncio::ledger::query::filter::Filter;
 use nuncio::ledger::stats::StatsQuery;
 use uuid::Uuid;
 

@@ -57,7 +57,7 @@ fn statistics_survive_pruning_and_recounts_until_their_own_retention_ends() {
         h.ledger.catch_up_stats().await.unwrap();
         assert!(!report(&h.ledger, 120, &[]).await.coverage.is_complete());
         let pruned = StatsQuery {
-            until: Some(nuncio::ledger::query::notifications::Moment::Ago(DAY * 100)),
+            until: Some(nuncio::ledger::query::filter::Moment::Ago(DAY * 100)),
             ..StatsQuery::last(DAY * 120, &[])
         };
         assert!(!h.ledger.stats(&pruned).await.unwrap().coverage.has_data());
