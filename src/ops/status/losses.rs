@@ -15,6 +15,9 @@ const MIN_FOREIGN: i64 = 10;
 const MIN_UNSENT: i64 = 3;
 const MIN_UNSENT_PERCENT: i64 = 1;
 
+/// On an at-least-once channel this many are reported however small their share is.
+const MANY_UNSENT: i64 = 10;
+
 pub(super) fn finding(loss: &Loss, names: &ConfiguredNames) -> Option<HealthFinding> {
     let Loss {
         channel,
@@ -24,7 +27,8 @@ pub(super) fn finding(loss: &Loss, names: &ConfiguredNames) -> Option<HealthFind
     } = loss;
     // An at-most-once channel prefers a loss, so there a limit works as intended.
     let is_at_least_once = names.at_least_once.contains(channel);
-    let is_many = *count >= MIN_UNSENT && count * 100 >= loss.ended * MIN_UNSENT_PERCENT;
+    let is_many = (*count >= MIN_UNSENT && count * 100 >= loss.ended * MIN_UNSENT_PERCENT)
+        || (is_at_least_once && *count >= MANY_UNSENT);
     let list = |phase| {
         format!("nuncio list --channel {channel} --phase {phase} --error {reason} --since 2d")
     };
@@ -70,4 +74,31 @@ pub(super) fn finding(loss: &Loss, names: &ConfiguredNames) -> Option<HealthFind
         total: total.unsigned_abs(),
         ..HealthFinding::new(code, Level::Warning, text).on_channel(channel, count.unsigned_abs())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_share_of_expiries_is_reported_only_on_an_at_least_once_channel() {
+        let names = ConfiguredNames {
+            at_least_once: vec!["warnings".to_owned()],
+            ..ConfiguredNames::default()
+        };
+        for (channel, count, is_reported) in [
+            ("warnings", 10, true),
+            ("warnings", 9, false),
+            ("offers", 900, false),
+        ] {
+            let loss = Loss {
+                channel: channel.to_owned(),
+                reason: "expired".to_owned(),
+                count,
+                ended: 100_000,
+                since: chrono::DateTime::UNIX_EPOCH,
+            };
+            assert_eq!(finding(&loss, &names).is_some(), is_reported, "{loss:?}");
+        }
+    }
 }

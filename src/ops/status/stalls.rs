@@ -27,6 +27,9 @@ const MANY_IN_DOUBT: i64 = 20;
 /// A channel that reaches this share of its provider's `rate` is sending as fast as it was configured to.
 const PACED_SHARE: f64 = 0.8;
 
+/// Beyond this delay the `rate` may be too low for the traffic, so that the backlog never drains.
+const MAX_PACED_DELAY: TimeDelta = TimeDelta::hours(1);
+
 impl StatusSnapshot {
     pub(super) fn stalls(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
         let mut all: Vec<_> = self.stuck.iter().filter_map(parked).collect();
@@ -150,8 +153,9 @@ fn overdue(
         Some(Progress::Sending(per_minute)) => per_minute,
         Some(Progress::Stopped { .. }) | None => 0,
     };
-    // If that is too slow, `backlog_expiring` says so.
-    if rate.is_some_and(|rate| per_minute as f64 >= rate.per_second() * 60.0 * PACED_SHARE) {
+    let is_paced =
+        rate.is_some_and(|rate| per_minute as f64 >= rate.per_second() * 60.0 * PACED_SHARE);
+    if is_paced && counts.now - since < MAX_PACED_DELAY {
         return None;
     }
     // Requests in flight show a channel that has not sent for long enough to be measured.

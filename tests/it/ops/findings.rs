@@ -47,7 +47,7 @@ fn due_notifications_are_reported_as_without_a_worker_or_else_as_overdue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backlog_that_drains_is_a_warning_and_none_at_the_configured_rate() {
+async fn a_draining_backlog_is_a_warning_unless_it_is_paced_and_under_an_hour_old() {
     let world = World::new().await;
     let h = harness(&world);
     h.ledger.migrate().await.unwrap();
@@ -55,7 +55,8 @@ async fn a_backlog_that_drains_is_a_warning_and_none_at_the_configured_rate() {
         values ('a', 'web-1', 1, '1', 'worker', now(), now() + interval '1 hour')";
     execute(&h, running).await;
     let due = "phase = 'queued', provider = 'sms', due_at = now() - interval '6 min'";
-    h.set(h.sending("due").await, due).await;
+    let id = h.sending("due").await;
+    h.set(id, due).await;
     // Also dated ahead, so that the rate holds however long the test takes.
     for minutes_ago in -5..3 {
         let sent = Sent {
@@ -67,7 +68,14 @@ async fn a_backlog_that_drains_is_a_warning_and_none_at_the_configured_rate() {
     let accepted = "update entry set accepted_at = now() - interval '10 min'";
     execute(&h, accepted).await;
     collect(&h).await;
-    for (rate, expected) in [("60/m", vec!["warning overdue - 1"]), ("6/m", vec![])] {
+    let overdue = || vec!["warning overdue - 1"];
+    for (rate, minutes, expected) in [
+        ("60/m", 6, overdue()),
+        ("6/m", 6, vec![]),
+        ("6/m", 61, overdue()),
+    ] {
+        h.set(id, &format!("due_at = now() - interval '{minutes} min'"))
+            .await;
         let mut channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
         channel.provider_extra = format!("rate = \"{rate}\"");
         let config = world.config().channel(channel);
