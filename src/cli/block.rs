@@ -131,7 +131,7 @@ pub(super) async fn run(
 #[derive(Serialize)]
 struct RangePreview {
     countries: BTreeSet<&'static str>,
-    /// Notifications to the range in the last 24 hours, up to [`MAX_COUNT`]. `None` if counting took too long.
+    /// Notifications to the range in the last 24 hours, up to [`MAX_COUNT`]. `None` if they could not be counted.
     recent_notifications: Option<usize>,
 }
 
@@ -148,10 +148,12 @@ impl RangePreview {
             since: Some(Moment::Ago(Duration::from_secs(24 * 3600))),
             ..Filter::default()
         };
-        let rows = tokio::time::timeout(COUNT_TIMEOUT, ledger.rows(&filter, MAX_COUNT)).await;
+        // The count is only advice, so its failure must not prevent a block.
+        let count =
+            tokio::time::timeout(COUNT_TIMEOUT, ledger.count_rows(&filter, MAX_COUNT)).await;
         Ok(Self {
             countries,
-            recent_notifications: rows.ok().transpose()?.map(|rows| rows.len()),
+            recent_notifications: count.ok().and_then(Result::ok),
         })
     }
 
@@ -163,7 +165,7 @@ impl RangePreview {
         let recent = match self.recent_notifications {
             Some(count) if count < MAX_COUNT as usize => format::number(count),
             Some(count) => format!("at least {}", format::number(count)),
-            None => "unknown, because counting took too long".to_owned(),
+            None => "unknown, because counting failed or took too long".to_owned(),
         };
         format!(
             "{prefix} covers numbers in {countries}. Notifications to them in the last 24 hours: {recent}.\n"
