@@ -107,7 +107,7 @@ pub async fn assert_solved(task: &Task, system: &System) {
         Some(["warning".into(), 2.into(), "nuncio block list".into()])
     );
 
-    let resend = "resolve --prefix +4917112342 --suppressed-by blocked_range --since 1h --resend --reason users --by ann --dry-run";
+    let resend = "resolve --channel sms --prefix +4917112342 --suppressed-by blocked_range --since 1h --resend --reason users --by ann --dry-run";
     let plan = world
         .nuncio(config, &Vec::from_iter(resend.split(' ')))
         .await;
