@@ -125,7 +125,7 @@ async fn workers_without_a_console_count_by_country_and_error() {
     let too_long = world
         .nuncio(&config, &["stats", "--prefix", "+336123456"])
         .await;
-    assert_eq!(too_long.code, Some(64));
+    assert_eq!(too_long.code, Some(2));
     assert!(
         too_long.stderr.contains("use --prefix +3361234,"),
         "{too_long:?}"
