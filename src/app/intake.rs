@@ -44,16 +44,24 @@ impl IntakeSockets {
         let certificate = certificate.transpose().map_err(StartError::Certificate)?;
         let connections = Connections::of(ListenerKind::Intake, metrics);
         let mut sockets = Vec::new();
-        let mut bind = |protocol: Protocol, address: Option<SocketAddr>| {
+        let mut bind = |setting, protocol: Protocol, address: Option<SocketAddr>| {
             if let Some(address) = address {
-                sockets.push((protocol, BoundSocket::bind(address, connections.clone())?));
+                let socket = BoundSocket::bind(setting, address, connections.clone())?;
+                sockets.push((protocol, socket));
             }
             Ok::<_, BindError>(())
         };
-        bind(Protocol::Http, config.listen)?;
+        bind(
+            ListenerKind::Intake.setting(),
+            Protocol::Http,
+            config.listen,
+        )?;
         if let Some(smtp) = smtp {
-            for (implicit_tls, address) in [(false, smtp.listen), (true, smtp.listen_tls)] {
-                bind(Protocol::Smtp { implicit_tls }, address)?;
+            for (setting, implicit_tls, address) in [
+                ("intake.smtp.listen", false, smtp.listen),
+                ("intake.smtp.listen_tls", true, smtp.listen_tls),
+            ] {
+                bind(setting, Protocol::Smtp { implicit_tls }, address)?;
             }
         }
         Ok(Self {

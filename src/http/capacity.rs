@@ -28,6 +28,16 @@ impl ListenerKind {
         }
     }
 
+    /// The configuration key of its HTTP address.
+    pub(crate) fn setting(self) -> &'static str {
+        match self {
+            Self::Probes => "http.listen",
+            Self::Intake => "intake.listen",
+            Self::Receipts => "receipts.listen",
+            Self::Console => "console.listen",
+        }
+    }
+
     fn max_connections(self) -> u64 {
         match self {
             Self::Intake | Self::Receipts => 1024,

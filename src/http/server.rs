@@ -22,8 +22,8 @@ const BACKLOG: u32 = 1024;
 
 /// A configured address cannot be bound.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot listen on {0}: {1}{hint}", hint = hint(.1))]
-pub struct BindError(SocketAddr, io::Error);
+#[error("cannot listen on {1} (`{0}`): {2}{hint}", hint = hint(.2))]
+pub struct BindError(&'static str, SocketAddr, io::Error);
 
 fn hint(error: &io::Error) -> &'static str {
     match error.kind() == io::ErrorKind::AddrInUse {
@@ -35,13 +35,18 @@ fn hint(error: &io::Error) -> &'static str {
 /// A bound socket that refuses connections until [`BoundSocket::listen`].
 pub struct BoundSocket {
     socket: TcpSocket,
+    setting: &'static str,
     address: SocketAddr,
     connections: Arc<Connections>,
 }
 
 impl BoundSocket {
-    /// Binds `address`. Port 0 selects a free port.
-    pub fn bind(address: SocketAddr, connections: Arc<Connections>) -> Result<Self, BindError> {
+    /// Binds `address`, which is the value of `setting`. Port 0 selects a free port.
+    pub fn bind(
+        setting: &'static str,
+        address: SocketAddr,
+        connections: Arc<Connections>,
+    ) -> Result<Self, BindError> {
         let bind = || {
             let socket = match address {
                 SocketAddr::V4(_) => TcpSocket::new_v4()?,
@@ -52,17 +57,19 @@ impl BoundSocket {
             let address = socket.local_addr()?;
             Ok(Self {
                 socket,
+                setting,
                 address,
                 connections,
             })
         };
-        bind().map_err(|error| BindError(address, error))
+        bind().map_err(|error| BindError(setting, address, error))
     }
 
     /// Starts to queue connections.
     pub fn listen(self) -> Result<ListeningSocket, BindError> {
         let Self {
             socket,
+            setting,
             address,
             connections,
         } = self;
@@ -72,7 +79,7 @@ impl BoundSocket {
                 address,
                 connections,
             }),
-            Err(error) => Err(BindError(address, error)),
+            Err(error) => Err(BindError(setting, address, error)),
         }
     }
 }
@@ -91,7 +98,7 @@ impl ListeningSocket {
         kind: ListenerKind,
         metrics: &Metrics,
     ) -> Result<Self, BindError> {
-        BoundSocket::bind(address, Connections::of(kind, metrics))?.listen()
+        BoundSocket::bind(kind.setting(), address, Connections::of(kind, metrics))?.listen()
     }
 
     /// Serves HTTP until `stop`, then completes the requests in flight. Handlers get the client's address as
