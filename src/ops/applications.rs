@@ -14,7 +14,7 @@ use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::ledger::query::row::Row;
 use crate::ledger::{Ledger, LedgerError};
-use crate::output::rich_text::RichText;
+use crate::output::rich_text::{RichText, text};
 
 /// The copies that one request lists or cancels. Over SMTP, any number of recipients can share a key.
 pub const MAX_COPIES: usize = 1000;
@@ -54,12 +54,17 @@ pub async fn status(
     let history = ledger.history(row.id).await?;
     let mut row_json = RowJson::from(row);
     (row_json.id, row_json.key) = (first.id, &first.key);
+    let mut standing = status_lines(row);
+    if row.phase == Phase::Cancelled && may_lack_copies(ledger, message_id, all.clone()).await? {
+        row_json.phase = Phase::Unconfirmed.as_str();
+        standing = vec![text!["Unconfirmed: ", COPIES_MAY_BE_LOST, "."]];
+    }
     let copies = all.take(MAX_COPIES);
     let status = StatusResponse {
         copies: (!others.is_empty()).then(|| copies.map(RowJson::from).collect()),
         more_copies: (!others.is_empty()).then_some(others.len() >= MAX_COPIES),
         row: row_json,
-        standing: status_lines(row),
+        standing,
         history: (history.iter().map(|line| HistoryJson::new(line, row))).collect(),
     };
     Ok(serde_json::to_value(status).unwrap_or_default())
@@ -118,9 +123,10 @@ pub(crate) const COPIES_MAY_BE_LOST: &str =
 pub(crate) async fn may_lack_copies(
     ledger: &Ledger,
     message_id: Uuid,
-    copies: &[Row],
+    copies: impl IntoIterator<Item = &Row>,
 ) -> Result<bool, LedgerError> {
-    Ok(copies.iter().all(|row| row.id != message_id) && ledger.may_lack_rows().await?)
+    let is_from_smtp = copies.into_iter().all(|row| row.id != message_id);
+    Ok(is_from_smtp && ledger.may_lack_rows().await?)
 }
 
 /// Cancels a notification that certainly has not been sent. A queued one that may have been

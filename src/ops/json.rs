@@ -27,7 +27,7 @@ pub(crate) struct RowJson<'a> {
     expires_at: Option<DateTime<Utc>>,
     expired: bool,
     accepted_at: DateTime<Utc>,
-    phase: &'static str,
+    pub phase: &'static str,
     past_lease: bool,
     attempt: u32,
     sends: u32,

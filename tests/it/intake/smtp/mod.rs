@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use nuncio::domain::phase::Phase::{Sent, Suppressed};
 use nuncio::domain::policy::Policy::AtMostOnce;
+use reqwest::Method;
 use sha2::{Digest as _, Sha256};
 
 use crate::harness::{Channel, Config, HttpClient, SmtpClient, SmtpRelay, Supports, Worker, World};
@@ -267,11 +268,14 @@ async fn a_cancellation_after_a_gap_does_not_claim_that_no_copy_was_sent() {
     }
 
     let url = format!("http://{api}/v1/notifications?channel=mail&key=http");
-    let cancel = reqwest::Client::new().delete(url).bearer_auth("secret");
-    let response = cancel.send().await.unwrap();
-    assert_eq!(response.status(), 409);
-    let problem = response.text().await.unwrap();
-    assert!(problem.contains(r#""phase":"unconfirmed""#), "{problem}");
+    for (method, status) in [(Method::DELETE, 409), (Method::GET, 200)] {
+        let request = reqwest::Client::new().request(method, &url);
+        let response = request.bearer_auth("secret").send().await.unwrap();
+        assert_eq!(response.status(), status);
+        let body = response.text().await.unwrap();
+        assert!(body.contains(r#""phase":"unconfirmed""#), "{body}");
+        assert!(body.contains("may have lost others"), "{body}");
+    }
     let output = run("cancel command --channel mail --yes --by joe").await;
     assert!(output.contains("may have lost others"), "{output}");
     let rows = world.rows().await;
@@ -279,4 +283,18 @@ async fn a_cancellation_after_a_gap_does_not_claim_that_no_copy_was_sent() {
     let phases: Vec<_> = copies.map(|row| row.phase.as_str()).collect();
     assert_eq!(phases, ["cancelled", "cancelled"]);
     worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_port_conflict_names_the_setting() {
+    let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
+    let taken = relay.address;
+    let config = config(
+        &world,
+        &relay,
+        &LOCAL.replace("127.0.0.1:0", &taken.to_string()),
+    );
+    let ended = world.nuncio(&config, &["run"]).await;
+    let expected = format!("cannot listen on {taken} (`intake.smtp.listen`)");
+    assert!(ended.stderr.contains(&expected), "{ended:?}");
 }
