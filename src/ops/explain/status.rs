@@ -316,12 +316,12 @@ pub(crate) fn actions(row: &Row, has_channel: bool) -> Vec<OperatorAction> {
         )],
         Phase::Sent => vec![advice("Nothing: it was sent.")],
         Phase::Suppressed if is_blocked_by_setting(row) => vec![advice(
-            "It is closed because a setting of its channel blocked it: the history names the setting. To send it after \
-             all, publish it under a new key once that no longer applies.",
+            "It is closed because a setting of its channel blocked it: see its reason. To send it after all, publish it \
+             under a new key once that no longer applies.",
         )],
         Phase::Suppressed => vec![advice(
-            "It is closed because its recipient must not be contacted: the history says why. If that has changed \
-             (`nuncio suppress remove`), publish it under a new key.",
+            "It is closed because its recipient must not be contacted: `nuncio suppress show` says why. If that has \
+             changed (`nuncio suppress remove`), publish it under a new key.",
         )],
         Phase::Cancelled if row.may_be_marker() => vec![advice(
             "It is closed, and has no recipient. Email that arrived earlier over SMTP under this key may have been \
