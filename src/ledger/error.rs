@@ -181,6 +181,12 @@ mod tests {
 
     use super::LedgerError;
 
+    #[test]
+    fn a_server_that_stopped_responding_may_return_as_another_ledger() {
+        assert!(LedgerError::Timeout.may_be_another_ledger());
+        assert!(!LedgerError::from(sqlx::Error::RowNotFound).may_be_another_ledger());
+    }
+
     #[tokio::test]
     async fn a_proxy_without_a_primary_is_not_reported_as_a_tls_problem() {
         let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -206,3 +206,18 @@ async fn workers_delete_quarantined_messages_after_their_retention() {
     );
     worker.stop().await;
 }
+
+#[tokio::test]
+async fn a_step_that_erases_only_new_rows_does_not_ask_for_another() {
+    let world = World::new().await;
+    let (ledger, token) = (super::open(&world, 1), uuid::Uuid::new_v4());
+    let claims = [super::claim("secret code")];
+    ledger.claim(&super::terms(), &claims, token).await.unwrap();
+    let fail = "update entry set phase = 'failed', settled_at = now(), accepted_at = now() - interval '1 minute'";
+    execute(&world, fail).await.unwrap();
+    assert_eq!(readable(&world).await, ["secret code"]);
+    let has_more = ledger
+        .erase_expired_content("sms", std::time::Duration::ZERO)
+        .await;
+    assert_eq!((has_more.unwrap(), readable(&world).await), (false, vec![]));
+}

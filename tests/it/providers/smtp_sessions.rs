@@ -5,12 +5,15 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use futures_util::future::join_all;
 use nuncio::domain::outcome::label;
+use nuncio::domain::phase::Phase::Sent;
+use nuncio::domain::policy::Policy::AtMostOnce;
+use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 use super::smtp::{at_port, with_settings};
-use crate::harness::wait_until;
+use crate::harness::{Channel, Supports, World, wait_until};
 
 #[derive(Clone, Copy)]
 struct Script {
@@ -97,6 +100,32 @@ async fn a_bare_250_is_an_acceptance_after_auth_login() {
             expected
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_logs_in_with_the_new_password_after_its_file_changed() {
+    let (world, (port, mails)) = tokio::join!(World::new(), serve(ONE_CONNECTION));
+    let file = world.file(&world.config()).with_extension("password");
+    std::fs::write(&file, "expired").unwrap();
+    let mut channel =
+        Channel::new("mail", AtMostOnce, Supports::Nothing).setting("from = 'shop@example.org'");
+    channel.kind = "email";
+    channel.service = Some(format!(
+        "kind = 'smtp'\nurl = 'smtp://127.0.0.1:{port}'\nplain = true\n\
+         auth = {{ user = 'user', password = 'file:{}' }}",
+        file.display()
+    ));
+    let config = world.config().channel(channel);
+    let mut worker = world.start(&config).await;
+    std::fs::write(&file, "pass").unwrap();
+    worker.wait_for_log("secrets reloaded").await;
+    let email = json!({ "key": "k", "to": "ann@example.org", "subject": "Hi", "text": "Hello" });
+    world.publisher(&config).await.json("mail", &email).await;
+    world
+        .wait_for_row("sent", "mail", "k", |row| row.phase == Sent)
+        .await;
+    assert_eq!(mails.load(SeqCst), 1);
+    worker.stop().await;
 }
 
 #[tokio::test]

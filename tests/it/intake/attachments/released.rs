@@ -46,6 +46,27 @@ async fn released_claims_and_takeovers_skip_extended_content_without_files() {
     assert_only_plain_rows_are_taken(extended).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_worker_creates_the_guard_again_after_a_restore_removed_it() {
+    let (world, service) = (World::new().await, Service::serve().await);
+    let config = config(&world, "1MB", &[("resend", &service.url)]);
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    let store = async |key: &str| {
+        let mut message = invoice(key, b"%PDF");
+        message["send_at"] = "2999-01-01T00:00:00Z".into();
+        publisher.json("mail", &message).await;
+        wait_until("it is stored", async || world.find("mail", key).await).await;
+    };
+    let backup = world.database.dump().await;
+    store("before").await;
+    world.database.restore(&backup).await;
+    assert_eq!(triggers(&world).await, 0);
+    store("after").await;
+    assert_eq!(triggers(&world).await, 1);
+    worker.stop().await;
+}
+
 /// Stores a plain message and then `attached`, which has that key.
 async fn assert_only_plain_rows_are_taken(mut attached: Value) {
     let (world, service) = (World::new().await, Service::serve().await);

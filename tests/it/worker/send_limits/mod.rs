@@ -87,6 +87,26 @@ async fn the_per_recipient_limit_is_exact_across_workers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_request_starts_if_the_ledger_skipped_its_limits() {
+    let world = World::new().await;
+    let config = config(&world, "per_recipient = \"5/h\"");
+    let worker = world.start(&config).await;
+    let skip = "create or replace function reserve_recipients(
+            of_channel text, notifications uuid[], hashes bytea[], quota bigint, seconds float8
+        ) returns text[] language sql return null::text[]";
+    execute(&world, skip).await;
+    world.publisher(&config).await.send("sms", "k").await;
+    let row = world.wait_for_row("released or sent", "sms", "k", |row| {
+        row.phase != Phase::Sending
+    });
+    let row = row.await;
+    assert_eq!((row.phase, delivered(&world).await), (Phase::Queued, 0));
+    let text = row.last_text.unwrap_or_default();
+    assert!(text.contains("its limits were not applied"), "{text}");
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_worker_deletes_expired_counters_and_keeps_the_others() {
     let world = World::new().await;
     let config = config(&world, "budget = \"100/d\"");
