@@ -47,9 +47,7 @@ impl KeyQuery {
             return Ok((channel, key));
         };
         let spellings = [key, literal].map(|key| (notification_id(&channel, &key), key));
-        let ids = spellings.iter().map(|(id, _)| *id).collect();
-        let rows = api.ledger.rows_by_id(ids).await?;
-        let mut known: Vec<_> = rows.iter().map(|row| row.id).collect();
+        let mut known = Vec::new();
         for (id, _) in &spellings {
             known.extend(api.ledger.copies_of(&[*id], 1).await?.first().map(|_| *id));
         }

@@ -47,36 +47,41 @@ impl ShowingCopies {
 }
 
 impl Ledger {
-    /// Pairs of a message's id and a copy's id, without pruned copies and the one that has its message's id.
+    /// Pairs of a message's id and a row's id: first the rows with their message's id, then up to `limit` other copies.
+    ///
+    /// One statement finds both. With two, a message that commits between them would seem to have a single row.
     pub async fn copies_of(
         &self,
         messages: &[Uuid],
         limit: usize,
     ) -> Result<Vec<(Uuid, Uuid)>, LedgerError> {
         let query = sqlx::query!(
-            "select message_id, notification_id from message_copy c
-             where message_id = any($1) and notification_id <> message_id
-                and (select true from entry where id = c.notification_id)
-             order by stored_at, position limit $2",
+            r#"select message_id as "message_id!", id as "id!" from (
+                select id as message_id, id, null as stored_at, position
+                from unnest($1::uuid[]) with ordinality m(id, position) where (select true from entry where id = m.id)
+                union all (
+                    select message_id, notification_id, stored_at, position from message_copy c
+                    where message_id = any($1) and notification_id <> message_id
+                        and (select true from entry where id = c.notification_id)
+                    order by stored_at, position limit $2)
+             ) found order by stored_at nulls first, position"#,
             messages,
             i64::try_from(limit).unwrap_or(i64::MAX),
         );
         let rows = self.fetch_all(query).await?.into_iter();
-        Ok(rows
-            .map(|row| (row.message_id, row.notification_id))
-            .collect())
+        Ok(rows.map(|row| (row.message_id, row.id)).collect())
     }
 
     /// The rows with these ids, followed by up to `limit` of their copies, in order. Omits a row that only
     /// stops further copies.
     pub async fn rows_with_copies(
         &self,
-        mut ids: Vec<Uuid>,
+        ids: Vec<Uuid>,
         limit: usize,
     ) -> Result<Vec<Row>, LedgerError> {
         let copies = self.copies_of(&ids, limit).await?;
-        let has_copies = |id: Uuid| copies.iter().any(|(message, _)| *message == id);
-        ids.extend(copies.iter().map(|(_, copy)| copy));
+        let has_copies = |id: Uuid| copies.iter().any(|(of, copy)| *of == id && *copy != id);
+        let ids: Vec<Uuid> = copies.iter().map(|(_, copy)| *copy).collect();
         let mut rows = Vec::with_capacity(ids.len());
         for page in ids.chunks(PAGE) {
             let mut found = self.rows_by_id(page.to_vec()).await?;

@@ -108,12 +108,10 @@ impl KeyLookup<'_> {
                 let mut candidates = self.candidates(text);
                 let found = candidates.find_map(|mut ids| {
                     // A send key names one copy.
-                    if ids.first().copied()
-                        != Uuid::try_parse(text.trim()).ok().map(notification_of)
-                    {
-                        let others = ids.iter().filter_map(|id| copies.get(id)).flatten();
-                        let others: Vec<Uuid> = others.copied().collect();
-                        ids.extend(others);
+                    let send_key = Uuid::try_parse(text.trim()).ok().map(notification_of);
+                    if self.with_copies && ids.first().copied() != send_key {
+                        let all = ids.iter().filter_map(|id| copies.get(id)).flatten();
+                        ids = all.copied().collect();
                     }
                     ids.retain(exists);
                     (!ids.is_empty()).then_some(ids)

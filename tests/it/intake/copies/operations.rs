@@ -234,3 +234,37 @@ async fn repeats_are_compared_after_keep_content() {
         assert_eq!(intake.result(&invoice(changes), &[]).await, "key_conflict");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_commits_during_a_cancellation_is_not_taken_for_a_single_row() {
+    let office = Office::new("").await;
+    let intake = office.intake().await;
+    assert_eq!(intake.result(&invoice(json!({})), &[]).await, "new");
+    office
+        .execute("create table arriving as table entry; delete from entry")
+        .await;
+    // Finding a message's copies does not read `stream`, but reading their rows does.
+    let mut session = office.world.database.session().await;
+    let arrive = sqlx::raw_sql("begin; lock table stream; insert into entry table arriving");
+    arrive.execute(&mut session).await.unwrap();
+    let commit = async {
+        let database = &office.world.database;
+        database.wait_for_blocked_session("rows are read").await;
+        sqlx::raw_sql("commit").execute(&mut session).await.unwrap();
+    };
+    let line = [
+        "cancel",
+        "invoice/1",
+        "--channel",
+        "mail",
+        "--yes",
+        "--by",
+        "joe",
+    ];
+    let mut cancel = std::pin::pin!(office.world.nuncio(&office.config, &line));
+    let ended = tokio::select! {
+        ended = &mut cancel => ended,
+        () = commit => cancel.await,
+    };
+    assert_eq!(ended.code, Some(1), "it is not found yet: {ended:?}");
+}
