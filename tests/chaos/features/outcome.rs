@@ -178,7 +178,12 @@ impl LedgerDump {
             for (table, line) in &self.lines {
                 // A later message brings the name of a stream back, beside the id of its newest message.
                 let is_own = has_id(line, &id) && table != "stream";
-                if (is_gone && !is_for_another(line) || is_own) && contains(line, secret) {
+                // `keep_content` leaves the log records of a reconciliation that the final stop interrupted.
+                let is_exempt = table == "reconcile_record" && !row.is_forgotten;
+                if (is_gone && !is_for_another(line) || is_own)
+                    && !is_exempt
+                    && contains(line, secret)
+                {
                     tables.insert(table.clone());
                 }
             }
