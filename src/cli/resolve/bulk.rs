@@ -31,6 +31,9 @@ struct BulkReport<'a> {
     remaining: Option<Remaining>,
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<&'a str>,
+    /// About the file of keys.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     #[serde(flatten)]
     by_file: Option<FileCounts<'a>>,
 }
@@ -58,7 +61,7 @@ pub(super) async fn run(
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
     let SharedArgs { json, dry_run, .. } = args.shared;
-    let request = request(ledger, names, args, terminal).await?;
+    let (request, warnings) = request(ledger, names, args, terminal).await?;
     let (plan, filter) = (bulk::plan(ledger, names, &request).await?, &request.filter);
     let is_empty = plan.changes.is_empty() && plan.refused.is_empty();
     if is_empty {
@@ -118,6 +121,7 @@ pub(super) async fn run(
             remaining,
             warning: (plan.resends_failed().then_some(FAILED_RESEND_WARNING))
                 .or(plan.is_list_unread.then_some(LIST_UNREAD)),
+            warnings,
             by_file: plan.file.as_ref().map(|file| FileCounts {
                 sent: plan.count(Action::Sent),
                 again: plan.count(Action::Resend),
@@ -131,6 +135,9 @@ pub(super) async fn run(
         }
         if let Some(remaining) = remaining {
             terminal.print(&remaining.render())?;
+            if !warnings.is_empty() {
+                terminal.print("Keys that matched nothing are not stopped. If their messages arrive, repeat this command.\n")?;
+            }
         }
     }
     let is_complete = decision.is_some_and(|decision| decision.done == decision.total);
@@ -146,7 +153,7 @@ async fn request(
     names: &ConfiguredNames,
     args: &ResolveArgs,
     terminal: &mut Terminal<'_>,
-) -> Result<BulkRequest, OpsError> {
+) -> Result<(BulkRequest, Vec<String>), OpsError> {
     if args.provider_id.is_some() || args.attempt.is_some() || args.sends.is_some() {
         return Err(OpsError::Usage(
             "--provider-id, --attempt and --sends apply to one notification: name its key"
@@ -155,8 +162,8 @@ async fn request(
     }
     // An exported key of a first copy must not resend or settle the other copies.
     let filter = (args.shared.filter).filter(ledger, names, args.action.cancel, terminal);
-    let (filter, _) = filter.await?;
-    Ok(BulkRequest {
+    let (filter, warnings) = filter.await?;
+    let request = BulkRequest {
         filter,
         action: match &args.action.proof_file {
             Some(path) => BulkAction::ByFile(args.file.read(path, terminal)?),
@@ -166,7 +173,8 @@ async fn request(
         suppressed_by: args.suppressed_by.clone(),
         by: args.operator.by.clone(),
         reason: args.reason.clone(),
-    })
+    };
+    Ok((request, warnings))
 }
 
 /// The operator confirms the number of notifications, at the prompt or with `--expect`.

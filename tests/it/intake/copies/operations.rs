@@ -127,11 +127,12 @@ async fn a_bulk_cancel_by_keys_includes_the_copies() {
     intake.result(&keyed("b/1"), &[ANN, BOB]).await;
     intake.result(&keyed("c/1"), &[]).await;
     let file = office.world.file(&office.config).with_extension("txt");
-    std::fs::write(&file, "b/1\n").unwrap();
+    std::fs::write(&file, "b/1\nd/1\n").unwrap();
     let by_file = format!("--keys {} --expect 2", file.display());
-    for selection in ["--key-prefix a/ --expect 3", &by_file] {
+    for (selection, warns) in [("--key-prefix a/ --expect 3", false), (&by_file, true)] {
         let line = format!("cancel --channel mail {selection} --yes --by joe");
-        office.run(&line, 0).await;
+        let warnings = office.run(&line, 0).await["warnings"].to_string();
+        assert_eq!(warnings.contains("line 2 matches no"), warns, "{warnings}");
     }
     assert_eq!(office.texts(CANCELLED).await, [ANN, ANN, BOB, BOB, EVE]);
 }
@@ -243,7 +244,8 @@ async fn a_message_that_commits_during_a_cancellation_is_not_taken_for_a_single_
     office
         .execute("create table arriving as table entry; delete from entry")
         .await;
-    // Finding a message's copies does not read `stream`, but reading their rows does.
+    // Finding a message's ids does not read `stream`, but reading its rows does. So the message commits only if the
+    // command reads a row that it has not found.
     let mut session = office.world.database.session().await;
     let arrive = sqlx::raw_sql("begin; lock table stream; insert into entry table arriving");
     arrive.execute(&mut session).await.unwrap();
