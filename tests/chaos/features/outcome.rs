@@ -60,6 +60,8 @@ pub struct LedgerDump {
     stuck: Vec<String>,
     /// Every row of every table as text, with the table's name.
     lines: Vec<(String, String)>,
+    /// The lines of log records that a reconciliation had not matched when the final stop interrupted it.
+    unmatched_records: Vec<String>,
 }
 
 impl LedgerDump {
@@ -85,10 +87,14 @@ impl LedgerDump {
             .fetch_one(&mut session)
             .await
             .expect("the catalog can be read");
+        let unmatched =
+            sqlx::query_scalar("select t::text from reconcile_record t where owner is null");
+        let unmatched = unmatched.fetch_all(&mut session).await;
         let lines = sqlx::query_as(AssertSqlSafe(select_all)).fetch_all(&mut session);
         Self {
             rows,
             lines: lines.await.expect("the ledger can be read"),
+            unmatched_records: unmatched.expect("the ledger can be read"),
             stuck: stage.list("--stuck", "id").await,
         }
     }
@@ -178,8 +184,8 @@ impl LedgerDump {
             for (table, line) in &self.lines {
                 // A later message brings the name of a stream back, beside the id of its newest message.
                 let is_own = has_id(line, &id) && table != "stream";
-                // `keep_content` leaves the log records of a reconciliation that the final stop interrupted.
-                let is_exempt = table == "reconcile_record" && !row.is_forgotten;
+                // Only `forget` erases those.
+                let is_exempt = !row.is_forgotten && self.unmatched_records.contains(line);
                 if (is_gone && !is_for_another(line) || is_own)
                     && !is_exempt
                     && contains(line, secret)
