@@ -1,6 +1,6 @@
 //! `nuncio explain`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use comfy_table::{Table, presets};
@@ -9,11 +9,13 @@ use serde::Serialize;
 use crate::cli::exit::{DONE, NOT_FOUND};
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
+use crate::domain::identity::notification_id;
 use crate::domain::notification::Content;
+use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::query::row::{HistoryEntry, Row};
-use crate::ops::applications::{count_phases, representative};
+use crate::ops::applications::{COPIES_MAY_BE_LOST, count_phases, may_lack_copies, representative};
 use crate::ops::explain::elsewhere::{Elsewhere, ElsewhereJson};
 use crate::ops::explain::status::{actions, status_lines};
 use crate::ops::explain::timeline::{details, timeline};
@@ -56,6 +58,8 @@ struct ExplainOutput<'a> {
     notifications: Vec<ExplanationJson<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     elsewhere: Option<ElsewhereJson<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<&'a str>,
 }
 
 /// Explains every notification with this key. If there is none, says where else the message may be and exits with
@@ -72,6 +76,7 @@ pub async fn run(
 ) -> Result<u8, OpsError> {
     let channel = args.channel.as_deref();
     let mut rows = explain::rows(ledger, names, &args.key, channel).await?;
+    let warning = gap_warning(ledger, &args.key, &rows).await?;
     let summaries = match args.json || args.content {
         true => Vec::new(),
         false => summarize_messages(&mut rows),
@@ -92,8 +97,12 @@ pub async fn run(
             true => json::print(&ExplainOutput {
                 notifications: found.iter().map(Explanation::json).collect(),
                 elsewhere: None,
+                warning,
             }),
-            false => Vec::from_iter(found.iter().map(render).chain(summaries)).join("\n"),
+            false => {
+                let note = warning.map(|warning| format!("Note: {warning}.\n"));
+                Vec::from_iter(found.iter().map(render).chain(summaries).chain(note)).join("\n")
+            }
         })?;
         return Ok(DONE);
     }
@@ -105,6 +114,7 @@ pub async fn run(
         terminal.print_json(&ExplainOutput {
             notifications: Vec::new(),
             elsewhere: Some(elsewhere.json()),
+            warning: None,
         })?;
         return Ok(NOT_FOUND);
     }
@@ -124,6 +134,26 @@ pub async fn run(
         }
     }
     Ok(NOT_FOUND)
+}
+
+/// Warns if the message with this key seems cancelled, but may have been sent.
+async fn gap_warning(
+    ledger: &Ledger,
+    key: &str,
+    rows: &[Row],
+) -> Result<Option<&'static str>, OpsError> {
+    let copies = rows
+        .iter()
+        .filter(|row| row.message_key.as_deref() == Some(key));
+    for channel in copies.map(|row| &row.channel).collect::<BTreeSet<_>>() {
+        let copies: Vec<&Row> = rows.iter().filter(|row| row.channel == *channel).collect();
+        if copies.iter().all(|row| row.phase == Phase::Cancelled)
+            && may_lack_copies(ledger, notification_id(channel, key), copies).await?
+        {
+            return Ok(Some(COPIES_MAY_BE_LOST));
+        }
+    }
+    Ok(None)
 }
 
 /// Removes the copies of each message that has several, and renders one line for each.

@@ -320,8 +320,8 @@ pub(crate) fn actions(row: &Row, has_channel: bool) -> Vec<OperatorAction> {
              under a new key once that no longer applies.",
         )],
         Phase::Suppressed => vec![advice(
-            "It is closed because its recipient must not be contacted: `nuncio suppress show` says why. If that has \
-             changed (`nuncio suppress remove`), publish it under a new key.",
+            "It is closed because its recipient must not be contacted: `nuncio suppress show RECIPIENT` says why. If \
+             that has changed (`nuncio suppress remove`), publish it under a new key.",
         )],
         Phase::Cancelled if row.may_be_marker() => vec![advice(
             "It is closed, and has no recipient. Email that arrived earlier over SMTP under this key may have been \
