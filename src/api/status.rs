@@ -31,7 +31,7 @@ pub(super) async fn get_by_id(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let caller = api.callers.authenticate(&headers)?;
-    let id = parse_id(&id)?;
+    let id = api.ledger.message_named_by(parse_id(&id)?).await?;
     status(&api, id, &find(&api, &caller, id).await?).await
 }
 
@@ -55,7 +55,7 @@ pub(super) async fn cancel_by_id(
     let caller = api.callers.authenticate(&headers)?;
     // A restore must be detected before a row is assumed to be unsent.
     api.ledger.may_lack_rows().await?;
-    let id = parse_id(&id)?;
+    let id = api.ledger.message_named_by(parse_id(&id)?).await?;
     let rows = find(&api, &caller, id).await?;
     applications::cancel_later_copies(&api.ledger, id, &rows).await?;
     cancel(&api, &caller, id).await

@@ -72,6 +72,15 @@ impl Ledger {
         Ok(rows.map(|row| (row.message_id, row.id)).collect())
     }
 
+    /// For the first copy of an SMTP transaction, which its reply names, the id of the message. Otherwise `id` itself.
+    pub async fn message_named_by(&self, id: Uuid) -> Result<Uuid, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select message_id from message_copy where notification_id = $1 and position = 0 and recipients is null limit 1",
+            id,
+        );
+        Ok(self.fetch_optional(query).await?.unwrap_or(id))
+    }
+
     /// The rows with these ids, followed by up to `limit` of their copies, in order. Omits a row that only
     /// stops further copies.
     pub async fn rows_with_copies(

@@ -278,8 +278,36 @@ async fn a_cancellation_after_a_gap_does_not_claim_that_no_copy_was_sent() {
     }
     let output = run("cancel command --channel mail --yes --by joe").await;
     assert!(output.contains("may have lost others"), "{output}");
+    for flags in ["", " --json"] {
+        let output = run(&format!("explain command{flags}")).await;
+        assert!(output.contains("may have lost others"), "{output}");
+    }
     let rows = world.rows().await;
     let copies = rows.iter().filter(|row| row.recipient == ANN);
+    let phases: Vec<_> = copies.map(|row| row.phase.as_str()).collect();
+    assert_eq!(phases, ["cancelled", "cancelled"]);
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn the_id_in_the_reply_cancels_every_recipient_over_http() {
+    let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
+    let mut config = config(&world, &relay, LOCAL);
+    config.end = format!("[intake]\nlisten = \"127.0.0.1:0\"\n{}", config.end);
+    let mut worker = world.start_with_roles(&config, "intake").await;
+    let line = worker.wait_for_log("listening for notifications").await;
+    let api = line.split_once("address=").unwrap().1.trim().to_owned();
+    let mut client = connect(&mut worker).await;
+    let recipients = ["bob@example.org", ANN];
+    let reply = client.send(FROM, &recipients, &email("k", "Hi")).await;
+    let reply = reply.unwrap().text;
+    let (_, id) = reply.trim().split_once("queued as ").unwrap();
+
+    let cancel = reqwest::Client::new().delete(format!("http://{api}/v1/notifications/{id}"));
+    let response = cancel.bearer_auth("secret").send().await.unwrap();
+    assert_eq!(response.status(), 200);
+    let rows = world.rows().await;
+    let copies = rows.iter().filter(|row| !row.recipient.is_empty());
     let phases: Vec<_> = copies.map(|row| row.phase.as_str()).collect();
     assert_eq!(phases, ["cancelled", "cancelled"]);
     worker.stop().await;
