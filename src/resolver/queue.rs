@@ -72,7 +72,7 @@ impl CheckQueue {
                 .recheck_log(log, &self.stop, is_forced)
                 .await?;
         }
-        let mut ranked = VecDeque::new();
+        let (mut ranked, mut drawn) = (VecDeque::new(), 0);
         let mut listings = Listings::new();
         let (mut rank_at, mut has_more) = (Instant::now(), true);
         let (mut checked, mut reported_at) = (0, Instant::now());
@@ -88,13 +88,13 @@ impl CheckQueue {
             }
             let now = Instant::now();
             if (ranked.is_empty() && has_more) || (self.due_by.is_none() && now >= rank_at) {
-                ranked = self.rank().await?;
+                ranked = self.rank(drawn).await?;
                 let ranking_time = now.elapsed();
                 if let Some(log) = self.log().filter(|log| log.can_list())
                     && ranked.len() >= MIN_ROWS
                     && self.await_listing(&log.provider, &mut listings).await?
                 {
-                    ranked = self.rank().await?;
+                    ranked = self.rank(drawn).await?;
                 }
                 has_more = ranked.len() == usize::from(MAX_RANKED);
                 rank_at = Instant::now() + self.resolver.every.max(ranking_time * SCAN_SHARE);
@@ -110,18 +110,22 @@ impl CheckQueue {
             }
             let is_idle = ranked.is_empty() && checks.len() == self.controls.waiting();
             self.controls.advance(is_idle);
+            let before = ranked.len();
             self.refill(&mut ranked, checks).await?;
+            drawn += before - ranked.len();
             tokio::time::sleep(REFILL_INTERVAL).await;
         }
         Ok(())
     }
 
-    async fn rank(&self) -> Result<VecDeque<Uuid>, LedgerError> {
+    /// Continues the alternation after the `drawn` rows of earlier rankings. A slow provider may serve only one row per
+    /// ranking, so an order that always came second would never get a turn.
+    async fn rank(&self, drawn: usize) -> Result<VecDeque<Uuid>, LedgerError> {
         let selection = self.selection();
         Ok(self
             .resolver
             .ledger
-            .rank_backlog(&selection, MAX_RANKED)
+            .rank_backlog(&selection, MAX_RANKED, drawn % 2 == 1)
             .await?
             .into())
     }

@@ -149,10 +149,12 @@ impl Ledger {
     ///
     /// Two orders alternate. One is by the nearest deadline still ahead: expiry, the end of the replay window, or the
     /// log's retention. The other has each channel's newest doubt, so that a new failure never waits for a backlog.
+    /// `newest_first` says which order begins.
     pub async fn rank_backlog(
         &self,
         selection: &BacklogSelection<'_>,
         limit: u16,
+        newest_first: bool,
     ) -> Result<Vec<Uuid>, LedgerError> {
         let channels = || selection.channels.iter();
         let names: Vec<&str> = channels().map(|c| c.name).collect();
@@ -200,7 +202,7 @@ impl Ledger {
              )
              select id as "id!" from (
                 select id, 2 * position as position from urgent
-                union all select id, 2 * position + 1 from fresh) merged
+                union all select id, 2 * position + case when $12 then -1 else 1 end from fresh) merged
              order by position limit 2 * $11"#,
             &names as &[&str],
             &paused,
@@ -213,6 +215,7 @@ impl Ledger {
             selection.due_by,
             EMPTY_READS.cast_signed(),
             i64::from(limit),
+            newest_first,
         );
         let mut ids = self.fetch_all(query).await?;
         let mut seen = HashSet::new();

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::status::backlog::{BacklogSelection, ResolverStep, SelectedChannel};
 
-use super::{execute, seed};
-use crate::harness::World;
+use super::{execute, logged, seed, wait_for_rows};
+use crate::harness::{Channel, Supports, World};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -28,11 +29,12 @@ async fn the_nearest_deadline_alternates_with_the_newest_doubt() {
     )
     .await;
     let ledger = Ledger::open(world.database.url.as_str()).unwrap();
-    for (step, paused, keys) in [
-        (ResolverStep::Lookup, false, &[4, 5, 3, 2, 1][..]),
-        (ResolverStep::Replay, false, &[7, 6]),
-        (ResolverStep::Replay, true, &[]),
-        (ResolverStep::Policy, false, &[8]),
+    for (step, paused, newest_first, keys) in [
+        (ResolverStep::Lookup, false, false, &[4, 5, 3, 2, 1][..]),
+        (ResolverStep::Lookup, false, true, &[5, 4, 3, 2, 1]),
+        (ResolverStep::Replay, false, false, &[7, 6]),
+        (ResolverStep::Replay, true, false, &[]),
+        (ResolverStep::Policy, false, false, &[8]),
     ] {
         let selection = BacklogSelection {
             provider: "sms",
@@ -48,10 +50,37 @@ async fn the_nearest_deadline_alternates_with_the_newest_doubt() {
             due_by: None,
         };
         let expected: Vec<_> = keys.iter().map(|key: &usize| ids[key - 1]).collect();
-        assert_eq!(
-            ledger.rank_backlog(&selection, 100).await.unwrap(),
-            expected,
-            "{step:?}"
-        );
+        let ranked = ledger.rank_backlog(&selection, 100, newest_first).await;
+        assert_eq!(ranked.unwrap(), expected, "{step:?}");
     }
+}
+
+#[tokio::test]
+async fn both_orders_get_their_turn_when_the_log_serves_one_row_per_ranking() {
+    let world = World::new().await;
+    let mut channel = logged(Channel::new("sms", AtMostOnce, Supports::Lookup));
+    channel.provider_extra = "lookup_rate = \"1/s\"".into();
+    let mut config = world.config().channel(channel);
+    config.whole = Some(config.toml().replace("[resolver]", "[resolver]\nbatch = 1"));
+    seed(&world, "sms", 40).await;
+    execute(
+        &world,
+        "update entry set doubt_since = now(), due_at = now() where key::int > 20",
+    )
+    .await;
+    let mut resolver = world.start_with_roles(&config, "resolver").await;
+    wait_for_rows(&world, "attempt > 1", 8).await;
+    resolver.kill().await;
+
+    let (urgent, newest): (i64, i64) = sqlx::query_as(
+        "select count(*) filter (where key::int <= 20), count(*) filter (where key::int > 20)
+         from entry where attempt > 1",
+    )
+    .fetch_one(&world.database.pool)
+    .await
+    .unwrap();
+    assert!(
+        urgent.abs_diff(newest) <= 1,
+        "{urgent} urgent and {newest} new rows were taken over"
+    );
 }
