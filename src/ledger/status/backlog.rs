@@ -192,7 +192,8 @@ impl Ledger {
                 select id, row_number() over (order by deadline, due_at) as position from (
                     select * from candidate where channel = any($1) order by deadline, due_at limit $11) u
              ), fresh as (
-                select id, row_number() over (order by turn) as position
+                -- Channels tie on each turn, and only the first row of a ranking may be served.
+                select id, row_number() over (order by turn, random()) as position
                 from unnest($1) as watched(name) cross join lateral (
                     select id, row_number() over (order by doubt_since desc) as turn from (
                         select id, doubt_since from candidate

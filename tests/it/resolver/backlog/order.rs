@@ -1,5 +1,6 @@
 //! The order in which a backlog is resolved.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -83,4 +84,38 @@ async fn both_orders_get_their_turn_when_the_log_serves_one_row_per_ranking() {
         urgent.abs_diff(newest) <= 1,
         "{urgent} urgent and {newest} new rows were taken over"
     );
+}
+
+#[tokio::test]
+async fn the_newest_doubt_of_each_channel_at_a_provider_can_lead_a_ranking() {
+    let world = World::new().await;
+    let newest = [
+        seed(&world, "sms", 1).await[0],
+        seed(&world, "codes", 1).await[0],
+    ];
+    execute(
+        &world,
+        "update entry set provider = 'sms', doubt_since = now(), due_at = now()",
+    )
+    .await;
+    let channel = |name| SelectedChannel {
+        name,
+        paused: false,
+        resolve_within: HOUR,
+    };
+    let selection = BacklogSelection {
+        provider: "sms",
+        step: ResolverStep::Policy,
+        channels: vec![channel("sms"), channel("codes")],
+        replay_window: None,
+        retention: None,
+        log_failing_for: Duration::ZERO,
+        due_by: None,
+    };
+    let ledger = Ledger::open(world.database.url.as_str()).unwrap();
+    let mut leaders = HashSet::new();
+    for _ in 0..64 {
+        leaders.extend(ledger.rank_backlog(&selection, 1, true).await.unwrap());
+    }
+    assert_eq!(leaders, HashSet::from(newest));
 }
