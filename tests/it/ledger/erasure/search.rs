@@ -35,15 +35,17 @@ impl Dump {
     }
 
     /// The columns with a value that follows from the secret alone, whatever the hash function: a ledger with the `same`
-    /// secret and another key has it too, and one with an `other` secret does not.
+    /// secret and another key has it too, and one with an `other` secret has it nowhere. The same column would not do:
+    /// a queue holds ids that all three ledgers share, and may be drained in only one of them.
     pub fn columns_with_hashes(&self, same: &Self, other: &Self) -> BTreeSet<&str> {
         // A 32-bit hash has at least eight digits, nearly always. Histograms and fractions have runs of zeros.
         let is_hash = |word: &&str| word.len() >= 8 && !word.contains("0000");
+        let is_in_other = |hash: &str| other.0.values().any(|values| values.contains(hash));
         self.columns(|column, values| {
             let mut hashes = values
                 .split(|c: char| !c.is_ascii_hexdigit())
                 .filter(is_hash);
-            hashes.any(|hash| same.0[column].contains(hash) && !other.0[column].contains(hash))
+            hashes.any(|hash| same.0[column].contains(hash) && !is_in_other(hash))
         })
     }
 
