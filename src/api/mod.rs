@@ -36,7 +36,7 @@ const NOTIFICATIONS: &str = "/v1/notifications";
 
 /// The state that all requests share. SMTP submission uses the same callers, channels and memory budget.
 pub struct Api {
-    ledger: Ledger,
+    pub(crate) ledger: Ledger,
     pub(crate) callers: Callers,
     pub(crate) channels: BTreeMap<Arc<str>, Submissions>,
     in_flight: Arc<InFlightKeys>,

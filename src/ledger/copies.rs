@@ -81,6 +81,17 @@ impl Ledger {
         Ok(self.fetch_optional(query).await?.unwrap_or(id))
     }
 
+    /// A copy that [names](Self::message_named_by) the message of this copy from SMTP: itself, if it does.
+    pub async fn copy_naming_message(&self, copy: Uuid) -> Result<Uuid, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select first.notification_id from message_copy c
+             join message_copy first on first.message_id = c.message_id and first.position = 0
+             where c.notification_id = $1 order by first.notification_id = $1 desc, first.stored_at limit 1",
+            copy,
+        );
+        Ok(self.fetch_optional(query).await?.unwrap_or(copy))
+    }
+
     /// The rows with these ids, followed by up to `limit` of their copies, in order. Omits a row that only
     /// stops further copies.
     pub async fn rows_with_copies(

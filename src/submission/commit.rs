@@ -15,6 +15,7 @@ use super::reply::Reply;
 use crate::intake::batch::Ingested;
 use crate::intake::decode::Rejection;
 use crate::intake::raw::Ticket;
+use crate::ledger::claim::Claim;
 
 /// How long an email waits for its write to begin. Rails waits 5 s for a reply.
 const START_TIMEOUT: Duration = Duration::from_secs(4);
@@ -41,12 +42,21 @@ impl SmtpServer {
             Ok(first) => first,
             Err(reply) => return reply,
         };
+        let mut id = first.notification.id;
+        // A retry may begin with another recipient, whose id would cancel only that copy.
+        if matches!(first.claim, Claim::Duplicate(_)) {
+            match self.api.ledger.copy_naming_message(id).await {
+                Ok(copy) => id = copy,
+                // Safe, because this client retries with the same key.
+                Err(_) => return Reply::new(451, "4.3.0", MAYBE_STORED),
+            }
+        }
         self.metrics.accepted.inc();
         let text = match first.is_duplicate() {
             true => "duplicate of",
             false => "queued as",
         };
-        Reply::new(250, "2.0.0", format!("{text} {}", first.notification.id))
+        Reply::new(250, "2.0.0", format!("{text} {id}"))
     }
 
     async fn store(

@@ -302,6 +302,9 @@ async fn the_id_in_the_reply_cancels_every_recipient_over_http() {
     let reply = client.send(FROM, &recipients, &email("k", "Hi")).await;
     let reply = reply.unwrap().text;
     let (_, id) = reply.trim().split_once("queued as ").unwrap();
+    // Also if a retry begins with another recipient.
+    let retry = client.send(FROM, &[ANN], &email("k", "Hi")).await.unwrap();
+    assert_eq!(retry.text, format!("250 2.0.0 duplicate of {id}\r\n"));
 
     let cancel = reqwest::Client::new().delete(format!("http://{api}/v1/notifications/{id}"));
     let response = cancel.bearer_auth("secret").send().await.unwrap();
