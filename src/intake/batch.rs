@@ -51,6 +51,8 @@ pub struct Ingested {
     pub notification: Arc<Notification>,
     /// The result of its claim.
     pub claim: Claim,
+    /// The id of its message, which may differ from that of a copy.
+    pub message_id: Uuid,
     /// The copies for the message's other recipients.
     pub other_copies: Vec<Ingested>,
 }
@@ -264,6 +266,7 @@ async fn claim_and_dispatch(
                 Ok(_) | Err(_) => {}
             }
             let ingested = claim.map(|claim| Ingested {
+                message_id: notification.id,
                 notification,
                 claim,
                 other_copies: Vec::new(),

@@ -191,6 +191,7 @@ fn ingested(message: &NewMessage, claimed: Vec<CopyClaim>) -> Ingested {
             ..*new.notification
         }),
         claim,
+        message_id: message.id,
         other_copies: Vec::new(),
     });
     let mut copies: Vec<Ingested> = copies.collect();

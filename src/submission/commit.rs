@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
+use uuid::Uuid;
 
 use super::SmtpServer;
 use super::data::{Email, unstuff};
@@ -23,6 +24,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(4);
 /// The further wait for a write that has begun: two statement timeouts.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// How long the reply to a retry waits for the id that the first reply had.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
 const NOT_STORED: &str = "the database is unavailable; nothing was stored, so retry later";
 const MAYBE_STORED: &str =
     "the database did not confirm the email; retry with the same Idempotency-Key or Message-ID";
@@ -36,27 +40,39 @@ impl SmtpServer {
     ) -> Reply {
         let began = Instant::now();
         let stored = self.store(channel, transaction, email).await;
+        let reply = match stored {
+            Ok(first) => self.accept(&first).await,
+            Err(reply) => reply,
+        };
         let seconds = began.elapsed().as_secs_f64();
         self.metrics.reply_seconds.observe(seconds);
-        let first = match stored {
-            Ok(first) => first,
-            Err(reply) => return reply,
-        };
-        let mut id = first.notification.id;
+        reply
+    }
+
+    async fn accept(&self, first: &Ingested) -> Reply {
         // A retry may begin with another recipient, whose id would cancel only that copy.
-        if matches!(first.claim, Claim::Duplicate(_)) {
-            match self.api.ledger.copy_naming_message(id).await {
-                Ok(copy) => id = copy,
-                // Safe, because this client retries with the same key.
-                Err(_) => return Reply::new(451, "4.3.0", MAYBE_STORED),
-            }
-        }
+        let id = match first.claim {
+            Claim::Duplicate(_) => self.earlier_id(first).await,
+            _ => first.notification.id,
+        };
         self.metrics.accepted.inc();
         let text = match first.is_duplicate() {
             true => "duplicate of",
             false => "queued as",
         };
         Reply::new(250, "2.0.0", format!("{text} {id}"))
+    }
+
+    /// The id in an earlier reply, or else that of the message. Both stand for the whole email.
+    async fn earlier_id(&self, first: &Ingested) -> Uuid {
+        let lookup = self.api.ledger.copy_naming_message(first.notification.id);
+        let error = match timeout(LOOKUP_TIMEOUT, lookup).await {
+            Ok(Ok(id)) => return id,
+            Ok(Err(error)) => error.to_string(),
+            Err(elapsed) => elapsed.to_string(),
+        };
+        tracing::warn!(%error, "cannot read the id of an earlier SMTP reply; replying with the message's id");
+        first.message_id
     }
 
     async fn store(

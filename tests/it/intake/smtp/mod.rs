@@ -291,29 +291,44 @@ async fn a_cancellation_after_a_gap_does_not_claim_that_no_copy_was_sent() {
 
 #[tokio::test]
 async fn the_id_in_the_reply_cancels_every_recipient_over_http() {
-    let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
-    let mut config = config(&world, &relay, LOCAL);
-    config.end = format!("[intake]\nlisten = \"127.0.0.1:0\"\n{}", config.end);
-    let mut worker = world.start_with_roles(&config, "intake").await;
-    let line = worker.wait_for_log("listening for notifications").await;
-    let api = line.split_once("address=").unwrap().1.trim().to_owned();
-    let mut client = connect(&mut worker).await;
-    let recipients = ["bob@example.org", ANN];
-    let reply = client.send(FROM, &recipients, &email("k", "Hi")).await;
-    let reply = reply.unwrap().text;
-    let (_, id) = reply.trim().split_once("queued as ").unwrap();
-    // Also if a retry begins with another recipient.
-    let retry = client.send(FROM, &[ANN], &email("k", "Hi")).await.unwrap();
-    assert_eq!(retry.text, format!("250 2.0.0 duplicate of {id}\r\n"));
+    for lookup_fails in [false, true] {
+        let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
+        let mut config = config(&world, &relay, LOCAL);
+        config.end = format!("[intake]\nlisten = \"127.0.0.1:0\"\n{}", config.end);
+        let mut worker = world.start_with_roles(&config, "intake").await;
+        let line = worker.wait_for_log("listening for notifications").await;
+        let api = line.split_once("address=").unwrap().1.trim().to_owned();
+        let mut client = connect(&mut worker).await;
+        let recipients = ["bob@example.org", ANN];
+        let reply = client.send(FROM, &recipients, &email("k", "Hi")).await;
+        let reply = reply.unwrap().text;
+        let (_, first_id) = reply.trim().split_once("queued as ").unwrap();
 
-    let cancel = reqwest::Client::new().delete(format!("http://{api}/v1/notifications/{id}"));
-    let response = cancel.bearer_auth("secret").send().await.unwrap();
-    assert_eq!(response.status(), 200);
-    let rows = world.rows().await;
-    let copies = rows.iter().filter(|row| !row.recipient.is_empty());
-    let phases: Vec<_> = copies.map(|row| row.phase.as_str()).collect();
-    assert_eq!(phases, ["cancelled", "cancelled"]);
-    worker.stop().await;
+        // The lookup of the first id reads this column, and storing an email does not.
+        let rename = async |from: &str, to: &str| {
+            let sql = format!("alter table message_copy rename {from} to {to}");
+            let rename = sqlx::raw_sql(sqlx::AssertSqlSafe(sql));
+            if lookup_fails {
+                rename.execute(&world.database.pool).await.unwrap();
+            }
+        };
+        rename("stored_at", "hidden").await;
+        // The retry begins with another recipient.
+        let retry = client.send(FROM, &[ANN], &email("k", "Hi")).await.unwrap();
+        rename("hidden", "stored_at").await;
+        let id = retry.text.trim().strip_prefix("250 2.0.0 duplicate of ");
+        let id = id.unwrap_or_else(|| panic!("{}", retry.text));
+        assert_eq!(id != first_id, lookup_fails);
+
+        let cancel = reqwest::Client::new().delete(format!("http://{api}/v1/notifications/{id}"));
+        let response = cancel.bearer_auth("secret").send().await.unwrap();
+        assert_eq!(response.status(), 200);
+        let rows = world.rows().await;
+        let copies = rows.iter().filter(|row| !row.recipient.is_empty());
+        let phases: Vec<_> = copies.map(|row| row.phase.as_str()).collect();
+        assert_eq!(phases, ["cancelled", "cancelled"]);
+        worker.stop().await;
+    }
 }
 
 #[tokio::test]
