@@ -138,11 +138,10 @@ impl<'a> Judge<'a> {
             Fact::CampaignStopped { began } => {
                 // A cancel cannot find a message that a restore has lost.
                 let is_known = timeline.first(&Fact::RowLost).is_none_or(|lost| lost > at);
-                // Nor does it look into outboxes, so their rows need time to reach the ledger.
+                // Nor does it look into outboxes, so their rows must have reached the ledger.
                 let is_known = is_known
                     && (!self.case.has("outbox")
-                        || timeline.running_time(timeline.first(&Fact::Submitted)?..*began)
-                            >= GRACE);
+                        || timeline.running_time(self.own.row.stored_at?..*began) >= GRACE);
                 (
                     is_known && self.has_late_request(None, at, lost.min(reopening)),
                     "request after bulk cancel",
@@ -157,7 +156,13 @@ impl<'a> Judge<'a> {
                 "request during pause",
             ),
             Fact::Rescheduled { to } => {
-                let is_in_time = timeline.running_time(at..self.own.message.send_at?) > GRACE;
+                // A queue or an outbox may be read late. Due rows wait for their backlog only after a pause.
+                let paused = timeline.first(&Fact::Paused { provider: None });
+                let is_in_backlog =
+                    paused.is_some_and(|paused| (paused..timeline.pause_end(paused)).contains(&at));
+                let too_late_at = self.own.row.too_late_at.filter(|_| !is_in_backlog);
+                let read_at = too_late_at.map_or(at, |late| late.max(at));
+                let is_in_time = timeline.running_time(read_at..self.own.message.send_at?) > GRACE;
                 // It may have waited in the queue until after the backup.
                 let end = timeline
                     .restores()
