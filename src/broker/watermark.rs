@@ -16,8 +16,8 @@ use crate::worker::lane::{Lane, Route};
 /// Also the time allowed for a delivery that is on its way to this process.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The time allowed for other workers to store their unacknowledged deliveries, which AMQP does not report. They do not
-/// wait for send slots meanwhile: see [`Lane::needs_prompt_intake`].
+/// The time allowed for other workers to store their unacknowledged deliveries, which AMQP does not report. A worker
+/// that is waiting for send slots may take longer, unless it [needs prompt intake](Lane::needs_prompt_intake) too.
 const PEER_GRACE: Duration = Duration::from_secs(2);
 
 /// The highest delivery tags of one AMQP channel. Tags count from 1.

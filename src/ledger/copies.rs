@@ -81,7 +81,7 @@ impl Ledger {
         Ok(self.fetch_optional(query).await?.unwrap_or(id))
     }
 
-    /// A copy that [names](Self::message_named_by) the message of this copy from SMTP: itself, if it does.
+    /// For a copy from SMTP, a copy whose id [names](Self::message_named_by) its message. Prefers `copy` itself.
     pub async fn copy_naming_message(&self, copy: Uuid) -> Result<Uuid, LedgerError> {
         let query = sqlx::query_scalar!(
             "select first.notification_id from message_copy c

@@ -229,6 +229,8 @@ async fn pass(
         suppression: channel.suppression(),
         in_order: channel.ordering.is_some(),
         only: only.as_deref(),
+        // A row may become due between the check above and the claim.
+        skips_reschedulable: lane.watermark.is_catching_up(),
         limit: slots.count(),
         token,
     };

@@ -62,6 +62,8 @@ pub struct DueQuery<'a> {
     pub in_order: bool,
     /// Claim only among these rows, in this order: see [`Ledger::least_tried`] and [`Ledger::due_sizes`].
     pub only: Option<&'a [Uuid]>,
+    /// Skip rows that a `reschedule` could still move: see [`Ledger::has_reschedulable_due`].
+    pub skips_reschedulable: bool,
     /// The maximum number of rows.
     pub limit: usize,
     /// Identifies this call: see [`Ledger::requeue_unconfirmed_claims`].
@@ -179,6 +181,7 @@ impl Ledger {
                                 and (doubt_since is null or provider <> all($4))
                                 -- A receipt proves it was sent; the receipt's writer settles it.
                                 and delivery is null
+                                and ($17 and sends = 0 and (send_at is not null or expires_at <= now())) is not true
                             order by due_at limit $2
                             for update skip locked) oldest
                         union all
@@ -188,6 +191,7 @@ impl Ledger {
                                 and (due_at <= now() and phase = 'queued' and channel = $1) is true
                                 and (doubt_since is null or provider <> all($4))
                                 and delivery is null
+                                and ($17 and sends = 0 and (send_at is not null or expires_at <= now())) is not true
                             for update skip locked) listed
                          limit $2)
                     ) locked
@@ -265,6 +269,7 @@ impl Ledger {
                 transition!(Queued => Expired) as Phase,
                 transition!(Queued => Superseded) as Phase,
                 transition!(Queued => Suppressed) as Phase,
+                of.skips_reschedulable,
             )
             .fetch_all(connection)
             .await?;

@@ -6,12 +6,14 @@ use chrono::{DateTime, TimeDelta, Utc};
 use nuncio::domain::notification::Notification;
 use nuncio::ledger::claim::reschedule::RequestedTimes;
 use nuncio::ledger::claim::{Claim, NewClaim};
+use nuncio::ledger::transition::due::DueQuery;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::{claim, execute, open, terms};
 use crate::harness::World;
 use crate::harness::wording::normalize;
+use crate::ops::harness::due;
 
 /// A fixed future time plus `hours`.
 fn at(hours: i64) -> DateTime<Utc> {
@@ -232,6 +234,37 @@ async fn an_omitted_expiry_keeps_its_offset_and_a_past_one_expires_the_row() {
         due_at.expect("a due time") < at(0),
         "an expired row must be due now"
     );
+}
+
+#[tokio::test]
+async fn a_claim_during_a_catch_up_skips_only_rows_that_could_still_move() {
+    for is_listed in [false, true] {
+        let world = World::new().await;
+        let (ledger, terms) = (open(&world, 1), terms());
+        let rows = ["scheduled", "expired", "retry"].map(|key| scheduled(key, at(0), None));
+        let stored = ledger.claim(&terms, &rows, Uuid::new_v4()).await;
+        stored.expect("stored");
+        for statement in [
+            "update entry set send_at = now(), due_at = now()",
+            "update entry set send_at = null, expires_at = now() where key = 'expired'",
+            "update entry set sends = 1 where key = 'retry'",
+        ] {
+            execute(&world, statement).await;
+        }
+        let ids = rows.map(|row| row.notification.id);
+        for (skips_reschedulable, key, expired) in [(true, "retry", 0), (false, "scheduled", 1)] {
+            let query = DueQuery {
+                only: is_listed.then_some(&ids[..]),
+                skips_reschedulable,
+                ..due(&terms)
+            };
+            let page = ledger.claim_due(&query).await.expect("claimed");
+            let keys = page.claimed.iter().map(|row| &*row.notification.key);
+            assert_eq!(keys.collect::<Vec<_>>(), [key]);
+            assert_eq!(page.finalized.len(), expired);
+        }
+        ledger.close().await;
+    }
 }
 
 #[tokio::test]

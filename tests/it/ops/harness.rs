@@ -115,6 +115,7 @@ pub fn due(terms: &ClaimTerms) -> DueQuery<'_> {
         in_order: false,
         lease: terms.lease,
         only: None,
+        skips_reschedulable: false,
         limit: 10,
         token: Uuid::new_v4(),
     }
