@@ -193,18 +193,19 @@ impl Timeline {
             .min(self.lost_at(paused))
     }
 
-    /// The length of a period without its stalls.
+    /// The length of a period without its stalls, which may overlap.
     pub fn running_time(&self, period: Range<Millis>) -> Millis {
-        let stalls = self.0.iter().filter_map(|(at, fact)| {
-            let Fact::Stalled { since } = fact else {
-                return None;
-            };
-            Some(overlap(&period, &(*since..*at)))
+        let stalls = self.0.iter().filter_map(|(at, fact)| match fact {
+            Fact::Stalled { since } => Some((*since, period.end.min(*at))),
+            _ => None,
         });
-        period.end - period.start - stalls.sum::<Millis>()
+        let mut stalls: Vec<_> = stalls.collect();
+        stalls.sort_unstable();
+        let (mut stalled, mut counted_until) = (0, period.start);
+        for (start, end) in stalls {
+            stalled += (end - start.max(counted_until)).max(0);
+            counted_until = counted_until.max(end);
+        }
+        period.end - period.start - stalled
     }
-}
-
-fn overlap(a: &Range<Millis>, b: &Range<Millis>) -> Millis {
-    (a.end.min(b.end) - a.start.max(b.start)).max(0)
 }

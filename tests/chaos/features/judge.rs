@@ -156,12 +156,10 @@ impl<'a> Judge<'a> {
                 "request during pause",
             ),
             Fact::Rescheduled { to } => {
-                // A queue or an outbox may be read late. Due rows wait for their backlog only after a pause.
-                let paused = timeline.first(&Fact::Paused { provider: None });
-                let is_in_backlog =
-                    paused.is_some_and(|paused| (paused..timeline.pause_end(paused)).contains(&at));
-                let too_late_at = self.own.row.too_late_at.filter(|_| !is_in_backlog);
-                let read_at = too_late_at.map_or(at, |late| late.max(at));
+                let late = self.own.row.too_late_at;
+                let late = late.filter(|late| !self.was_in_paused_backlog(at, *late));
+                // A queue or an outbox may be read late.
+                let read_at = late.map_or(at, |late| late.max(at));
                 let is_in_time = timeline.running_time(read_at..self.own.message.send_at?) > GRACE;
                 // It may have waited in the queue until after the backup.
                 let end = timeline
@@ -230,6 +228,18 @@ impl<'a> Judge<'a> {
         });
         let counted = row.possible_duplicates + lost.sum::<i32>();
         resends + usize::try_from(counted).expect("not negative")
+    }
+
+    /// Whether due rows had to wait for a message, because it was published during a pause. They wait only briefly for
+    /// a worker that is stalled.
+    fn was_in_paused_backlog(self, published: Millis, read: Millis) -> bool {
+        let timeline = &self.own.timeline;
+        let paused = timeline.first(&Fact::Paused { provider: None });
+        paused.is_some_and(|paused| {
+            let resumed = timeline.pause_end(paused);
+            (paused..resumed).contains(&published)
+                && (read <= resumed || timeline.running_time(resumed..read) == read - resumed)
+        })
     }
 
     fn has_late_request(self, provider: Option<usize>, since: Millis, until: Millis) -> bool {
