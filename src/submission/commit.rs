@@ -51,9 +51,9 @@ impl SmtpServer {
 
     async fn accept(&self, first: &Ingested) -> Reply {
         // A retry may begin with another recipient, whose id would cancel only that copy.
-        let id = match first.claim {
-            Claim::Duplicate(_) => self.earlier_id(first).await,
-            _ => first.notification.id,
+        let id = match matches!(first.claim, Claim::Duplicate(_)) {
+            true => self.earlier_id(first).await,
+            false => first.notification.id,
         };
         self.metrics.accepted.inc();
         let text = match first.is_duplicate() {
