@@ -195,9 +195,11 @@ impl Timeline {
 
     /// The length of a period without its stalls, which may overlap.
     pub fn running_time(&self, period: Range<Millis>) -> Millis {
-        let stalls = self.0.iter().filter_map(|(at, fact)| match fact {
-            Fact::Stalled { since } => Some((*since, period.end.min(*at))),
-            _ => None,
+        let stalls = self.0.iter().filter_map(|(at, fact)| {
+            let Fact::Stalled { since } = fact else {
+                return None;
+            };
+            Some((*since, period.end.min(*at)))
         });
         let mut stalls: Vec<_> = stalls.collect();
         stalls.sort_unstable();
