@@ -10,7 +10,6 @@ use futures_util::future::join_all;
 use nuncio::domain::phase::Phase;
 use reqwest::{Client, Method, RequestBuilder};
 use serde_json::Value;
-use uuid::Uuid;
 
 use super::case::RECEIPTS_LOGIN;
 use super::journal::Fact;
@@ -21,9 +20,6 @@ use crate::smtp_client::{self, TOKEN};
 
 /// A request to a worker that is being killed may never end. Longer than a worker is frozen, so that its response counts.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
-
-/// The longest stall that one probe of a killed worker can simulate.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The listeners of the current workers, used in rotation.
 #[derive(Default)]
@@ -85,17 +81,6 @@ impl Listeners {
             (!copy["phase"].is_null()).then(|| (key, phase(copy)))
         };
         copies.iter().map(read).collect()
-    }
-
-    /// Waits until every worker has read from its database, or failed to.
-    pub async fn probe(&self) {
-        let addresses = self.api.lock().expect("not poisoned").clone();
-        let requests = addresses.iter().map(|address| {
-            let url = format!("http://{address}/v1/notifications/{}", Uuid::new_v4());
-            let request = self.client.get(url).bearer_auth(TOKEN);
-            request.timeout(PROBE_TIMEOUT).send()
-        });
-        join_all(requests).await;
     }
 
     fn next(&self, addresses: &Mutex<Vec<String>>) -> String {

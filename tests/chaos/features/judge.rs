@@ -138,10 +138,11 @@ impl<'a> Judge<'a> {
             Fact::CampaignStopped { began } => {
                 // A cancel cannot find a message that a restore has lost.
                 let is_known = timeline.first(&Fact::RowLost).is_none_or(|lost| lost > at);
-                // Nor does it look into outboxes, so their rows must have reached the ledger.
+                // Nor does it look into outboxes, so their rows need time to reach the ledger.
                 let is_known = is_known
                     && (!self.case.has("outbox")
-                        || timeline.running_time(self.own.row.stored_at?..*began) >= GRACE);
+                        || timeline.running_time(timeline.first(&Fact::Submitted)?..*began)
+                            >= GRACE);
                 (
                     is_known && self.has_late_request(None, at, lost.min(reopening)),
                     "request after bulk cancel",
@@ -156,11 +157,7 @@ impl<'a> Judge<'a> {
                 "request during pause",
             ),
             Fact::Rescheduled { to } => {
-                let late = self.own.row.too_late_at;
-                let late = late.filter(|late| !self.was_in_paused_backlog(at, *late));
-                // A queue or an outbox may be read late.
-                let read_at = late.map_or(at, |late| late.max(at));
-                let is_in_time = timeline.running_time(read_at..self.own.message.send_at?) > GRACE;
+                let is_in_time = timeline.running_time(at..self.own.message.send_at?) > GRACE;
                 // It may have waited in the queue until after the backup.
                 let end = timeline
                     .restores()
@@ -228,18 +225,6 @@ impl<'a> Judge<'a> {
         });
         let counted = row.possible_duplicates + lost.sum::<i32>();
         resends + usize::try_from(counted).expect("not negative")
-    }
-
-    /// Whether due rows had to wait for a message, because it was published during a pause. They wait only briefly for
-    /// a worker that is stalled.
-    fn was_in_paused_backlog(self, published: Millis, read: Millis) -> bool {
-        let timeline = &self.own.timeline;
-        let paused = timeline.first(&Fact::Paused { provider: None });
-        paused.is_some_and(|paused| {
-            let resumed = timeline.pause_end(paused);
-            (paused..resumed).contains(&published)
-                && (read <= resumed || timeline.running_time(resumed..read) == read - resumed)
-        })
     }
 
     fn has_late_request(self, provider: Option<usize>, since: Millis, until: Millis) -> bool {

@@ -127,35 +127,6 @@ fn a_copy_that_was_cancelled_ahead_needs_a_cancel_but_no_event() {
 }
 
 #[test]
-fn a_reschedule_is_too_late_only_if_it_was_read_late_outside_a_pause() {
-    let pause = [(0, PAUSED), (6000, Fact::Resuming)];
-    let slow = [&pause[..], &[(6900, Fact::Stalled { since: 6000 })]].concat();
-    for (pause, too_late_at, expected) in [
-        (&[][..], None, "reschedule ignored"),
-        (&[], Some(200), "reschedule ignored"),
-        (&[], Some(8000), ""),
-        (&pause, Some(8000), "reschedule ignored"),
-        (&slow, Some(8000), ""),
-    ] {
-        let facts = [(100, Fact::Rescheduled { to: 15_000 }), (7000, COPY)];
-        let mut sent = outcome(Sent, &[pause, &facts].concat());
-        (sent.message.send_at, sent.row.too_late_at) = (Some(5000), too_late_at);
-        assert_eq!(judge_outcomes(&["queue"], vec![sent]), expected);
-    }
-}
-
-#[test]
-fn a_bulk_cancel_stops_only_outbox_rows_that_have_reached_the_ledger() {
-    let stopped = Fact::CampaignStopped { began: 4000 };
-    let facts = [(0, Fact::Submitted), (4100, stopped), (8000, COPY)];
-    for (stored_at, expected) in [(500, "request after bulk cancel"), (5000, "")] {
-        let mut sent = outcome(Sent, &facts);
-        sent.row.stored_at = Some(stored_at);
-        assert_eq!(judge_outcomes(&["outbox"], vec![sent]), expected);
-    }
-}
-
-#[test]
 fn a_stall_extends_the_grace_period_by_its_length() {
     for (at, expected) in [(4000, ""), (4001, "request after opt-out")] {
         let facts = [

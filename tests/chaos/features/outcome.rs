@@ -30,10 +30,6 @@ pub struct RowState {
     pub was_in_doubt: bool,
     /// If it can serve as a control: from its first claim until its response was stored.
     pub accepted: Option<Range<Millis>>,
-    /// When its row was inserted.
-    pub stored_at: Option<Millis>,
-    /// When nuncio read a reschedule, and found that it came too late.
-    pub too_late_at: Option<Millis>,
     /// By `forget` or `keep_content`.
     pub is_erased: bool,
     /// The tables that still have what was erased.
@@ -47,8 +43,6 @@ struct Row {
     possible_duplicates: i32,
     was_in_doubt: bool,
     is_control: bool,
-    accepted_at: DateTime<Utc>,
-    too_late_at: Option<DateTime<Utc>>,
     first_request_at: Option<DateTime<Utc>>,
     settled_at: Option<DateTime<Utc>>,
     is_forgotten: bool,
@@ -74,9 +68,7 @@ impl LedgerDump {
     pub async fn read(stage: &Stage<'_>) -> Self {
         let mut session = stage.world.database.session().await;
         let rows = sqlx::query_as(
-            "select id, phase, possible_duplicates, accepted_at, first_request_at, settled_at,
-                (select min(at) from history where notification_id = n.id and event = 'repeat'
-                    and (detail like '%no longer waiting%' or recipient = '')) as too_late_at,
+            "select id, phase, possible_duplicates, first_request_at, settled_at,
                 doubt_since is not null or exists (
                     select from history where notification_id = n.id and event = 'decision') as was_in_doubt,
                 settled_by is not distinct from 'answer' and recipient <> '' as is_control,
@@ -142,8 +134,6 @@ impl LedgerDump {
             is_on_stuck_list: self.stuck.contains(&row.id.to_string()),
             was_in_doubt: row.was_in_doubt,
             accepted: period.map(|(start, end)| offset(start)..offset(end)),
-            stored_at: Some(offset(row.accepted_at)),
-            too_late_at: row.too_late_at.map(offset),
             is_erased: row.is_erased,
             traces: [
                 self.traces(workload, &workload.messages[index], row),

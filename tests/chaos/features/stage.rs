@@ -149,16 +149,17 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Journals when a timer, a commit or a worker's query runs late, as they do on an overloaded machine.
+    /// Journals when a timer and a commit run late: an overloaded machine freezes workers too.
     pub async fn record_stalls(&self) {
         let mut session = self.application.database.session().await;
         loop {
             let since = self.clock().now() + PROBE;
             self.clock().sleep_until(since).await;
             let commit = sqlx::query("select pg_logical_emit_message(true, 'probe', '')");
-            let workers = self.application.listeners.probe();
-            let (committed, ()) = tokio::join!(commit.execute(&mut session), workers);
-            committed.expect("the database responds");
+            commit
+                .execute(&mut session)
+                .await
+                .expect("the database responds");
             if self.clock().now() - since > PROBE {
                 self.record(&Fact::Stalled { since });
             }
