@@ -4,7 +4,7 @@ use nuncio::domain::receipt::Delivery;
 use nuncio::simulation::sandbox::FaultPlan;
 use serde_json::{Value, json};
 
-use super::{FULL, count, reconcile, send, sms};
+use super::{FULL, age_requests, count, reconcile, send, sms};
 use crate::harness::{World, wait_until};
 
 async fn plan(world: &World, plan: Value) {
@@ -67,6 +67,50 @@ async fn a_killed_run_resumes_at_its_page_and_forget_erases_its_records() {
     // 40 pages, perhaps an empty last one, and the one that was in flight.
     let pages = world.sandbox.summary().await["listings"].as_u64().unwrap();
     assert!(pages <= 42, "{pages}");
+}
+
+/// The report of a run during which the recipients of eight notifications are forgotten. They come first in the log.
+async fn report_after_forget(foreign_records: u32) -> Value {
+    let world = World::new().await;
+    let mut channel = sms();
+    channel.page_size = foreign_records / 10;
+    let config = world.config().channel(channel);
+    let keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    let rows = send(&world, &config, "worker", &keys).await;
+    age_requests(&world).await;
+    let foreign = json!({ "count": foreign_records });
+    world.sandbox.add_foreign_records(foreign).await;
+    plan(&world, json!({"log_latency": "1s"})).await;
+    let mut killed = world.spawn_command(&config, &FULL);
+    let own = "reconcile_record where owner is not null";
+    let staged = async || (count(&world, own).await == 8).then_some(());
+    wait_until("their records are staged", staged).await;
+    killed.kill().await;
+
+    for to in rows.iter().map(|row| &*row.recipient) {
+        let forget = ["forget", to, "--reason", "ticket 7", "--by", "ann", "--yes"];
+        assert_eq!(world.nuncio(&config, &forget).await.code, Some(0));
+    }
+    world.sandbox.plan(FaultPlan::default()).await;
+    let (_, report) = reconcile(&world, &config, &[]).await;
+    assert_eq!(report["resumed"], true);
+    report
+}
+
+#[tokio::test]
+async fn notifications_that_are_erased_during_a_run_count_once() {
+    let report = report_after_forget(100).await;
+    for (name, expected) in [("ledger_messages", 8), ("matched", 8), ("missing", 0)] {
+        assert_eq!(report["counts"][name], expected, "{name}: {report}");
+    }
+    assert_eq!(report["not_compared"], json!([]));
+}
+
+#[tokio::test]
+async fn notifications_that_are_erased_during_a_run_of_many_pages_are_not_missing() {
+    let counts = &report_after_forget(10_200).await["counts"];
+    assert_eq!(counts["missing"], 0, "{counts}");
+    assert_eq!(counts["matched"], 8, "{counts}");
 }
 
 #[tokio::test]
