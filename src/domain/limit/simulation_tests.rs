@@ -32,8 +32,11 @@ struct Scenario {
     retry_after: Option<Duration>,
     ceiling: Option<f64>,
     workers: usize,
-    /// Latency is 200 ms, plus or minus up to this many.
+    /// In milliseconds, plus or minus up to `jitter`.
+    latency: u64,
     jitter: u64,
+    /// A worker with one slot needs up to this many milliseconds to claim its next message.
+    claim_time: u64,
     seed: u64,
 }
 
@@ -77,6 +80,7 @@ struct Worker {
     window: Window,
     rate: Option<f64>,
     sync_at: Duration,
+    claimed_at: Duration,
     responses: Vec<(Duration, WindowTicket, Feedback)>,
 }
 
@@ -152,7 +156,9 @@ impl Scenario {
             retry_after: None,
             ceiling: None,
             workers,
+            latency: 200,
             jitter,
+            claim_time: 0,
             seed,
         })
     }
@@ -173,12 +179,19 @@ impl Scenario {
             for worker in &mut workers {
                 for (_, ticket, feedback) in worker.responses.extract_if(.., |r| r.0 <= now) {
                     worker.window.finish(ticket, feedback, now);
+                    if self.claim_time > 0 && worker.window.limit(now) == Some(1) {
+                        let claim_time = random.u64(self.claim_time / 2..self.claim_time);
+                        worker.claimed_at = now + Duration::from_millis(claim_time);
+                    }
                 }
                 if now >= worker.sync_at && worker.window.limit(now).is_some() {
                     shared.sync(worker, self.ceiling, now);
                     worker.sync_at += TICK * random.u64(0..10) as u32;
                 }
-                while worker.responses.len() < SLOTS && worker.window.blocked_until(now).is_none() {
+                while now >= worker.claimed_at
+                    && worker.responses.len() < SLOTS
+                    && worker.window.blocked_until(now).is_none()
+                {
                     match worker.rate.or(self.ceiling) {
                         Some(_) if shared.free_at > now => break,
                         Some(rate) => {
@@ -191,10 +204,8 @@ impl Scenario {
                     let served = provider.admits(limit, now + clock_offset, random.f64());
                     requests.push((now.as_secs(), served));
                     worker.responses.push(if served {
-                        let end = now
-                            + Duration::from_millis(
-                                random.u64(200 - self.jitter..201 + self.jitter),
-                            );
+                        let latency = self.latency - self.jitter..self.latency + self.jitter + 1;
+                        let end = now + Duration::from_millis(random.u64(latency));
                         provider.busy_until.push(end - RETURN_TRIP + clock_offset);
                         (end, ticket, Feedback::Served)
                     } else if matches!(limit, Limit::Connections(_)) {
@@ -262,6 +273,24 @@ fn several_workers_reach_a_concurrency_limit_instead_of_learning_a_rate() {
                 0..60,
             );
         }
+    }
+}
+
+#[test]
+fn slow_workers_with_one_slot_each_still_learn_a_rate_limit() {
+    for seed in 0..10 {
+        let scenario = Scenario {
+            limit: Limit::Concurrency(1),
+            later: Some(Limit::Bucket(10.0, 10.0)),
+            retry_after: None,
+            ceiling: None,
+            workers: 2,
+            latency: 100,
+            jitter: 0,
+            claim_time: 120,
+            seed,
+        };
+        assert_converges(scenario, 10.0, 60..105);
     }
 }
 

@@ -4,8 +4,8 @@
 //! then are what the provider allows. From there on, occasional probes above the limit test whether it can be raised.
 //!
 //! Processes that share a concurrency limit each keep the slots that they hold, by starting a request whenever one is
-//! served. Only frequent rejections of such *successors* show a rate limit; any other request may have met the slots of
-//! the other processes.
+//! served. A process loses a slot if such a *successor* is rejected, or any request that leaves it with none. Only
+//! frequent losses show a rate limit; other rejections may have met the slots of the other processes.
 //! Times are offsets from any fixed instant.
 
 use std::time::Duration;
@@ -30,8 +30,8 @@ const MAX_PROBE_DELAY: Duration = Duration::from_secs(3);
 /// How soon after a response a request counts as its successor.
 const SUCCESSOR_WITHIN: Duration = Duration::from_millis(50);
 
-/// A rejected successor is taken for a lost slot, unless another one was rejected within this many before it.
-const SUCCESSORS_BETWEEN_LOSSES: u8 = 4;
+/// A lost slot is taken to have gone to another process, if this many requests were served since the last loss.
+const SERVED_BETWEEN_LOSSES: u8 = 4;
 
 /// How long other processes count as active. One that holds no slot reports nothing until it gets one.
 const SHARED_FOR: Duration = Duration::from_secs(60);
@@ -57,8 +57,8 @@ pub struct Window {
     starved_since: Option<Duration>,
     /// Served requests that have no successor yet, and when the last one ended.
     vacated: (usize, Duration),
-    /// Successors that must be served before another rejection is taken for a lost slot.
-    successors_owed: u8,
+    /// Requests that must be served before another process can explain a lost slot.
+    served_owed: u8,
     /// A learned rate spaces the requests, so they have no successors.
     pub is_paced: bool,
     /// Until when other processes are taken to make requests too.
@@ -161,32 +161,25 @@ impl Window {
     /// Ends a request and learns from its response.
     pub fn finish(&mut self, ticket: WindowTicket, feedback: Feedback, now: Duration) {
         self.in_flight -= 1;
+        // A process that claims slowly has no successors.
+        let is_last_slot = self.in_flight == 0 && self.starved_since.is_none();
+        let holds_slot = ticket.is_successor || is_last_slot;
+        let is_frequent = holds_slot && self.served_owed > 0;
+        let met_others = ticket.limit.is_some() && self.shares_slots(now) && !is_frequent;
         match feedback {
             Feedback::Served => self.served(ticket, now),
-            Feedback::Throttled { retry_after: None }
-                if !ticket.is_successor && self.may_have_met_others(ticket, now) =>
-            {
+            Feedback::Throttled { retry_after: None } if met_others && !ticket.is_successor => {
                 self.connection_refused(ticket, now)
             }
             Feedback::Throttled { retry_after } => {
-                self.throttled(ticket, retry_after.unwrap_or_default(), now)
+                self.throttled(ticket, retry_after.unwrap_or_default(), met_others, now)
             }
             Feedback::TooManyConnections => self.connection_refused(ticket, now),
             Feedback::Inconclusive => {}
         }
-        if ticket.is_successor {
-            self.successors_owed = match feedback {
-                Feedback::Throttled { .. } => SUCCESSORS_BETWEEN_LOSSES,
-                Feedback::Served => self.successors_owed.saturating_sub(1),
-                Feedback::TooManyConnections | Feedback::Inconclusive => self.successors_owed,
-            };
+        if holds_slot && matches!(feedback, Feedback::Throttled { .. }) {
+            self.served_owed = SERVED_BETWEEN_LOSSES;
         }
-    }
-
-    /// Whether the requests of other processes can explain the rejection of this one.
-    fn may_have_met_others(&self, ticket: WindowTicket, now: Duration) -> bool {
-        let is_frequent = ticket.is_successor && self.successors_owed > 0;
-        ticket.limit.is_some() && self.shares_slots(now) && !is_frequent
     }
 
     fn shares_slots(&self, now: Duration) -> bool {
@@ -204,6 +197,7 @@ impl Window {
 
     fn served(&mut self, ticket: WindowTicket, now: Duration) {
         self.vacated = (self.vacated_slots(now) + 1, now);
+        self.served_owed = self.served_owed.saturating_sub(1);
         self.sample.served = self.sample.served.saturating_add(1);
         if self.starved_for() >= MAX_COOLDOWN {
             self.probe_at = now;
@@ -219,7 +213,14 @@ impl Window {
         }
     }
 
-    fn throttled(&mut self, ticket: WindowTicket, pause: Duration, now: Duration) {
+    /// `met_others`: the requests of other processes can explain the rejection.
+    fn throttled(
+        &mut self,
+        ticket: WindowTicket,
+        pause: Duration,
+        met_others: bool,
+        now: Duration,
+    ) {
         let limit = self.limit(now).unwrap_or_else(|| {
             // The requests before the first rejection include the provider's burst allowance.
             self.sample = Sample::default();
@@ -259,8 +260,7 @@ impl Window {
             limit - 1
         } else {
             self.cooldowns.push(now + cooldown);
-            let has_lost_slot = pause.is_zero() && self.may_have_met_others(ticket, now);
-            self.sample.throttled += u32::from(!has_lost_slot);
+            self.sample.throttled += u32::from(!(met_others && pause.is_zero()));
             return;
         };
         self.limit = Some(limit.clamp(1, usize::MAX / 2));
