@@ -69,7 +69,7 @@ pub struct ComparedRow {
     pub is_held: bool,
     /// The response to its last request proved it sent.
     pub is_answered: bool,
-    /// It may have been erased during the run. That changes its position, so its records may be on another page.
+    /// It was erased during the run, so its records may be on another page.
     pub is_displaced: bool,
     /// When the ledger accepted it.
     pub accepted_at: DateTime<Utc>,
@@ -216,19 +216,15 @@ impl Ledger {
                     coalesce(n.phase = 'sending' and n.last_request_at > now()
                         and is_request_lease(n.due_at, n.last_request_at), false) as "is_held!",
                     coalesce(n.settled_by = 'answer', false) as "is_answered!",
-                    n.recipient = no_recipient() and exists (
-                        select from history h, reconcile_run run
-                        where h.notification_id = n.id and h.event = 'person' and run.id = $1
-                            -- An erasure commits some time after it has written this line.
-                            and h.at > run.started_at - interval '1 minute'
-                    ) as "is_displaced!",
+                    (n.recipient = no_recipient() and r.position <> reconcile_position(n.recipient, n.id::text)) is true
+                        as "is_displaced!",
                     n.accepted_at as "accepted_at!", n.first_request_at as "first_request_at?",
                     case when n.last_request_at is not null
                         then least(n.last_request_at, n.settled_at, now()) end as "last_request_at?"
                 from (
-                    select notification_id from reconcile_row where run = $1 and position >= $2 and position < $3
-                    -- One that was erased during the run may be staged twice.
-                    union select unnest($4::uuid[])
+                    select notification_id, position from reconcile_row where run = $1 and position >= $2 and position < $3
+                    union all
+                    select distinct unnest($4::uuid[]), null::bigint
                 ) r
                 -- The offset keeps the planner from starting with all of `entry`.
                 cross join lateral (select * from notification where id = r.notification_id offset 0) n

@@ -1,4 +1,7 @@
 //! Fills the working tables of a run. Every statement is idempotent, so that a resumed run can repeat it.
+//!
+//! A notification has one position in a run, which its records share. The position is derived from the recipient, so
+//! one that has been erased keeps the position at which it was already staged.
 
 use std::ops::Range;
 
@@ -91,6 +94,9 @@ impl Ledger {
                 select $1, id, reconcile_position(recipient, id::text), case when provider = $3 then provider_id end
                 from page
                 where is_requested and (provider = $3 or channel = any($4))
+                    and (recipient <> no_recipient() or not exists (
+                        -- The offset keeps the planner from reading the whole run.
+                        select from reconcile_row where notification_id = page.id and (run = $1) is true offset 0))
                     and exists (select from reconcile_run where id = $1 and owner = $2)
                 on conflict do nothing
             )
@@ -122,19 +128,24 @@ impl Ledger {
             r#"
             with linked as (
                 select u.*, o.id as owner,
-                    coalesce(o.position, reconcile_position(u.recipient, u.identity)) as position
+                    coalesce(
+                        (select position from reconcile_row
+                         where o.is_erased and notification_id = o.id and (run = $1) is true limit 1),
+                        o.position, reconcile_position(u.recipient, u.identity)) as position
                 from json_to_recordset($4::text::json) as u(
                     identity text, has_id bool, is_rejected bool, reference uuid, named uuid, recipient text,
                     content text, sender text, at timestamptz, delivery text, error_code text, opted_out bool,
                     segments int, cost_micros bigint, currency text)
                 left join lateral (
-                    select id, reconcile_position(recipient, id::text) as position from entry where id = u.named
+                    select id, reconcile_position(recipient, id::text) as position,
+                        recipient = no_recipient() as is_erased
+                    from entry where id = u.named
                     union all
                     -- "is true" keeps the planner from using the primary key, which would read the whole run.
-                    select notification_id, position from reconcile_row
+                    select notification_id, position, false from reconcile_row
                     where u.has_id and provider_id = split_part(u.identity, chr(10), 1) and (run = $1) is true
                     union all
-                    select e.id, reconcile_position(e.recipient, e.id::text)
+                    select e.id, reconcile_position(e.recipient, e.id::text), e.recipient = no_recipient()
                     from record_owners($3, split_part(u.identity, chr(10), 1), u.recipient) e where u.has_id
                     limit 1
                 ) o on true

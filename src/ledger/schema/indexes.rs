@@ -17,7 +17,7 @@ struct ConcurrentIndex {
     statement: &'static str,
 }
 
-static INDEXES: [ConcurrentIndex; 5] = [
+static INDEXES: [ConcurrentIndex; 6] = [
     ConcurrentIndex {
         name: "entry_tried",
         statement: include_str!("../../../migrations/long/entry_tried.sql"),
@@ -37,6 +37,10 @@ static INDEXES: [ConcurrentIndex; 5] = [
     ConcurrentIndex {
         name: BY_OWN_SENDER,
         statement: include_str!("../../../migrations/long/entry_own_sender.sql"),
+    },
+    ConcurrentIndex {
+        name: "reconcile_row_notification",
+        statement: include_str!("../../../migrations/long/reconcile_row_notification.sql"),
     },
 ];
 

@@ -69,23 +69,23 @@ async fn a_killed_run_resumes_at_its_page_and_forget_erases_its_records() {
     assert!(pages <= 42, "{pages}");
 }
 
-/// The report of a run during which the recipients of eight notifications are forgotten. They come first in the log.
-async fn report_after_forget(foreign_records: u32) -> Value {
+/// Forgets the recipients of eight notifications in the middle of a listing, and checks that each counts once. The
+/// other records fill several pages of the comparison, and are spread over the last `foreign_over`.
+async fn assert_forget_changes_no_count(foreign_over: &str, own_records_staged: i64) {
     let world = World::new().await;
-    let mut channel = sms();
-    channel.page_size = foreign_records / 10;
-    let config = world.config().channel(channel);
+    let config = world.config().channel(sms());
     let keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
     let rows = send(&world, &config, "worker", &keys).await;
     age_requests(&world).await;
-    let foreign = json!({ "count": foreign_records });
+    let foreign = json!({"count": 10_200, "over": foreign_over});
     world.sandbox.add_foreign_records(foreign).await;
     plan(&world, json!({"log_latency": "1s"})).await;
     let mut killed = world.spawn_command(&config, &FULL);
-    let own = "reconcile_record where owner is not null";
-    let staged = async || (count(&world, own).await == 8).then_some(());
-    wait_until("their records are staged", staged).await;
+    let staged = async || (count(&world, "reconcile_record").await > 0).then_some(());
+    wait_until("a page is staged", staged).await;
     killed.kill().await;
+    let own = count(&world, "reconcile_record where owner is not null").await;
+    assert_eq!(own, own_records_staged);
 
     for to in rows.iter().map(|row| &*row.recipient) {
         let forget = ["forget", to, "--reason", "ticket 7", "--by", "ann", "--yes"];
@@ -94,23 +94,21 @@ async fn report_after_forget(foreign_records: u32) -> Value {
     world.sandbox.plan(FaultPlan::default()).await;
     let (_, report) = reconcile(&world, &config, &[]).await;
     assert_eq!(report["resumed"], true);
-    report
-}
-
-#[tokio::test]
-async fn notifications_that_are_erased_during_a_run_count_once() {
-    let report = report_after_forget(100).await;
+    let counts = &report["counts"];
     for (name, expected) in [("ledger_messages", 8), ("matched", 8), ("missing", 0)] {
-        assert_eq!(report["counts"][name], expected, "{name}: {report}");
+        assert_eq!(counts[name], expected, "{name}: {counts}");
     }
     assert_eq!(report["not_compared"], json!([]));
 }
 
 #[tokio::test]
-async fn notifications_that_are_erased_during_a_run_of_many_pages_are_not_missing() {
-    let counts = &report_after_forget(10_200).await["counts"];
-    assert_eq!(counts["missing"], 0, "{counts}");
-    assert_eq!(counts["matched"], 8, "{counts}");
+async fn a_notification_that_is_erased_after_its_record_was_listed_counts_once() {
+    assert_forget_changes_no_count("1ms", 8).await;
+}
+
+#[tokio::test]
+async fn a_notification_that_is_erased_before_its_record_is_listed_counts_once() {
+    assert_forget_changes_no_count("29m", 0).await;
 }
 
 #[tokio::test]
