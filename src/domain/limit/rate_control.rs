@@ -98,7 +98,11 @@ impl RateControl {
         let paused = !paused_for.is_zero();
         let is_significant = sample.throttled >= if paused { 1 } else { MIN_REJECTIONS };
         let is_slow_start = self.step >= MAX_STEP && sample.throttled == 0 && sample.requests > 1;
-        let is_enough = is_significant || is_slow_start || sample.requests >= MIN_REQUESTS;
+        // A steady trickle of rejections would never introduce a limit if each short sample were discarded.
+        let is_undecided = self.rate.is_none()
+            && f64::from(sample.throttled) > 2.0 * TOLERANCE * f64::from(sample.requests);
+        let is_enough =
+            is_significant || is_slow_start || (sample.requests >= MIN_REQUESTS && !is_undecided);
         if !paused
             && elapsed
                 < if is_enough {

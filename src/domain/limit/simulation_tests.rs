@@ -295,6 +295,18 @@ fn slow_workers_with_one_slot_each_still_learn_a_rate_limit() {
 }
 
 #[test]
+fn slow_workers_use_most_of_a_low_concurrency_limit() {
+    for scenario in Scenario::variants(Limit::Concurrency(3)) {
+        let scenario = Scenario {
+            claim_time: 120,
+            ..scenario
+        };
+        let served = scenario.run(105).served(60..105);
+        assert!(served >= 0.6 * 15.0, "{served}/s: {scenario:?}");
+    }
+}
+
+#[test]
 fn workers_share_the_connections_of_a_relay_with_under_two_refusals_per_message() {
     for scenario in Scenario::variants(Limit::Connections(3)) {
         let requests = scenario.run(20);
@@ -381,6 +393,23 @@ fn a_first_burst_across_two_windows_does_not_double_the_estimate() {
     };
     let control = next(next(RateControl::default(), 0, 0, 60), 65, 35, 30);
     assert_eq!(control.rate.map(f64::round), Some(29.0));
+}
+
+#[test]
+fn a_sample_with_a_few_rejections_continues_until_it_is_significant() {
+    let rate_after = |requests, throttled, seconds| {
+        let sample = Sample {
+            requests,
+            throttled,
+            served: requests - throttled,
+        };
+        let elapsed = Duration::from_secs(seconds);
+        let next = RateControl::default().next(sample, elapsed, Duration::ZERO, None);
+        next.map(|next| next.rate)
+    };
+    assert_eq!(rate_after(22, 2, 2), None);
+    assert_eq!(rate_after(33, 3, 3), Some(Some(10.0)));
+    assert_eq!(rate_after(62, 2, 6), Some(None));
 }
 
 #[test]
