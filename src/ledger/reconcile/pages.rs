@@ -69,8 +69,6 @@ pub struct ComparedRow {
     pub is_held: bool,
     /// The response to its last request proved it sent.
     pub is_answered: bool,
-    /// It was erased during the run, so its records may be on another page.
-    pub is_displaced: bool,
     /// When the ledger accepted it.
     pub accepted_at: DateTime<Utc>,
     /// When it became due.
@@ -216,15 +214,13 @@ impl Ledger {
                     coalesce(n.phase = 'sending' and n.last_request_at > now()
                         and is_request_lease(n.due_at, n.last_request_at), false) as "is_held!",
                     coalesce(n.settled_by = 'answer', false) as "is_answered!",
-                    (n.recipient = no_recipient() and r.position <> reconcile_position(n.recipient, n.id::text)) is true
-                        as "is_displaced!",
                     n.accepted_at as "accepted_at!", n.first_request_at as "first_request_at?",
                     case when n.last_request_at is not null
                         then least(n.last_request_at, n.settled_at, now()) end as "last_request_at?"
                 from (
-                    select notification_id, position from reconcile_row where run = $1 and position >= $2 and position < $3
+                    select notification_id from reconcile_row where run = $1 and position >= $2 and position < $3
                     union all
-                    select distinct unnest($4::uuid[]), null::bigint
+                    select distinct unnest($4::uuid[])
                 ) r
                 -- The offset keeps the planner from starting with all of `entry`.
                 cross join lateral (select * from notification where id = r.notification_id offset 0) n
@@ -259,7 +255,6 @@ impl Ledger {
                 is_in_doubt: row.is_in_doubt,
                 is_held: row.is_held,
                 is_answered: row.is_answered,
-                is_displaced: row.is_displaced,
                 accepted_at: row.accepted_at,
                 first_request_at: row.first_request_at,
                 last_request_at: row.last_request_at,

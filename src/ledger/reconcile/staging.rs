@@ -1,7 +1,8 @@
 //! Fills the working tables of a run. Every statement is idempotent, so that a resumed run can repeat it.
 //!
 //! A notification has one position in a run, which its records share. The position is derived from the recipient, so
-//! one that has been erased keeps the position at which it was already staged.
+//! one that has been erased keeps the position at which it was already staged: see
+//! `migrations/long/reconcile_row_notification.sql`.
 
 use std::ops::Range;
 
@@ -94,9 +95,10 @@ impl Ledger {
                 select $1, id, reconcile_position(recipient, id::text), case when provider = $3 then provider_id end
                 from page
                 where is_requested and (provider = $3 or channel = any($4))
-                    and (recipient <> no_recipient() or not exists (
-                        -- The offset keeps the planner from reading the whole run.
-                        select from reconcile_row where notification_id = page.id and (run = $1) is true offset 0))
+                    and (recipient <> no_recipient() or (
+                        select position from reconcile_row
+                        where uuid_send(notification_id) = uuid_send(page.id) and (run = $1) is true
+                            and ctid is not null limit 1) is null)
                     and exists (select from reconcile_run where id = $1 and owner = $2)
                 on conflict do nothing
             )
@@ -130,7 +132,8 @@ impl Ledger {
                 select u.*, o.id as owner,
                     coalesce(
                         (select position from reconcile_row
-                         where o.is_erased and notification_id = o.id and (run = $1) is true limit 1),
+                         where o.is_erased and uuid_send(notification_id) = uuid_send(o.id) and (run = $1) is true
+                            and ctid is not null limit 1),
                         o.position, reconcile_position(u.recipient, u.identity)) as position
                 from json_to_recordset($4::text::json) as u(
                     identity text, has_id bool, is_rejected bool, reference uuid, named uuid, recipient text,

@@ -1,4 +1,5 @@
-//! Indexes added after the first release. Everything works without them, but more slowly.
+//! Indexes added after the first release. Without them, results are the same but statements are slower, and may time
+//! out on a large ledger.
 //!
 //! A small ledger gets them at startup. On a large one that would block writers, so [`Ledger::build_indexes`] builds
 //! them concurrently.
@@ -151,7 +152,7 @@ impl Ledger {
                 case when blocks_total > 0 then blocks_total else tuples_total end as "all!",
                 nullif(current_locker_pid, 0)::int as waits_for
                from pg_stat_progress_create_index
-               where relid in (to_regclass('entry'), to_regclass('history')) limit 1"#
+               where relid in (to_regclass('entry'), to_regclass('history'), to_regclass('reconcile_row')) limit 1"#
         );
         // A failed poll does not affect the build.
         if let Ok(Some(building)) = self.fetch_optional(query).await {
@@ -205,7 +206,7 @@ pub(crate) async fn build_if_small(transaction: &mut PgConnection) -> Result<(),
     WARNED.call_once(|| {
         tracing::warn!(
             missing = missing.join(", "),
-            "the ledger lacks an index, which slows lists, gauges and resolvers when many notifications are scheduled: run `nuncio migrate` to build it without stopping workers"
+            "the ledger lacks an index, which slows lists, gauges, resolvers and reconciliations: run `nuncio migrate` to build it without stopping workers"
         );
     });
     Ok(())

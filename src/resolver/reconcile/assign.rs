@@ -67,7 +67,7 @@ pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> 
         Assigned {
             row,
             links: Vec::new(),
-            is_ambiguous: row.is_displaced || (needs_recipient && lacks_recipient),
+            is_ambiguous: needs_recipient && lacks_recipient,
         }
     });
     let mut all = Assignment {

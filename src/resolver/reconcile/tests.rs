@@ -56,7 +56,6 @@ fn row(key: &str, phase: Phase) -> ComparedRow {
         is_in_doubt: matches!(phase, Phase::Parked | Phase::Unconfirmed),
         is_held: false,
         is_answered: phase == Phase::Sent,
-        is_displaced: false,
         accepted_at: minute(30),
         first_request_at: Some(minute(30)),
         last_request_at: Some(minute(30)),

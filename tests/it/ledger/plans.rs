@@ -304,6 +304,33 @@ async fn a_stop_keyword_finds_its_recipients_senders_by_index() {
     assert!(plan.to_string().contains("entry_own_sender"), "{plan:#}");
 }
 
+/// Through the primary key, each erased notification would read everything that is staged.
+#[tokio::test(flavor = "multi_thread")]
+async fn staging_finds_erased_notifications_by_index_although_statistics_say_that_nothing_is_staged()
+ {
+    let world = World::new().await;
+    let mut session = world.database.session().await;
+    for step in [
+        "insert into reconcile_row select gen_random_uuid(), gen_random_uuid(), n, n from generate_series(1, 50000) n",
+        "delete from reconcile_row",
+        "vacuum (analyze, truncate false) reconcile_row",
+        "set enable_seqscan = off; set plan_cache_mode = force_generic_plan",
+    ] {
+        let done = sqlx::raw_sql(step).execute(&mut session).await;
+        done.expect("the statement succeeds");
+    }
+    for part in ["as \"earliest?\"", "insert into reconcile_record as r"] {
+        let nulls = |kinds: Vec<String>| vec!["null"; kinds.len()].join(", ");
+        let plan = plan_for(&mut session, &statement(part), nulls).await;
+        let mut found = BTreeSet::new();
+        collect_scans(&plan, &mut found);
+        assert!(
+            found.contains("reconcile_row_notification") && !found.contains("reconcile_row_pkey"),
+            "{part}: {found:?}"
+        );
+    }
+}
+
 /// Through `entry_phase`, each search would read every scheduled row of every channel.
 #[tokio::test(flavor = "multi_thread")]
 async fn due_row_queries_avoid_the_phase_index_despite_stale_statistics() {
