@@ -36,6 +36,7 @@ pub(super) struct PreparedCopies {
     pub(super) bytes: usize,
     pub(super) times: Option<RequestedTimes>,
     pub(super) redelivered: bool,
+    pub(super) reschedule: bool,
 }
 
 impl PreparedCopies {
@@ -65,6 +66,7 @@ impl PreparedCopies {
                 // Unused: a copy is rendered when it is due.
                 request_hash: [0; 32],
                 redelivered: self.redelivered,
+                reschedule: self.reschedule,
             });
         }
         Ok(NewMessage {

@@ -100,12 +100,14 @@ pub(super) fn prepare(
             bytes: size * copies,
             times,
             redelivered: message.redelivered,
+            reschedule,
         })));
     }
     let claim = NewClaim {
         notification: Arc::new(notification),
         request_hash: request.hash(),
         redelivered: message.redelivered,
+        reschedule,
     };
     Ok(Prepared::One(PreparedMessage {
         provider,

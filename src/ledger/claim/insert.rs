@@ -35,6 +35,8 @@ pub struct NewClaim {
     pub request_hash: [u8; 32],
     /// The broker has delivered it before.
     pub redelivered: bool,
+    /// It sets `reschedule`, so its timestamp is that of the change, and the notification may be older.
+    pub reschedule: bool,
 }
 
 /// A batch as columns: the first message of each key, sorted so that concurrent batches lock in the same order.

@@ -25,7 +25,7 @@ const FULL_FOR: Duration = Duration::from_secs(10);
 pub(crate) struct VerifiedLedger {
     pub heartbeat: Heartbeat,
     pub gaps: Vec<Gap>,
-    /// Until when a redelivered message may have been first delivered in a gap.
+    /// Until when a redelivery or a `reschedule` may follow a message that was lost in a gap.
     pub redelivery_until: Option<Instant>,
     /// The gaps and the suppression key's fingerprints as one string, to detect changes. A restore of data alone
     /// brings the fingerprints later than the heartbeat.
@@ -176,8 +176,10 @@ impl Ledger {
             .redelivery_until
             .is_some_and(|until| Instant::now() < until);
         let again = claim.redelivered && is_recent;
-        let mut gaps = known.gaps.iter();
-        gaps.any(|gap| gap.may_have_sent(&claim.notification, again))
+        let may_be_older = claim.reschedule && is_recent;
+        known.gaps.iter().any(|gap| {
+            gap.may_have_sent(&claim.notification, again) || (may_be_older && gap.covers_scheduled)
+        })
     }
 
     /// The verified view of the ledger, if there is one.

@@ -59,6 +59,7 @@ fn claim(key: &str) -> NewClaim {
         }),
         request_hash: [7; 32],
         redelivered: false,
+        reschedule: false,
     }
 }
 

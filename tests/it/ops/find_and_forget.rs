@@ -121,6 +121,7 @@ async fn claim(h: &Harness, notification: Notification) -> Claim {
     let claim = NewClaim {
         request_hash: [7; 32],
         redelivered: false,
+        reschedule: false,
         notification: notification.into(),
     };
     let terms = terms("sms".into());

@@ -134,6 +134,7 @@ impl Harness {
             notification: Arc::new(notification),
             request_hash: [7; 32],
             redelivered: false,
+            reschedule: false,
         };
         let claims = self.ledger.claim(&terms(channel), &[claim], token).await;
         let claims = claims.unwrap();

@@ -50,6 +50,7 @@ impl Outage {
                 notification: Arc::new(notification),
                 request_hash: [7; 32],
                 redelivered: false,
+                reschedule: false,
             }
         });
         let claims: Vec<NewClaim> = claims.collect();

@@ -22,6 +22,7 @@ async fn suppressed(h: &Harness, key: &str, to: &str) -> Uuid {
         notification: Arc::new(message(key, to)),
         request_hash: [7; 32],
         redelivered: false,
+        reschedule: false,
     };
     let (id, terms) = (claim.notification.id, terms("sms".into()));
     h.ledger

@@ -330,6 +330,7 @@ async fn each_message_of_a_batch_is_compared_with_the_stored_row() {
         }),
         request_hash: [0; 32],
         redelivered: false,
+        reschedule: false,
     };
     let terms = ClaimTerms {
         channel: "sms".into(),

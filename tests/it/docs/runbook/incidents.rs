@@ -29,6 +29,7 @@ async fn claim(ledger: &Harness, notifications: Vec<Notification>) -> Vec<Uuid> 
         notification: Arc::new(notification),
         request_hash: [7; 32],
         redelivered: false,
+        reschedule: false,
     });
     let claims: Vec<NewClaim> = claims.collect();
     let claimed = ledger

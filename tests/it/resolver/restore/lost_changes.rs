@@ -111,6 +111,34 @@ async fn a_message_rescheduled_and_sent_in_the_gap_is_not_sent_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_reschedule_after_the_gap_does_not_send_a_lost_notification_again() {
+    let world = World::new().await;
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    let backup = world.database.dump().await;
+    publisher.json("sms", &dated("sms", "lost")).await;
+    world.wait_until_terminal(1).await;
+    worker.stop().await;
+    world.database.restore(&backup).await;
+
+    let mut worker = world.start(&config).await;
+    worker.wait_for_log("the ledger has a gap").await;
+    let mut moved = dated("sms", "lost");
+    moved["send_at"] = json!(Utc::now());
+    moved["reschedule"] = json!(true);
+    publisher.json("sms", &moved).await;
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Parked);
+    assert_eq!(copies(&world.sandbox).await, 1);
+
+    publisher.json("sms", &dated("sms", "new")).await;
+    world.wait_until_terminal(2).await;
+    assert_eq!(copies(&world.sandbox).await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn latest_does_not_send_a_state_that_a_lost_one_may_have_superseded() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtLeastOnce, Supports::ReplayAndLookup)

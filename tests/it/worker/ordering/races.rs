@@ -33,6 +33,7 @@ fn claim(stream: &str, seq: i64, key: &str) -> NewClaim {
         }),
         request_hash: [7; 32],
         redelivered: false,
+        reschedule: false,
     }
 }
 
