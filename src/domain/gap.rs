@@ -14,6 +14,10 @@ pub const FENCE: i32 = 1000;
 /// second, and one may be in flight.
 pub const HEARTBEAT_SLACK: TimeDelta = TimeDelta::seconds(5);
 
+/// How long after a gap a `reschedule` may concern a notification that was sent in it. A first message may have that
+/// flag too, so a longer time would put more new notifications in doubt.
+const RESCHEDULE_WITHIN: TimeDelta = TimeDelta::hours(1);
+
 /// A heartbeat: a process had this ledger at that moment, by the database's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
@@ -176,6 +180,14 @@ impl Gap {
             && notification
                 .occurred_at
                 .map_or(again, |at| at <= self.until)
+    }
+
+    /// The same for a `reschedule`, whose timestamp is that of the change: the notification itself may be older.
+    /// Without `occurred_at`, that depends on whether the gap is recent.
+    #[must_use]
+    pub fn may_have_sent_original(&self, reschedule: &Notification, is_recent: bool) -> bool {
+        let is_soon_after = |at| at <= self.until + RESCHEDULE_WITHIN;
+        self.covers_scheduled && reschedule.occurred_at.map_or(is_recent, is_soon_after)
     }
 }
 

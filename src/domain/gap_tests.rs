@@ -146,6 +146,42 @@ fn a_gap_ends_at_detection_or_soon_after_a_surviving_process_s_last_heartbeat() 
     assert_eq!(end(at(30), at(29), None), at(30));
 }
 
+fn notification(occurred: Option<u32>, send: Option<u32>) -> Notification {
+    Notification {
+        id: uuid::Uuid::nil(),
+        channel: "sms".into(),
+        key: "k".into(),
+        to: "+44".into(),
+        content: Content::default(),
+        send_at: send.map(at),
+        expires_at: None,
+        occurred_at: occurred.map(at),
+        stream: None,
+        seq: None,
+    }
+}
+
+#[test]
+fn a_reschedule_may_concern_a_lost_notification_until_an_hour_after_the_gap() {
+    for (occurred, is_recent, covers_scheduled, expected) in [
+        (Some(3620), false, true, true),
+        (Some(3621), true, true, false),
+        (None, true, true, true),
+        (None, false, true, false),
+        (Some(21), true, false, false),
+    ] {
+        let gap = Gap {
+            since: at(10),
+            until: at(20),
+            sends_end: at(80),
+            covers_scheduled,
+        };
+        let reschedule = notification(occurred, Some(9000));
+        let found = gap.may_have_sent_original(&reschedule, is_recent);
+        assert_eq!(found, expected, "{occurred:?} {is_recent} {gap:?}");
+    }
+}
+
 #[test]
 fn only_what_may_have_been_sent_in_a_gap_counts_as_old() {
     let gap = Gap {
@@ -169,18 +205,7 @@ fn only_what_may_have_been_sent_in_a_gap_counts_as_old() {
         ),
     ];
     for (what, occurred, send, again, expected) in table {
-        let notification = Notification {
-            id: uuid::Uuid::nil(),
-            channel: "sms".into(),
-            key: "k".into(),
-            to: "+44".into(),
-            content: Content::default(),
-            send_at: send.map(at),
-            expires_at: None,
-            occurred_at: occurred.map(at),
-            stream: None,
-            seq: None,
-        };
+        let notification = notification(occurred, send);
         assert_eq!(gap.may_have_sent(&notification, again), expected, "{what}");
         let wider = Gap {
             covers_scheduled: true,

@@ -261,7 +261,9 @@ async fn claim_and_dispatch(
                     jobs.push((notification.clone(), request, *expires));
                 }
                 // Record its times, so that an older message arriving later cannot reset them.
-                Ok(Claim::Queued) => new_times.extend(times.filter(|t| t.reschedule)),
+                Ok(Claim::Queued | Claim::InDoubt) => {
+                    new_times.extend(times.filter(|t| t.reschedule))
+                }
                 Ok(Claim::Duplicate(_)) => new_times.extend(times),
                 Ok(_) | Err(_) => {}
             }

@@ -160,8 +160,8 @@ async fn store_group(
         for copy in claimed.iter().flatten() {
             count_claim(lane, &Ok(copy.claim.clone()));
             let is_repeat = matches!(copy.claim, Claim::Duplicate(_));
-            let applies =
-                |it: &RequestedTimes| is_repeat || it.reschedule && copy.claim == Claim::Queued;
+            let may_wait = matches!(copy.claim, Claim::Queued | Claim::InDoubt);
+            let applies = |it: &RequestedTimes| is_repeat || it.reschedule && may_wait;
             let times = times.clone().filter(applies);
             new_times.extend(times.map(|times| RequestedTimes {
                 id: copy.id,

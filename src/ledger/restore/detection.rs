@@ -175,11 +175,8 @@ impl Ledger {
         let is_recent = known
             .redelivery_until
             .is_some_and(|until| Instant::now() < until);
-        let again = claim.redelivered && is_recent;
-        let may_be_older = claim.reschedule && is_recent;
-        known.gaps.iter().any(|gap| {
-            gap.may_have_sent(&claim.notification, again) || (may_be_older && gap.covers_scheduled)
-        })
+        let mut gaps = known.gaps.iter();
+        gaps.any(|gap| claim.may_be_lost_in(gap, is_recent))
     }
 
     /// The verified view of the ledger, if there is one.

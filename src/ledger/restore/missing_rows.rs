@@ -7,6 +7,14 @@ use crate::domain::gap::Gap;
 use crate::ledger::claim::NewClaim;
 use crate::ledger::{Ledger, LedgerError};
 
+impl NewClaim {
+    /// Whether it may have been sent in the gap, if it has no row. `is_recent` matters only without a timestamp.
+    pub(super) fn may_be_lost_in(&self, gap: &Gap, is_recent: bool) -> bool {
+        gap.may_have_sent(&self.notification, self.redelivered && is_recent)
+            || (self.reschedule && gap.may_have_sent_original(&self.notification, is_recent))
+    }
+}
+
 impl VerifiedLedger {
     /// The period in which requests for [possibly lost](Ledger::may_have_lost) messages can have been made. It spans
     /// all relevant gaps, but not older ones, which would put it beyond the providers' log retention.
@@ -17,8 +25,7 @@ impl VerifiedLedger {
         let last = self.gaps.iter().map(|gap| gap.until).max();
         let is_relevant = |gap: &&Gap| {
             let mut each = batch.iter();
-            Some(gap.until) == last
-                || each.any(|claim| gap.may_have_sent(&claim.notification, false))
+            Some(gap.until) == last || each.any(|claim| claim.may_be_lost_in(gap, false))
         };
         let gaps = || self.gaps.iter().filter(is_relevant);
         (

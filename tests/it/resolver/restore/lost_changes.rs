@@ -139,6 +139,39 @@ async fn a_reschedule_after_the_gap_does_not_send_a_lost_notification_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_older_reschedule_does_not_move_a_row_that_a_newer_one_created_after_a_gap() {
+    let world = World::new().await;
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtLeastOnce, Supports::Nothing));
+    world.start(&config).await.stop().await;
+    let backup = world.database.dump().await;
+    world.database.restore(&backup).await;
+    let mut worker = world.start(&config).await;
+    worker.wait_for_log("the ledger has a gap").await;
+    let [older, newer] = [1, 2].map(|hours| {
+        let mut message = dated("sms", "one");
+        message["send_at"] = json!(Utc::now() + TimeDelta::hours(hours));
+        message["reschedule"] = json!(true);
+        message
+    });
+    let publisher = world.publisher(&config).await;
+    publisher.json("sms", &newer).await;
+    wait_until("its times are recorded", async || {
+        let recorded = sqlx::query("select from reschedule").fetch_optional(&world.database.pool);
+        recorded.await.expect("the ledger can be read")
+    })
+    .await;
+    publisher.json("sms", &older).await;
+    let repeat = wait_until("the repeat is in the history", async || {
+        let mut history = world.history("sms", "one").await.into_iter();
+        history.find(|line| line.event == "repeat")
+    });
+    let detail = repeat.await.detail;
+    assert!(detail.contains("a later message set its times"), "{detail}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn latest_does_not_send_a_state_that_a_lost_one_may_have_superseded() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtLeastOnce, Supports::ReplayAndLookup)
