@@ -34,7 +34,8 @@ pub struct RestoredArgs {
     /// every gap noticed since then.
     #[arg(long, conflicts_with = "until")]
     nothing_lost: bool,
-    /// No producer used `reschedule` in the last gap, or will in the hour after it: release only what was scheduled for after it.
+    /// No producer used `reschedule` in the last gap, or will in the next hour: release only what was scheduled for
+    /// after the gap.
     #[arg(long, conflicts_with_all = ["until", "nothing_lost"])]
     nothing_rescheduled: bool,
     /// Print the affected notifications by channel and the manual steps, and change nothing.
