@@ -3,6 +3,10 @@
 //! AIMD with two refinements. The decrease is proportional to the share of requests rejected, as in DCTCP, so a slight
 //! overshoot costs little. The increase accelerates while nothing is rejected, as in CUBIC, so a raised limit is found
 //! quickly.
+//!
+//! A concurrency limit can be mistaken for a rate. Evenly spaced requests then meet it at random, and the rate sinks to
+//! three quarters of what the provider allows. So a rate far below its peak is put on *trial*: it is lifted for a few
+//! seconds, and returns unless more gets through without it.
 
 use std::time::Duration;
 
@@ -56,6 +60,18 @@ const BELOW_LIMIT: f64 = 0.96;
 /// What remains of [`RateControl::peak`] after a decrease.
 const PEAK_DECAY: f64 = 0.99;
 
+/// A rate that meets rejections below this share of its peak is put on trial.
+const TRIAL_BELOW: f64 = 0.88;
+
+/// The length of a trial. In a shorter one, the edges of the sample could pass for a gain.
+const TRIAL_LENGTH: Duration = Duration::from_secs(4);
+
+/// The multiple of the rate that must get through in its trial, for the rate to be dropped.
+const TRIAL_GAIN: f64 = 1.1;
+
+/// The share of rejections that ends a trial early.
+const MAX_TRIAL_REJECTIONS: f64 = 0.15;
+
 /// What was observed during one measurement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sample {
@@ -74,9 +90,9 @@ pub struct RateControl {
     pub rate: Option<f64>,
     /// The next increase, as a share of the rate.
     pub step: f64,
-    /// Whether the previous sample had rejections.
+    /// Whether the previous sample had rejections. Without a `rate`, it marks a trial.
     pub congested: bool,
-    /// The highest rate that the provider has admitted. It decays with each decrease.
+    /// The highest rate that the provider has admitted. It decays with each decrease. In a trial, the lifted rate.
     pub peak: f64,
 }
 
@@ -101,8 +117,11 @@ impl RateControl {
         // A steady trickle of rejections would never introduce a limit if each short sample were discarded.
         let is_undecided = self.rate.is_none()
             && f64::from(sample.throttled) > 2.0 * TOLERANCE * f64::from(sample.requests);
-        let is_enough =
-            is_significant || is_slow_start || (sample.requests >= MIN_REQUESTS && !is_undecided);
+        let is_trial = self.rate.is_none() && self.congested;
+        let is_enough = is_significant
+            || is_trial
+            || is_slow_start
+            || (sample.requests >= MIN_REQUESTS && !is_undecided);
         if !paused
             && elapsed
                 < if is_enough {
@@ -117,10 +136,17 @@ impl RateControl {
         let admitted = sample.requests.saturating_sub(sample.throttled);
         let count = f64::from(admitted.max(sample.served));
         let admitted = count / seconds;
-        let peak = self.peak.max(admitted);
         let accelerated = (self.step * ACCELERATION).min(MAX_STEP);
         let rejected =
             f64::from(sample.throttled) / f64::from(sample.requests.max(sample.throttled).max(1));
+        if is_trial {
+            let has_failed = paused || (is_significant && rejected > MAX_TRIAL_REJECTIONS);
+            let has_gained = !has_failed && admitted >= TRIAL_GAIN * self.peak;
+            return (has_failed || elapsed >= TRIAL_LENGTH).then(|| self.end_trial(has_gained));
+        }
+        // The first report of each process includes requests from before the sample, which inflate `admitted`.
+        let possible = self.rate.map_or(f64::MAX, |rate| rate * (1.0 - rejected));
+        let peak = self.peak.max(admitted.min(possible));
         // A pause cuts the sample short.
         let used = if paused && is_significant {
             peak
@@ -133,6 +159,9 @@ impl RateControl {
             .filter(|rate| used >= SATURATED * rate);
         let (rate, step) = match binding {
             Some(rate) if paused && is_significant => self.decrease_after_pause(rate),
+            Some(rate) if sample.throttled > 0 && self.is_suspect() => {
+                return Some(Self::trial_of(rate));
+            }
             Some(rate) if sample.throttled > 0 => self.decrease(rate, rejected),
             Some(rate) => (rate * (1.0 + self.step), accelerated),
             // The current rate says nothing about the limit: start from what got through.
@@ -181,6 +210,30 @@ impl RateControl {
             2 * SYNC_EVERY
         } else {
             Duration::ZERO
+        }
+    }
+
+    /// Whether a rejection now suggests a concurrency limit. Samples of a low rate are too small to tell.
+    fn is_suspect(self) -> bool {
+        let suspect = MEASURABLE_RATE..TRIAL_BELOW * self.peak;
+        !self.congested && self.rate.is_some_and(|rate| suspect.contains(&rate))
+    }
+
+    fn trial_of(rate: f64) -> Self {
+        Self {
+            rate: None,
+            step: MIN_STEP,
+            congested: true,
+            peak: rate,
+        }
+    }
+
+    /// A rate that returns is its own peak, so it has no further trial unless it sinks again.
+    fn end_trial(self, has_gained: bool) -> Self {
+        Self {
+            rate: (!has_gained).then_some(self.peak),
+            congested: !has_gained,
+            ..self
         }
     }
 

@@ -37,6 +37,8 @@ struct Scenario {
     jitter: u64,
     /// A worker with one slot needs up to this many milliseconds to claim its next message.
     claim_time: u64,
+    /// Several times a second, the provider stops reading requests for up to this many milliseconds.
+    stall: u64,
     seed: u64,
 }
 
@@ -159,6 +161,7 @@ impl Scenario {
             latency: 200,
             jitter,
             claim_time: 0,
+            stall: 0,
             seed,
         })
     }
@@ -170,7 +173,12 @@ impl Scenario {
         let mut workers: Vec<Worker> = (0..self.workers).map(|_| Worker::default()).collect();
         let clock_offset = Duration::from_millis(random.u64(0..1000));
         let (mut requests, mut now) = (Vec::new(), Duration::ZERO);
+        let mut arrival = now;
         while now.as_secs() < seconds {
+            if self.stall > 0 && arrival < now && random.u64(0..100) == 0 {
+                arrival = now + Duration::from_millis(random.u64(0..self.stall));
+            }
+            arrival = arrival.max(now);
             let limit = self
                 .later
                 .filter(|_| now.as_secs() >= 60)
@@ -201,18 +209,18 @@ impl Scenario {
                         None => {}
                     }
                     let ticket = worker.window.start(now);
-                    let served = provider.admits(limit, now + clock_offset, random.f64());
+                    let served = provider.admits(limit, arrival + clock_offset, random.f64());
                     requests.push((now.as_secs(), served));
                     worker.responses.push(if served {
                         let latency = self.latency - self.jitter..self.latency + self.jitter + 1;
-                        let end = now + Duration::from_millis(random.u64(latency));
+                        let end = arrival + Duration::from_millis(random.u64(latency));
                         provider.busy_until.push(end - RETURN_TRIP + clock_offset);
                         (end, ticket, Feedback::Served)
                     } else if matches!(limit, Limit::Connections(_)) {
-                        (now + 5 * TICK, ticket, Feedback::TooManyConnections)
+                        (arrival + 5 * TICK, ticket, Feedback::TooManyConnections)
                     } else {
                         (
-                            now + 5 * TICK,
+                            arrival + 5 * TICK,
                             ticket,
                             Feedback::Throttled {
                                 retry_after: self.retry_after,
@@ -277,6 +285,82 @@ fn several_workers_reach_a_concurrency_limit_instead_of_learning_a_rate() {
 }
 
 #[test]
+fn a_lowered_concurrency_limit_is_not_mistaken_for_a_rate() {
+    for scenario in Scenario::variants(Limit::Concurrency(20)) {
+        let later = Some(Limit::Concurrency(6));
+        assert_converges(Scenario { later, ..scenario }, 30.0, 90..150);
+    }
+}
+
+#[test]
+fn a_concurrency_limit_is_reached_although_stalls_bunch_requests() {
+    for scenario in Scenario::variants(Limit::Concurrency(6)).filter(|it| it.jitter > 0) {
+        for seed in 0..40 {
+            let stall = 40;
+            let scenario = Scenario {
+                stall,
+                seed,
+                ..scenario
+            };
+            let served = scenario.run(60).served(0..60);
+            assert!(served >= 0.9 * 30.0, "{served}/s: {scenario:?}");
+        }
+    }
+}
+
+#[test]
+fn a_request_that_is_served_beside_cooldowns_does_not_raise_the_limit() {
+    let (mut window, throttled) = (Window::default(), Feedback::Throttled { retry_after: None });
+    let now = Duration::from_secs(1);
+    for (at, feedback) in [
+        (Duration::ZERO, throttled),
+        (now, throttled),
+        (now, Feedback::Served),
+    ] {
+        assert_eq!(window.blocked_until(at), None);
+        let ticket = window.start(at);
+        window.finish(ticket, feedback, at);
+    }
+    assert_eq!(window.limit(now), Some(1));
+}
+
+#[test]
+fn a_rate_returns_after_its_trial_unless_more_got_through() {
+    let next = |control: RateControl, served, throttled, seconds| {
+        let sample = Sample {
+            requests: served + throttled,
+            throttled,
+            served,
+        };
+        control.next(sample, Duration::from_secs(seconds), Duration::ZERO, None)
+    };
+    let sunk = RateControl {
+        rate: Some(22.0),
+        peak: 30.0,
+        ..RateControl::default()
+    };
+    let trial = next(sunk, 21, 1, 1).expect("a whole sample");
+    assert_eq!(trial.rate, None);
+    let rate_after =
+        |served, throttled, seconds| next(trial, served, throttled, seconds).map(|it| it.rate);
+    assert_eq!(rate_after(30, 0, 1), None, "too early");
+    assert_eq!(rate_after(120, 2, 4), Some(None));
+    assert_eq!(rate_after(90, 2, 4), Some(Some(22.0)));
+    assert_eq!(rate_after(0, 0, 4), Some(Some(22.0)));
+    assert_eq!(rate_after(30, 10, 1), Some(Some(22.0)));
+}
+
+#[test]
+fn a_true_rate_limit_is_not_put_on_trial_repeatedly() {
+    for limit in [Limit::Fixed(30, 1), Limit::Bucket(30.0, 30.0)] {
+        for scenario in Scenario::variants(limit) {
+            let rejected = scenario.run(200).share_rejected(60..200);
+            assert!(rejected < 0.025, "{rejected} rejected: {scenario:?}");
+        }
+    }
+}
+
+#[test]
 fn slow_workers_with_one_slot_each_still_learn_a_rate_limit() {
     for seed in 0..10 {
         let scenario = Scenario {
@@ -288,6 +372,7 @@ fn slow_workers_with_one_slot_each_still_learn_a_rate_limit() {
             latency: 100,
             jitter: 0,
             claim_time: 120,
+            stall: 0,
             seed,
         };
         assert_converges(scenario, 10.0, 60..105);

@@ -49,6 +49,8 @@ pub struct Window {
     probes_rejected: u32,
     probe_at: Duration,
     decrease_at: Duration,
+    /// The most requests that were in flight when one was served, since a decrease was last considered.
+    max_served: usize,
     paused_until: Duration,
     /// The end of a pause that began because other processes hold all connections.
     locked_out_until: Duration,
@@ -71,7 +73,7 @@ pub struct Window {
 /// One request in flight.
 #[derive(Clone, Copy, Debug)]
 pub struct WindowTicket {
-    /// The slots taken when it started, including its own.
+    /// The requests in flight when it started, including itself. Cooldowns do not count: the provider cannot see them.
     level: usize,
     /// The limit when it started.
     limit: Option<usize>,
@@ -153,7 +155,7 @@ impl Window {
         self.vacated.0 = vacated.saturating_sub(1);
         WindowTicket {
             is_successor: vacated > 0,
-            level: self.taken(),
+            level: self.in_flight,
             limit: self.limit(now),
         }
     }
@@ -198,6 +200,7 @@ impl Window {
     fn served(&mut self, ticket: WindowTicket, now: Duration) {
         self.vacated = (self.vacated_slots(now) + 1, now);
         self.served_owed = self.served_owed.saturating_sub(1);
+        self.max_served = self.max_served.max(self.in_flight + 1);
         self.sample.served = self.sample.served.saturating_add(1);
         if self.starved_for() >= MAX_COOLDOWN {
             self.probe_at = now;
@@ -250,14 +253,11 @@ impl Window {
         } else if may_be_concurrency && ticket.is_probe() {
             self.delay_probes(now);
             limit
-        } else if may_be_concurrency
-            && self.in_flight + 1 >= limit
-            && limit > 1
-            && now >= self.decrease_at
+        } else if may_be_concurrency && limit > 1 && now >= self.decrease_at && self.is_full(limit)
         {
             self.decrease_at = now + DECREASE_EVERY;
             self.delay_probes(now);
-            limit - 1
+            self.in_flight.min(limit - 1)
         } else {
             self.cooldowns.push(now + cooldown);
             self.sample.throttled += u32::from(!(met_others && pause.is_zero()));
@@ -266,6 +266,13 @@ impl Window {
         self.limit = Some(limit.clamp(1, usize::MAX / 2));
         self.probes_served = 0;
         self.sample.requests = self.sample.requests.saturating_sub(1);
+    }
+
+    /// Whether the rejected request filled the window, or had more beside it than any served one. The latter corrects
+    /// a limit that is so high that it is never reached.
+    fn is_full(&mut self, limit: usize) -> bool {
+        let max_served = std::mem::take(&mut self.max_served);
+        self.in_flight + 1 >= limit || (1..=self.in_flight).contains(&max_served)
     }
 
     fn connection_refused(&mut self, ticket: WindowTicket, now: Duration) {
