@@ -190,7 +190,7 @@ impl<'a> Stage<'a> {
                     copies.map(|at| at + workload.case.settle())
                 });
                 clock.sleep_until(logged.max().unwrap_or(0)).await;
-                self.world.advance_time(TIME_SKIP).await;
+                self.skip_time().await;
                 let rows = self.world.rows().await;
                 if has_skipped || rows.iter().all(|row| row.phase != Phase::Sending) {
                     self.record(&Fact::BudgetRaised);
@@ -204,6 +204,17 @@ impl<'a> Stage<'a> {
             }
             clock.sleep_until(clock.now() + 500).await;
         }
+    }
+
+    /// Ages leases and the circuit breakers' pauses. Those reach a minute, so two probes that meet scripted faults would
+    /// otherwise outlast the wait for progress.
+    async fn skip_time(&self) {
+        self.world.advance_time(TIME_SKIP).await;
+        sqlx::query("update closed_provider set opens_at = opens_at - $1")
+            .bind(TIME_SKIP)
+            .execute(&self.world.database.pool)
+            .await
+            .expect("the ledger can be written");
     }
 
     /// How many notifications are open, and how many others await their event.
