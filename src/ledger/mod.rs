@@ -148,8 +148,9 @@ impl Ledger {
         Box::pin(async move {
             let mut connection = self.acquire().await?;
             let done = with_timeout(start(statement, &mut connection)).await;
-            if let Err(error) = &done {
-                self.record_failure(connection, error);
+            match &done {
+                Ok(_) => connection.release(),
+                Err(error) => self.record_failure(connection, error),
             }
             done
         })

@@ -1,4 +1,4 @@
-//! Connection pooling that recovers from a server that vanishes without closing its connections.
+//! Connection pooling that recovers from cancelled calls, and from a server that vanishes without closing its connections.
 
 use std::future::ready;
 use std::ops::{Deref, DerefMut};
@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::PgPoolOptions;
-use sqlx::{PgConnection, PgPool, Postgres};
+use sqlx::{Executor as _, PgConnection, PgPool, Postgres};
 
 use super::restore::switchover::mark_session;
 use super::{ACQUIRE_TIMEOUT, LedgerSettings, STATEMENT_TIMEOUT, schema};
@@ -51,35 +51,54 @@ impl Outages {
     }
 }
 
-/// A pooled connection whose return to the pool has a timeout. sqlx pings it first and would wait forever for a server
-/// that hangs, so that a few cancelled statements would exhaust the pool even after a failover.
+/// A pooled connection that is safe to drop at any await.
+///
+/// If a future is cancelled while it waits for `BEGIN`, sqlx returns the connection inside that transaction. Later writes
+/// on it then succeed, and are never committed. So a connection is reset unless it is [released](Self::release).
+///
+/// Its return has a timeout. sqlx pings it first and would wait forever for a server that hangs, so that a few cancelled
+/// statements would exhaust the pool even after a failover.
 pub(crate) struct PooledConnection {
-    connection: PoolConnection<Postgres>,
-    is_reusable: bool,
+    /// `None` only while it is dropped.
+    connection: Option<PoolConnection<Postgres>>,
+    needs_reset: bool,
 }
 
 impl PooledConnection {
     pub async fn acquire(pool: &PgPool) -> sqlx::Result<Self> {
+        let mut connection = pool.acquire().await?;
+        connection.close_on_drop();
         Ok(Self {
-            connection: pool.acquire().await?,
-            is_reusable: true,
+            connection: Some(connection),
+            needs_reset: true,
         })
+    }
+
+    /// Returns a connection on which every call has run to its end.
+    pub fn release(mut self) {
+        self.needs_reset = false;
     }
 
     /// Closes the connection instead of returning it.
     pub fn discard(mut self) {
-        self.connection.close_on_drop();
-        self.is_reusable = false;
+        self.connection = None;
     }
 }
 
 impl Drop for PooledConnection {
     fn drop(&mut self) {
-        if self.is_reusable {
-            // What sqlx's own `drop` spawns. Cancelling it closes the socket and frees the pool's permit.
-            let returned = self.connection.return_to_pool();
-            tokio::spawn(async move { tokio::time::timeout(STATEMENT_TIMEOUT, returned).await });
-        }
+        let Some(mut connection) = self.connection.take() else {
+            return;
+        };
+        let needs_reset = self.needs_reset;
+        let returned = async move {
+            // A bare `rollback` would log a warning if there is no transaction.
+            if !needs_reset || connection.execute("begin; rollback").await.is_ok() {
+                connection.return_to_pool().await;
+            }
+        };
+        // Cancelling it closes the socket and frees the pool's permit.
+        tokio::spawn(async move { tokio::time::timeout(STATEMENT_TIMEOUT, returned).await });
     }
 }
 
@@ -87,12 +106,12 @@ impl Deref for PooledConnection {
     type Target = PgConnection;
 
     fn deref(&self) -> &PgConnection {
-        &self.connection
+        (self.connection.as_deref()).unwrap_or_else(|| unreachable!("used after its drop"))
     }
 }
 
 impl DerefMut for PooledConnection {
     fn deref_mut(&mut self) -> &mut PgConnection {
-        &mut self.connection
+        (self.connection.as_deref_mut()).unwrap_or_else(|| unreachable!("used after its drop"))
     }
 }

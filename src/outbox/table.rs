@@ -134,8 +134,9 @@ impl OutboxTable {
             let cause = "a statement timed out; the table may be locked";
             Err(io::Error::new(ErrorKind::TimedOut, cause).into())
         });
-        if done.is_err() {
-            connection.discard();
+        match done {
+            Ok(_) => connection.release(),
+            Err(_) => connection.discard(),
         }
         done
     }

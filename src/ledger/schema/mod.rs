@@ -52,18 +52,18 @@ impl Ledger {
         if self.pgbouncer {
             self.connect().await?;
         }
-        let mut connection = self.pool.acquire().await?;
+        let mut connection = self.acquire().await?;
         let done = apply_pending(&mut connection).await;
         if done.is_err() {
             // A session stays read-only even after its server is writable again.
-            connection.close_on_drop();
+            connection.discard();
         }
         done
     }
 
     /// Checks that this user has the privileges to start a worker, including any pending migration. Changes nothing.
     pub async fn check_privileges(&self) -> Result<(), LedgerError> {
-        let mut connection = self.pool.acquire().await?;
+        let mut connection = self.acquire().await?;
         if !is_up_to_date(&mut connection).await? {
             return may_update(&mut connection).await;
         }

@@ -48,9 +48,10 @@ impl Ledger {
             .await
         })
         .await;
-        if !matches!(probe, Ok(false)) {
+        match probe {
+            Ok(false) => connection.release(),
             // A session stays read-only even after a promotion or failover.
-            connection.discard();
+            Ok(true) | Err(_) => connection.discard(),
         }
         probe.map(|read_only| !read_only)
     }

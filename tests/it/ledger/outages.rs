@@ -1,8 +1,9 @@
-//! A database that stops responding without closing its connections.
+//! A database that stops responding without closing its connections, and calls that are cancelled meanwhile.
 
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use nuncio::domain::breaker::TripCause;
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::ledger::{Ledger, LedgerError, LedgerSettings};
@@ -10,15 +11,55 @@ use tokio::time::timeout;
 
 use crate::harness::{Channel, Flow, Proxy, Supports, World, wait_until};
 
+fn ledger_via(world: &World, proxy: &Proxy, pool: u32) -> Ledger {
+    let mut url = world.database.url.clone();
+    url.set_ip_host(proxy.address.ip()).expect("a host");
+    url.set_port(Some(proxy.address.port())).expect("a port");
+    Ledger::open(LedgerSettings::with_pool(url.as_str(), pool)).expect("a valid URL")
+}
+
+#[tokio::test]
+async fn a_write_is_committed_wherever_the_previous_transaction_was_cancelled() {
+    let world = World::new().await;
+    for (call, statement) in [
+        ("cancel", "BEGIN"),
+        ("cancel", "lock_messages"),
+        ("cancel", "COMMIT"),
+        ("migrate", "BEGIN"),
+    ] {
+        let proxy = Proxy::for_postgres(&world.database.url).await;
+        let ledger = ledger_via(&world, &proxy, 1);
+        proxy.hold_after_statement(statement);
+        let transaction = async {
+            match call {
+                "migrate" => ledger.migrate().await,
+                _ => ledger
+                    .cancel_ahead("sms", "key", "p", false)
+                    .await
+                    .map(drop),
+            }
+        };
+        tokio::select! {
+            done = transaction => panic!("{statement} was not held: {done:?}"),
+            () = proxy.wait_for_trap() => {}
+        }
+        proxy.release();
+
+        let name = format!("{call} at {statement}");
+        let write = ledger.mark_unavailable(&name, TripCause::Failing, "", Duration::ZERO, 1);
+        assert!(write.await.expect("the write succeeds"));
+        let read = sqlx::query("select from closed_provider where provider = $1").bind(&name);
+        let rows = read.fetch_all(&world.database.pool).await.expect("rows");
+        assert_eq!(rows.len(), 1, "not committed after {name}");
+    }
+}
+
 #[tokio::test]
 async fn one_timeout_replaces_every_connection_to_a_vanished_server() {
     const POOL: u32 = 8;
     let world = World::new().await;
     let proxy = Proxy::for_url(&world.database.url).await;
-    let mut url = world.database.url.clone();
-    url.set_ip_host(proxy.address.ip()).expect("a host");
-    url.set_port(Some(proxy.address.port())).expect("a port");
-    let ledger = Ledger::open(LedgerSettings::with_pool(url.as_str(), POOL)).expect("a valid URL");
+    let ledger = ledger_via(&world, &proxy, POOL);
     let fill = try_join_all((0..POOL).map(|_| ledger.now()));
     fill.await.expect("the pool opens its connections");
     let use_each_connection = async || {
