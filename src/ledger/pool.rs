@@ -54,10 +54,10 @@ impl Outages {
 /// A pooled connection that is safe to drop at any await.
 ///
 /// If a future is cancelled while it waits for `BEGIN`, sqlx returns the connection inside that transaction. Later writes
-/// on it then succeed, and are never committed. So a connection is reset unless it is [released](Self::release).
+/// on it then succeed, and may be rolled back. So a connection is reset unless it is [released](Self::release).
 ///
-/// Its return has a timeout. sqlx pings it first and would wait forever for a server that hangs, so that a few cancelled
-/// statements would exhaust the pool even after a failover.
+/// Returning it to the pool has a timeout. sqlx pings it first and would wait forever for a server that hangs, so that a
+/// few cancelled statements would exhaust the pool even after a failover.
 pub(crate) struct PooledConnection {
     /// `None` only while it is dropped.
     connection: Option<PoolConnection<Postgres>>,
@@ -66,10 +66,8 @@ pub(crate) struct PooledConnection {
 
 impl PooledConnection {
     pub async fn acquire(pool: &PgPool) -> sqlx::Result<Self> {
-        let mut connection = pool.acquire().await?;
-        connection.close_on_drop();
         Ok(Self {
-            connection: Some(connection),
+            connection: Some(pool.acquire().await?),
             needs_reset: true,
         })
     }
@@ -81,7 +79,9 @@ impl PooledConnection {
 
     /// Closes the connection instead of returning it.
     pub fn discard(mut self) {
-        self.connection = None;
+        if let Some(mut connection) = self.connection.take() {
+            connection.close_on_drop();
+        }
     }
 }
 
@@ -91,8 +91,12 @@ impl Drop for PooledConnection {
             return;
         };
         let needs_reset = self.needs_reset;
+        if needs_reset {
+            // Takes effect only if the reset fails or is cancelled.
+            connection.close_on_drop();
+        }
         let returned = async move {
-            // A bare `rollback` would log a warning if there is no transaction.
+            // Unlike a bare `rollback`, this logs a warning only if a transaction was open.
             if !needs_reset || connection.execute("begin; rollback").await.is_ok() {
                 connection.return_to_pool().await;
             }
