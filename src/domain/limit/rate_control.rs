@@ -5,8 +5,8 @@
 //! quickly.
 //!
 //! A concurrency limit can be mistaken for a rate. Evenly spaced requests then meet it at random, and the rate sinks to
-//! three quarters of what the provider allows. So a rate far below its peak is put on *trial*: it is lifted for a few
-//! seconds, and returns unless more gets through without it.
+//! three quarters of what the provider allows. So a rate far below its peak is put on *trial*: it is suspended for a few
+//! seconds, and restored unless more gets through without it.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ const TRIAL_BELOW: f64 = 0.88;
 /// The length of a trial. In a shorter one, the edges of the sample could pass for a gain.
 const TRIAL_LENGTH: Duration = Duration::from_secs(4);
 
-/// The multiple of the rate that must get through in its trial, for the rate to be dropped.
+/// The multiple of the rate that must get through in its trial, for the rate to be removed.
 const TRIAL_GAIN: f64 = 1.1;
 
 /// The share of rejections that ends a trial early.
@@ -92,7 +92,7 @@ pub struct RateControl {
     pub step: f64,
     /// Whether the previous sample had rejections. Without a `rate`, it marks a trial.
     pub congested: bool,
-    /// The highest rate that the provider has admitted. It decays with each decrease. In a trial, the lifted rate.
+    /// The highest rate that the provider has admitted. It decays with each decrease. In a trial, the suspended rate.
     pub peak: f64,
 }
 
@@ -117,9 +117,8 @@ impl RateControl {
         // A steady trickle of rejections would never introduce a limit if each short sample were discarded.
         let is_undecided = self.rate.is_none()
             && f64::from(sample.throttled) > 2.0 * TOLERANCE * f64::from(sample.requests);
-        let is_trial = self.rate.is_none() && self.congested;
         let is_enough = is_significant
-            || is_trial
+            || self.is_on_trial()
             || is_slow_start
             || (sample.requests >= MIN_REQUESTS && !is_undecided);
         if !paused
@@ -139,10 +138,20 @@ impl RateControl {
         let accelerated = (self.step * ACCELERATION).min(MAX_STEP);
         let rejected =
             f64::from(sample.throttled) / f64::from(sample.requests.max(sample.throttled).max(1));
-        if is_trial {
+        if self.is_on_trial() {
             let has_failed = paused || (is_significant && rejected > MAX_TRIAL_REJECTIONS);
-            let has_gained = !has_failed && admitted >= TRIAL_GAIN * self.peak;
-            return (has_failed || elapsed >= TRIAL_LENGTH).then(|| self.end_trial(has_gained));
+            if !has_failed && elapsed < TRIAL_LENGTH {
+                return None;
+            }
+            if !has_failed && admitted >= TRIAL_GAIN * self.peak {
+                return Some(Self {
+                    congested: false,
+                    ..self
+                });
+            }
+            // Less traffic than before shows a stall or the end of the backlog, and nothing about the limit.
+            let is_confirmed = has_failed || admitted >= TRIAL_BELOW * self.peak;
+            return Some(self.restore(is_confirmed, paused));
         }
         // The first report of each process includes requests from before the sample, which inflate `admitted`.
         let possible = self.rate.map_or(f64::MAX, |rate| rate * (1.0 - rejected));
@@ -196,6 +205,12 @@ impl RateControl {
         })
     }
 
+    /// Whether the rate is suspended for a trial.
+    #[must_use]
+    pub fn is_on_trial(self) -> bool {
+        self.rate.is_none() && self.congested
+    }
+
     /// The learned rate, unless the configured one is lower.
     #[must_use]
     pub fn rate_below(self, ceiling: Option<f64>) -> Option<f64> {
@@ -228,12 +243,16 @@ impl RateControl {
         }
     }
 
-    /// A rate that returns is its own peak, so it has no further trial unless it sinks again.
-    fn end_trial(self, has_gained: bool) -> Self {
+    /// A rate that the trial confirmed becomes its own peak, so it has no further trial unless it sinks again.
+    fn restore(self, is_confirmed: bool, paused: bool) -> Self {
         Self {
-            rate: (!has_gained).then_some(self.peak),
-            congested: !has_gained,
-            ..self
+            rate: Some(self.peak),
+            step: if paused { STEP_AFTER_PAUSE } else { MIN_STEP },
+            congested: true,
+            peak: match is_confirmed {
+                true => self.peak,
+                false => TRIAL_GAIN * self.peak / TRIAL_BELOW,
+            },
         }
     }
 

@@ -325,7 +325,7 @@ fn a_request_that_is_served_beside_cooldowns_does_not_raise_the_limit() {
 }
 
 #[test]
-fn a_rate_returns_after_its_trial_unless_more_got_through() {
+fn a_rate_is_restored_after_its_trial_unless_more_got_through() {
     let next = |control: RateControl, served, throttled, seconds| {
         let sample = Sample {
             requests: served + throttled,
@@ -348,11 +348,22 @@ fn a_rate_returns_after_its_trial_unless_more_got_through() {
     assert_eq!(rate_after(90, 2, 4), Some(Some(22.0)));
     assert_eq!(rate_after(0, 0, 4), Some(Some(22.0)));
     assert_eq!(rate_after(30, 10, 1), Some(Some(22.0)));
+
+    let is_repeated = |served| {
+        let restored = next(next(trial, served, 0, 4)?, 22, 0, 1)?;
+        Some(next(restored, 21, 1, 1)?.is_on_trial())
+    };
+    assert_eq!(is_repeated(90), Some(false));
+    assert_eq!(is_repeated(10), Some(true), "too little traffic to tell");
 }
 
 #[test]
 fn a_true_rate_limit_is_not_put_on_trial_repeatedly() {
-    for limit in [Limit::Fixed(30, 1), Limit::Bucket(30.0, 30.0)] {
+    for limit in [
+        Limit::Fixed(30, 1),
+        Limit::Bucket(30.0, 30.0),
+        Limit::Bucket(30.0, 300.0),
+    ] {
         for scenario in Scenario::variants(limit) {
             let rejected = scenario.run(200).share_rejected(60..200);
             assert!(rejected < 0.025, "{rejected} rejected: {scenario:?}");

@@ -253,11 +253,14 @@ impl Window {
         } else if may_be_concurrency && ticket.is_probe() {
             self.delay_probes(now);
             limit
-        } else if may_be_concurrency && limit > 1 && now >= self.decrease_at && self.is_full(limit)
+        } else if may_be_concurrency
+            && limit > 1
+            && now >= self.decrease_at
+            && self.check_concurrency(limit)
         {
             self.decrease_at = now + DECREASE_EVERY;
             self.delay_probes(now);
-            self.in_flight.min(limit - 1)
+            self.in_flight.clamp(limit / 2, limit - 1)
         } else {
             self.cooldowns.push(now + cooldown);
             self.sample.throttled += u32::from(!(met_others && pause.is_zero()));
@@ -268,9 +271,9 @@ impl Window {
         self.sample.requests = self.sample.requests.saturating_sub(1);
     }
 
-    /// Whether the rejected request filled the window, or had more beside it than any served one. The latter corrects
-    /// a limit that is so high that it is never reached.
-    fn is_full(&mut self, limit: usize) -> bool {
+    /// Whether the rejected request filled the window, or met more concurrent requests than any that was served since
+    /// the last check. The latter corrects a limit that is so high that it is never reached.
+    fn check_concurrency(&mut self, limit: usize) -> bool {
         let max_served = std::mem::take(&mut self.max_served);
         self.in_flight + 1 >= limit || (1..=self.in_flight).contains(&max_served)
     }

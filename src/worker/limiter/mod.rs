@@ -69,6 +69,8 @@ struct LimiterState {
     window: Window,
     /// The shared rate, as of the last sync.
     learned: Option<Rate>,
+    /// The shared rate is only suspended, so syncing must continue.
+    is_on_trial: bool,
     /// The time since any process had a request served, as of the last sync.
     unserved_for: Duration,
     /// The end of a `Retry-After` that the other processes do not know of yet.

@@ -61,6 +61,7 @@ impl Limiter {
         // Another process may be configured with a higher ceiling.
         state.learned = control.rate_below(ceiling).map(Rate::from_per_second);
         state.window.is_paced = state.learned.is_some();
+        state.is_on_trial = control.is_on_trial();
         state.unserved_for = shared.unserved_for;
         self.changed.notify_waiters();
         Ok(())
@@ -69,6 +70,7 @@ impl Limiter {
     fn stop_if_unlimited(&self) -> bool {
         let (mut state, now) = (self.state(), self.now());
         state.is_syncing = state.learned.is_some()
+            || state.is_on_trial
             || state.window.limit(now).is_some()
             || !state.window.paused_for(now).is_zero();
         !state.is_syncing

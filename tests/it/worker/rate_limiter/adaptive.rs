@@ -69,11 +69,12 @@ async fn workers_learn_a_rate_limit_without_making_the_provider_unavailable() {
         total += 100;
     }
     for mut worker in workers {
-        let limit = worker
-            .metrics()
-            .await
-            .sum("nuncio_provider_rate_limit", "api=\"send\"");
-        assert!(limit > 0.0);
+        // The backlog may have ended during a trial.
+        wait_until("the worker reports a rate", async || {
+            let metrics = worker.metrics().await;
+            (metrics.sum("nuncio_provider_rate_limit", "api=\"send\"") > 0.0).then_some(())
+        })
+        .await;
         let log = worker.stop().await.stderr;
         assert!(!log.contains("channel paused"), "{log}");
     }
