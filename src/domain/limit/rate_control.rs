@@ -5,8 +5,8 @@
 //! quickly.
 //!
 //! A concurrency limit can be mistaken for a rate. Evenly spaced requests then meet it at random, and the rate sinks to
-//! three quarters of what the provider allows. So a rate far below its peak is put on *trial*: it is suspended for a few
-//! seconds, and restored unless more gets through without it.
+//! three quarters of what the provider allows. So a rate that is new, or far below its peak, is put on *trial*: it is
+//! suspended for a few seconds, and restored unless more gets through without it.
 
 use std::time::Duration;
 
@@ -29,6 +29,10 @@ const MIN_RATE: f64 = 0.2;
 
 /// The share of rejections that does not lower the rate. Some providers reject a few requests at any rate.
 const TOLERANCE: f64 = 0.02;
+
+/// The share of rejections in the first sample that does not introduce a rate. The first bursts of several processes take
+/// each other's slots at a concurrency limit.
+const STARTUP_TOLERANCE: f64 = 0.3;
 
 /// The first increase after a rejection, as a share of the rate.
 const MIN_STEP: f64 = 0.01;
@@ -69,6 +73,9 @@ const TRIAL_LENGTH: Duration = Duration::from_secs(4);
 /// The multiple of the rate that must get through in its trial, for the rate to be removed.
 const TRIAL_GAIN: f64 = 1.1;
 
+/// The peak that is assumed for a rate that no trial has confirmed, as a multiple of it. It leads to a trial.
+const UNCONFIRMED_PEAK: f64 = TRIAL_GAIN / TRIAL_BELOW;
+
 /// The share of rejections that ends a trial early.
 const MAX_TRIAL_REJECTIONS: f64 = 0.15;
 
@@ -92,7 +99,8 @@ pub struct RateControl {
     pub step: f64,
     /// Whether the previous sample had rejections. Without a `rate`, it marks a trial.
     pub congested: bool,
-    /// The highest rate that the provider has admitted. It decays with each decrease. In a trial, the suspended rate.
+    /// The highest rate that the provider is known or assumed to admit. It decays with each decrease. In a trial, the
+    /// suspended rate.
     pub peak: f64,
 }
 
@@ -166,6 +174,8 @@ impl RateControl {
             .rate_below(ceiling)
             .or(ceiling)
             .filter(|rate| used >= SATURATED * rate);
+        let is_startup =
+            self.peak == 0.0 && elapsed < 2 * MIN_INTERVAL && rejected < STARTUP_TOLERANCE;
         let (rate, step) = match binding {
             Some(rate) if paused && is_significant => self.decrease_after_pause(rate),
             Some(rate) if sample.throttled > 0 && self.is_suspect() => {
@@ -174,7 +184,7 @@ impl RateControl {
             Some(rate) if sample.throttled > 0 => self.decrease(rate, rejected),
             Some(rate) => (rate * (1.0 + self.step), accelerated),
             // The current rate says nothing about the limit: start from what got through.
-            None if is_significant && (paused || rejected > 2.0 * TOLERANCE) => {
+            None if is_significant && (paused || (rejected > 2.0 * TOLERANCE && !is_startup)) => {
                 let rate = match self.rate {
                     Some(rate) => admitted.max(rate / 2.0).min(rate),
                     // The first bursts of several workers are often spread over two of the provider's windows.
@@ -196,7 +206,9 @@ impl RateControl {
         Some(Self {
             rate: Some(rate.max(MIN_RATE).min(ceiling.unwrap_or(f64::MAX))),
             step,
-            peak: if is_significant {
+            peak: if binding.is_none() && self.rate.is_none() && !paused {
+                UNCONFIRMED_PEAK * peak
+            } else if is_significant {
                 peak * PEAK_DECAY
             } else {
                 peak
@@ -251,7 +263,7 @@ impl RateControl {
             congested: true,
             peak: match is_confirmed {
                 true => self.peak,
-                false => TRIAL_GAIN * self.peak / TRIAL_BELOW,
+                false => UNCONFIRMED_PEAK * self.peak,
             },
         }
     }

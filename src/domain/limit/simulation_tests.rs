@@ -39,6 +39,8 @@ struct Scenario {
     claim_time: u64,
     /// Several times a second, the provider stops reading requests for up to this many milliseconds.
     stall: u64,
+    /// Workers start within this many milliseconds. Their first bursts make stalls four times as long.
+    startup: u64,
     seed: u64,
 }
 
@@ -162,6 +164,7 @@ impl Scenario {
             jitter,
             claim_time: 0,
             stall: 0,
+            startup: 0,
             seed,
         })
     }
@@ -174,9 +177,14 @@ impl Scenario {
         let clock_offset = Duration::from_millis(random.u64(0..1000));
         let (mut requests, mut now) = (Vec::new(), Duration::ZERO);
         let mut arrival = now;
+        for worker in workers.iter_mut().filter(|_| self.startup > 0) {
+            worker.claimed_at = Duration::from_millis(random.u64(0..self.startup));
+        }
         while now.as_secs() < seconds {
             if self.stall > 0 && arrival < now && random.u64(0..100) == 0 {
-                arrival = now + Duration::from_millis(random.u64(0..self.stall));
+                let is_starting = now < Duration::from_millis(self.startup);
+                let stall = self.stall * if is_starting { 4 } else { 1 };
+                arrival = now + Duration::from_millis(random.u64(0..stall));
             }
             arrival = arrival.max(now);
             let limit = self
@@ -309,6 +317,43 @@ fn a_concurrency_limit_is_reached_although_stalls_bunch_requests() {
 }
 
 #[test]
+fn workers_that_start_one_after_another_rarely_miss_a_concurrency_limit() {
+    for max in [6, 20] {
+        let variants = Scenario::variants(Limit::Concurrency(max));
+        for scenario in variants.filter(|it| it.workers > 1 && it.jitter > 0) {
+            let is_missed = |&seed: &u64| {
+                let scenario = Scenario {
+                    stall: 40,
+                    startup: 800,
+                    seed,
+                    ..scenario
+                };
+                scenario.run(60).served(0..60) < 0.9 * 5.0 * max as f64
+            };
+            let missed: Vec<u64> = (0..40).filter(is_missed).collect();
+            assert!(missed.len() <= 1, "seeds {missed:?}: {scenario:?}");
+        }
+    }
+}
+
+#[test]
+fn a_new_rate_is_put_on_trial_although_it_has_not_sunk() {
+    let mut control = RateControl::default();
+    let rates = [5, 5, 1, 0, 1].map(|throttled| {
+        let sample = Sample {
+            requests: 22 + throttled,
+            throttled,
+            served: 22,
+        };
+        let next = control.next(sample, Duration::from_secs(1), Duration::ZERO, None);
+        control = next.expect("a whole sample");
+        control.rate.map(f64::round)
+    });
+    assert_eq!(rates, [None, Some(22.0), Some(21.0), Some(24.0), None]);
+    assert!(control.is_on_trial());
+}
+
+#[test]
 fn a_request_that_is_served_beside_cooldowns_does_not_raise_the_limit() {
     let (mut window, throttled) = (Window::default(), Feedback::Throttled { retry_after: None });
     let now = Duration::from_secs(1);
@@ -384,6 +429,7 @@ fn slow_workers_with_one_slot_each_still_learn_a_rate_limit() {
             jitter: 0,
             claim_time: 120,
             stall: 0,
+            startup: 0,
             seed,
         };
         assert_converges(scenario, 10.0, 60..105);
