@@ -5,8 +5,8 @@
 //! quickly.
 //!
 //! A concurrency limit can be mistaken for a rate. Evenly spaced requests then meet it at random, and the rate sinks to
-//! three quarters of what the provider allows. So a rate that is new, or far below its peak, is put on *trial*: it is
-//! suspended for a few seconds, and restored unless more gets through without it.
+//! three quarters of what the provider allows. So a rate that meets rejections far below its peak is put on *trial*: it
+//! is suspended for a few seconds, and restored unless more gets through without it.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ const MIN_RATE: f64 = 0.2;
 /// The share of rejections that does not lower the rate. Some providers reject a few requests at any rate.
 const TOLERANCE: f64 = 0.02;
 
-/// The share of rejections in the first sample that does not introduce a rate. The first bursts of several processes take
+/// The share of rejections below which the first sample introduces no rate. The first bursts of several processes take
 /// each other's slots at a concurrency limit.
 const STARTUP_TOLERANCE: f64 = 0.3;
 
@@ -73,7 +73,7 @@ const TRIAL_LENGTH: Duration = Duration::from_secs(4);
 /// The multiple of the rate that must get through in its trial, for the rate to be removed.
 const TRIAL_GAIN: f64 = 1.1;
 
-/// The peak that is assumed for a rate that no trial has confirmed, as a multiple of it. It leads to a trial.
+/// The peak that is assumed for a rate that no trial has confirmed, as a multiple of it. It makes the rate suspect.
 const UNCONFIRMED_PEAK: f64 = TRIAL_GAIN / TRIAL_BELOW;
 
 /// The share of rejections that ends a trial early.
@@ -174,8 +174,11 @@ impl RateControl {
             .rate_below(ceiling)
             .or(ceiling)
             .filter(|rate| used >= SATURATED * rate);
-        let is_startup =
-            self.peak == 0.0 && elapsed < 2 * MIN_INTERVAL && rejected < STARTUP_TOLERANCE;
+        // An earlier backlog may have left a small peak. A long sample covers more than the first bursts.
+        let is_startup = self.rate.is_none()
+            && self.peak < peak / 10.0
+            && elapsed < 2 * MIN_INTERVAL
+            && rejected < STARTUP_TOLERANCE;
         let (rate, step) = match binding {
             Some(rate) if paused && is_significant => self.decrease_after_pause(rate),
             Some(rate) if sample.throttled > 0 && self.is_suspect() => {

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{Feedback, RateControl, SYNC_EVERY, Sample, Window, WindowTicket};
+use super::{FORGET_AFTER, Feedback, RateControl, SYNC_EVERY, Sample, Window, WindowTicket};
 
 const TICK: Duration = Duration::from_millis(2);
 /// Until a response reaches its worker, another one can take the slot at the provider.
@@ -338,7 +338,10 @@ fn workers_that_start_one_after_another_rarely_miss_a_concurrency_limit() {
 
 #[test]
 fn a_new_rate_is_put_on_trial_although_it_has_not_sunk() {
-    let mut control = RateControl::default();
+    let mut control = RateControl {
+        peak: 0.1,
+        ..RateControl::default()
+    };
     let rates = [5, 5, 1, 0, 1].map(|throttled| {
         let sample = Sample {
             requests: 22 + throttled,
@@ -351,6 +354,19 @@ fn a_new_rate_is_put_on_trial_although_it_has_not_sunk() {
     });
     assert_eq!(rates, [None, Some(22.0), Some(21.0), Some(24.0), None]);
     assert!(control.is_on_trial());
+}
+
+#[test]
+fn a_limit_that_is_forgotten_during_a_request_is_learned_again() {
+    let (mut window, throttled) = (Window::default(), Feedback::Throttled { retry_after: None });
+    let [rejected, served @ ..] = [(); 4].map(|()| window.start(Duration::ZERO));
+    window.finish(rejected, throttled, Duration::ZERO);
+    for ticket in served {
+        window.finish(ticket, Feedback::Served, TICK);
+    }
+    let [rejected, ..] = [(); 4].map(|()| window.start(FORGET_AFTER - TICK));
+    window.finish(rejected, throttled, FORGET_AFTER);
+    assert_eq!(window.limit(FORGET_AFTER), Some(3));
 }
 
 #[test]

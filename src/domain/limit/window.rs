@@ -243,7 +243,7 @@ impl Window {
         let cooldown = self.cooldown();
         // A `Retry-After` is about time, and so is a rejection while slots are free.
         let may_be_concurrency = pause.is_zero() && self.cooldowns.is_empty();
-        let limit = if ticket.limit.is_none() {
+        let limit = if ticket.limit.is_none() || limit == usize::MAX {
             self.probe_at = now + MIN_COOLDOWN;
             limit.min(self.in_flight)
         } else if cooldown == MAX_COOLDOWN {
