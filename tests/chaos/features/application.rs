@@ -112,13 +112,6 @@ pub struct Application {
 }
 
 impl Application {
-    /// The keys of a channel's rows that have not been relayed yet.
-    pub async fn keys_in_outbox(&self, channel: &str) -> Vec<String> {
-        let query = sqlx::query_scalar("select key from nuncio.outbox where channel = $1");
-        let keys = query.bind(channel).fetch_all(&self.database.pool).await;
-        keys.expect("the outbox is readable")
-    }
-
     /// Submits every message at its time. Those that are past it are submitted at once.
     pub async fn submit_all(&self, workload: &Workload) {
         let Workload {

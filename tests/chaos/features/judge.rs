@@ -135,9 +135,14 @@ impl<'a> Judge<'a> {
                     .any(|request| (at + 1..lost.min(reopening)).contains(request)),
                 "request after cancel",
             ),
-            Fact::CampaignStopped => {
+            Fact::CampaignStopped { began } => {
                 // A cancel cannot find a message that a restore has lost.
                 let is_known = timeline.first(&Fact::RowLost).is_none_or(|lost| lost > at);
+                // Nor does it look into outboxes, so their rows need time to reach the ledger.
+                let is_known = is_known
+                    && (!self.case.has("outbox")
+                        || timeline.running_time(timeline.first(&Fact::Submitted)?..*began)
+                            >= GRACE);
                 (
                     is_known && self.has_late_request(None, at, lost.min(reopening)),
                     "request after bulk cancel",

@@ -92,7 +92,10 @@ fn a_stop_holds_unless_a_restore_lost_it() {
         (Fact::OptedOut, "request after opt-out"),
         (PAUSED, "request during pause"),
         (Fact::Stopped, "request after cancel"),
-        (Fact::CampaignStopped, "request after bulk cancel"),
+        (
+            Fact::CampaignStopped { began: 5 },
+            "request after bulk cancel",
+        ),
         (Fact::Reported(Cancelled), "event or response says not sent"),
     ] {
         for (backup, expected) in [(5, ""), (15, rule)] {

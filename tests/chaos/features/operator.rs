@@ -148,13 +148,8 @@ impl Operator<'_> {
             (format!("--metadata campaign={}", sample.campaign), members)
         };
         journal.record_each(&members, &Fact::MayEnd(Cancelled));
+        let began = journal.now();
         members.retain(|index| journal.timeline(*index).first(&Fact::Submitted).is_some());
-        if self.workload.case.has("outbox") {
-            // The command reports that it does not stop these.
-            let waiting = self.stage.application.keys_in_outbox(channel).await;
-            members
-                .retain(|index| !waiting.contains(&self.workload.messages[*index].submitted_key));
-        }
         let command = format!("cancel --channel {channel} {filter}");
         let Some(result) = self.change_many(&command).await else {
             return;
@@ -172,7 +167,7 @@ impl Operator<'_> {
             .into_iter()
             .all(|list| [json!(null), json!([]), json!({})].contains(list))
         {
-            journal.record_each(&members, &Fact::CampaignStopped);
+            journal.record_each(&members, &Fact::CampaignStopped { began });
         }
     }
 
