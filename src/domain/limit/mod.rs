@@ -9,6 +9,8 @@
 mod rate_control;
 #[cfg(test)]
 mod simulation_tests;
+#[cfg(test)]
+mod simulator;
 mod uplink;
 #[cfg(test)]
 mod uplink_tests;
