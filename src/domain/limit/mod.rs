@@ -8,6 +8,8 @@
 
 mod rate_control;
 #[cfg(test)]
+mod rate_control_tests;
+#[cfg(test)]
 mod simulation_tests;
 #[cfg(test)]
 mod simulator;

@@ -5,8 +5,8 @@
 //! quickly.
 //!
 //! A concurrency limit can be mistaken for a rate. Evenly spaced requests then meet it at random, and the rate sinks to
-//! three quarters of what the provider allows. So a rate that meets rejections far below its peak is put on *trial*: it
-//! is suspended for a few seconds, and restored unless more gets through without it.
+//! three quarters of what the provider allows. So each learned rate gets a *trial*: it is suspended for a few seconds, and
+//! restored unless more gets through without it. It gets another only if it moves far from what the trial confirmed.
 
 use std::time::Duration;
 
@@ -29,6 +29,9 @@ const MIN_RATE: f64 = 0.2;
 
 /// The share of rejections that does not lower the rate. Some providers reject a few requests at any rate.
 const TOLERANCE: f64 = 0.02;
+
+/// The share of rejections that shows a rate limit: it introduces a rate, or ends its trial.
+const LIMITED_ABOVE: f64 = 2.0 * TOLERANCE;
 
 /// The share of rejections below which the first sample introduces no rate. The first bursts of several processes take
 /// each other's slots at a concurrency limit.
@@ -64,20 +67,14 @@ const BELOW_LIMIT: f64 = 0.96;
 /// What remains of [`RateControl::peak`] after a decrease.
 const PEAK_DECAY: f64 = 0.99;
 
-/// A rate that meets rejections below this share of its peak is put on trial.
-const TRIAL_BELOW: f64 = 0.88;
+/// Above this share of a rate, a measurement differs from it only by noise.
+const NEAR: f64 = 0.88;
 
 /// The length of a trial. In a shorter one, the edges of the sample could pass for a gain.
 const TRIAL_LENGTH: Duration = Duration::from_secs(4);
 
 /// The multiple of the rate that must get through in its trial, for the rate to be removed.
-const TRIAL_GAIN: f64 = 1.1;
-
-/// The peak that is assumed for a rate that no trial has confirmed, as a multiple of it. It makes the rate suspect.
-const UNCONFIRMED_PEAK: f64 = TRIAL_GAIN / TRIAL_BELOW;
-
-/// The share of rejections that ends a trial early.
-const MAX_TRIAL_REJECTIONS: f64 = 0.15;
+const TRIAL_GAIN: f64 = 1.05;
 
 /// What was observed during one measurement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -90,6 +87,12 @@ pub struct Sample {
     pub served: u32,
 }
 
+impl Sample {
+    fn share_rejected(self) -> f64 {
+        f64::from(self.throttled) / f64::from(self.requests.max(self.throttled).max(1))
+    }
+}
+
 /// The state of the controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct RateControl {
@@ -99,9 +102,10 @@ pub struct RateControl {
     pub step: f64,
     /// Whether the previous sample had rejections. Without a `rate`, it marks a trial.
     pub congested: bool,
-    /// The highest rate that the provider is known or assumed to admit. It decays with each decrease. In a trial, the
-    /// suspended rate.
+    /// The highest rate that the provider has admitted. It decays with each decrease.
     pub peak: f64,
+    /// The rate that is on trial, or that a trial or a `Retry-After` last confirmed.
+    pub tested_rate: Option<f64>,
 }
 
 impl RateControl {
@@ -120,15 +124,16 @@ impl RateControl {
             return None;
         }
         let paused = !paused_for.is_zero();
+        if let Some(rate) = self.suspended_rate() {
+            return self.end_trial(rate, sample, elapsed, paused);
+        }
         let is_significant = sample.throttled >= if paused { 1 } else { MIN_REJECTIONS };
         let is_slow_start = self.step >= MAX_STEP && sample.throttled == 0 && sample.requests > 1;
         // A steady trickle of rejections would never introduce a limit if each short sample were discarded.
         let is_undecided = self.rate.is_none()
-            && f64::from(sample.throttled) > 2.0 * TOLERANCE * f64::from(sample.requests);
-        let is_enough = is_significant
-            || self.is_on_trial()
-            || is_slow_start
-            || (sample.requests >= MIN_REQUESTS && !is_undecided);
+            && f64::from(sample.throttled) > LIMITED_ABOVE * f64::from(sample.requests);
+        let is_enough =
+            is_significant || is_slow_start || (sample.requests >= MIN_REQUESTS && !is_undecided);
         if !paused
             && elapsed
                 < if is_enough {
@@ -144,23 +149,7 @@ impl RateControl {
         let count = f64::from(admitted.max(sample.served));
         let admitted = count / seconds;
         let accelerated = (self.step * ACCELERATION).min(MAX_STEP);
-        let rejected =
-            f64::from(sample.throttled) / f64::from(sample.requests.max(sample.throttled).max(1));
-        if self.is_on_trial() {
-            let has_failed = paused || (is_significant && rejected > MAX_TRIAL_REJECTIONS);
-            if !has_failed && elapsed < TRIAL_LENGTH {
-                return None;
-            }
-            if !has_failed && admitted >= TRIAL_GAIN * self.peak {
-                return Some(Self {
-                    congested: false,
-                    ..self
-                });
-            }
-            // Less traffic than before shows a stall or the end of the backlog, and nothing about the limit.
-            let is_confirmed = has_failed || admitted >= TRIAL_BELOW * self.peak;
-            return Some(self.restore(is_confirmed, paused));
-        }
+        let rejected = sample.share_rejected();
         // The first report of each process includes requests from before the sample, which inflate `admitted`.
         let possible = self.rate.map_or(f64::MAX, |rate| rate * (1.0 - rejected));
         let peak = self.peak.max(admitted.min(possible));
@@ -181,20 +170,27 @@ impl RateControl {
             && rejected < STARTUP_TOLERANCE;
         let (rate, step) = match binding {
             Some(rate) if paused && is_significant => self.decrease_after_pause(rate),
-            Some(rate) if sample.throttled > 0 && self.is_suspect() => {
-                return Some(Self::trial_of(rate));
+            Some(rate) if sample.throttled > 0 && self.needs_trial(used) => {
+                return Some(Self {
+                    rate: None,
+                    congested: true,
+                    tested_rate: Some(rate),
+                    ..self
+                });
             }
             Some(rate) if sample.throttled > 0 => self.decrease(rate, rejected),
             Some(rate) => (rate * (1.0 + self.step), accelerated),
             // The current rate says nothing about the limit: start from what got through.
-            None if is_significant && (paused || (rejected > 2.0 * TOLERANCE && !is_startup)) => {
+            None if is_significant && (paused || (rejected > LIMITED_ABOVE && !is_startup)) => {
                 let rate = match self.rate {
                     Some(rate) => admitted.max(rate / 2.0).min(rate),
                     // The first bursts of several workers are often spread over two of the provider's windows.
                     None if paused => BELOW_LIMIT * count.clamp(peak / 2.0, peak),
                     None => peak,
                 };
-                let is_measured = paused && rate >= MEASURABLE_RATE;
+                // Earlier samples admitted as much, so slow start would only overshoot.
+                let is_repeated = self.rate.is_none() && self.peak > NEAR * peak;
+                let is_measured = (paused || is_repeated) && rate >= MEASURABLE_RATE;
                 (rate.max(1.0), if is_measured { MIN_STEP } else { MAX_STEP })
             }
             None => {
@@ -209,21 +205,20 @@ impl RateControl {
         Some(Self {
             rate: Some(rate.max(MIN_RATE).min(ceiling.unwrap_or(f64::MAX))),
             step,
-            peak: if binding.is_none() && self.rate.is_none() && !paused {
-                UNCONFIRMED_PEAK * peak
-            } else if is_significant {
+            peak: if is_significant {
                 peak * PEAK_DECAY
             } else {
                 peak
             },
             congested: sample.throttled > 0,
+            tested_rate: paused.then_some(rate).or(self.rate.and(self.tested_rate)),
         })
     }
 
     /// Whether the rate is suspended for a trial.
     #[must_use]
     pub fn is_on_trial(self) -> bool {
-        self.rate.is_none() && self.congested
+        self.suspended_rate().is_some()
     }
 
     /// The learned rate, unless the configured one is lower.
@@ -243,32 +238,51 @@ impl RateControl {
         }
     }
 
-    /// Whether a rejection now suggests a concurrency limit. Samples of a low rate are too small to tell.
-    fn is_suspect(self) -> bool {
-        let suspect = MEASURABLE_RATE..TRIAL_BELOW * self.peak;
-        !self.congested && self.rate.is_some_and(|rate| suspect.contains(&rate))
+    fn suspended_rate(self) -> Option<f64> {
+        self.tested_rate
+            .filter(|_| self.rate.is_none() && self.congested)
     }
 
-    fn trial_of(rate: f64) -> Self {
-        Self {
-            rate: None,
-            step: MIN_STEP,
-            congested: true,
-            peak: rate,
+    /// A trial needs a rate that has settled, is `used` fully, and is high enough for a meaningful sample.
+    fn needs_trial(self, used: f64) -> bool {
+        let Some(rate) = self.rate else {
+            return false;
+        };
+        let covers_rate = |tested: f64| (NEAR * tested..2.0 * tested).contains(&rate);
+        !self.congested
+            && used >= NEAR * rate
+            && rate >= MEASURABLE_RATE
+            && !self.tested_rate.is_some_and(covers_rate)
+    }
+
+    /// The state after the trial of `rate`, or `None` while it lasts.
+    fn end_trial(self, rate: f64, sample: Sample, elapsed: Duration, paused: bool) -> Option<Self> {
+        let rejected = sample.share_rejected();
+        let is_significant = sample.throttled >= MIN_REJECTIONS;
+        let length = match is_significant && rejected > LIMITED_ABOVE {
+            true => MIN_INTERVAL,
+            false => TRIAL_LENGTH,
+        };
+        if !paused && elapsed < length {
+            return None;
         }
-    }
-
-    /// A rate that the trial confirmed becomes its own peak, so it has no further trial unless it sinks again.
-    fn restore(self, is_confirmed: bool, paused: bool) -> Self {
-        Self {
-            rate: Some(self.peak),
+        // The count of requests would include those that only fill the windows.
+        let served = f64::from(sample.served) / elapsed.max(MIN_INTERVAL).as_secs_f64();
+        if !paused && rejected <= TOLERANCE && served >= TRIAL_GAIN * rate {
+            return Some(Self {
+                peak: served,
+                ..Self::default()
+            });
+        }
+        // Less traffic without rejections shows a stall or the end of the backlog, and nothing about the limit.
+        let is_confirmed = paused || is_significant || served >= NEAR * rate;
+        Some(Self {
+            rate: Some(rate),
             step: if paused { STEP_AFTER_PAUSE } else { MIN_STEP },
-            congested: true,
-            peak: match is_confirmed {
-                true => self.peak,
-                false => UNCONFIRMED_PEAK * self.peak,
-            },
-        }
+            // A token bucket lets the rate overshoot by up to a third. Its return to the limit needs no further trial.
+            tested_rate: is_confirmed.then(|| served.clamp(0.75 * rate, rate)),
+            ..self
+        })
     }
 
     fn decrease(self, rate: f64, rejected: f64) -> (f64, f64) {

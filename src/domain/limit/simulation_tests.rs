@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::simulator::{Limit, SLOTS, Scenario, TICK};
-use super::{FORGET_AFTER, Feedback, RateControl, SYNC_EVERY, Sample, Window};
+use super::{FORGET_AFTER, Feedback, Window};
 
 /// Asserts at least 90 % of `allowed` over `seconds`, and under 10 % rejected after the first 15 of them.
 fn assert_converges(scenario: Scenario, allowed: f64, seconds: Range<u64>) {
@@ -100,26 +100,6 @@ fn workers_that_start_one_after_another_rarely_miss_a_concurrency_limit() {
 }
 
 #[test]
-fn a_new_rate_is_put_on_trial_although_it_has_not_sunk() {
-    let mut control = RateControl {
-        peak: 0.1,
-        ..RateControl::default()
-    };
-    let rates = [5, 5, 1, 0, 1].map(|throttled| {
-        let sample = Sample {
-            requests: 22 + throttled,
-            throttled,
-            served: 22,
-        };
-        let next = control.next(sample, Duration::from_secs(1), Duration::ZERO, None);
-        control = next.expect("a whole sample");
-        control.rate.map(f64::round)
-    });
-    assert_eq!(rates, [None, Some(22.0), Some(21.0), Some(24.0), None]);
-    assert!(control.is_on_trial());
-}
-
-#[test]
 fn a_limit_that_is_forgotten_during_a_request_is_learned_again() {
     let (mut window, throttled) = (Window::default(), Feedback::Throttled { retry_after: None });
     let [rejected, served @ ..] = [(); 4].map(|()| window.start(Duration::ZERO));
@@ -146,39 +126,6 @@ fn a_request_that_is_served_beside_cooldowns_does_not_raise_the_limit() {
         window.finish(ticket, feedback, at);
     }
     assert_eq!(window.limit(now), Some(1));
-}
-
-#[test]
-fn a_rate_is_restored_after_its_trial_unless_more_got_through() {
-    let next = |control: RateControl, served, throttled, seconds| {
-        let sample = Sample {
-            requests: served + throttled,
-            throttled,
-            served,
-        };
-        control.next(sample, Duration::from_secs(seconds), Duration::ZERO, None)
-    };
-    let sunk = RateControl {
-        rate: Some(22.0),
-        peak: 30.0,
-        ..RateControl::default()
-    };
-    let trial = next(sunk, 21, 1, 1).expect("a whole sample");
-    assert_eq!(trial.rate, None);
-    let rate_after =
-        |served, throttled, seconds| next(trial, served, throttled, seconds).map(|it| it.rate);
-    assert_eq!(rate_after(30, 0, 1), None, "too early");
-    assert_eq!(rate_after(120, 2, 4), Some(None));
-    assert_eq!(rate_after(90, 2, 4), Some(Some(22.0)));
-    assert_eq!(rate_after(0, 0, 4), Some(Some(22.0)));
-    assert_eq!(rate_after(30, 10, 1), Some(Some(22.0)));
-
-    let is_repeated = |served| {
-        let restored = next(next(trial, served, 0, 4)?, 22, 0, 1)?;
-        Some(next(restored, 21, 1, 1)?.is_on_trial())
-    };
-    assert_eq!(is_repeated(90), Some(false));
-    assert_eq!(is_repeated(10), Some(true), "too little traffic to tell");
 }
 
 #[test]
@@ -299,38 +246,6 @@ fn a_known_limit_with_retry_after_is_tested_about_once_a_minute() {
         let pauses = (20..200).filter(is_paused).count();
         assert!((2..=4).contains(&pauses), "{pauses} pauses: {scenario:?}");
     }
-}
-
-#[test]
-fn a_first_burst_across_two_windows_does_not_double_the_estimate() {
-    let next = |control: RateControl, requests, throttled, served| {
-        let sample = Sample {
-            requests,
-            throttled,
-            served,
-        };
-        let next = control.next(sample, Duration::from_millis(750), SYNC_EVERY, None);
-        next.expect("a pause ends the sample")
-    };
-    let control = next(next(RateControl::default(), 0, 0, 60), 65, 35, 30);
-    assert_eq!(control.rate.map(f64::round), Some(29.0));
-}
-
-#[test]
-fn a_sample_with_a_few_rejections_continues_until_it_is_significant() {
-    let rate_after = |requests, throttled, seconds| {
-        let sample = Sample {
-            requests,
-            throttled,
-            served: requests - throttled,
-        };
-        let elapsed = Duration::from_secs(seconds);
-        let next = RateControl::default().next(sample, elapsed, Duration::ZERO, None);
-        next.map(|next| next.rate)
-    };
-    assert_eq!(rate_after(22, 2, 2), None);
-    assert_eq!(rate_after(33, 3, 3), Some(Some(10.0)));
-    assert_eq!(rate_after(62, 2, 6), Some(None));
 }
 
 #[test]

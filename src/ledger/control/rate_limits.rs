@@ -45,7 +45,7 @@ impl Ledger {
                 paused_until = greatest(excluded.paused_until,
                     case when l.adjusted_at <= clock_timestamp() then l.paused_until end),
                 adjusted_at = least(l.adjusted_at, clock_timestamp())
-            returning rate, step, peak, congested, adjusted_at, requests, throttled, served,
+            returning rate, step, peak, tested_rate, congested, adjusted_at, requests, throttled, served,
                 extract(epoch from now() - sampled_from)::float8 as "elapsed!",
                 extract(epoch from now() - throttled_at)::float8 as "unthrottled_for!",
                 extract(epoch from now() - served_at)::float8 as "unserved_for!",
@@ -64,6 +64,7 @@ impl Ledger {
                     step: row.step,
                     congested: row.congested,
                     peak: row.peak,
+                    tested_rate: row.tested_rate,
                 },
                 false => RateControl::default(),
             },
@@ -89,7 +90,7 @@ impl Ledger {
         let query = sqlx::query!(
             "update provider_limit set rate = $3, step = $4, peak = $5, congested = $6, adjusted_at = now(),
                 sampled_from = greatest(paused_until, now() + make_interval(secs => $7)),
-                requests = 0, throttled = 0, served = 0
+                tested_rate = $8, requests = 0, throttled = 0, served = 0
             where name = $1 and adjusted_at = $2",
             name,
             from.adjusted_at,
@@ -98,6 +99,7 @@ impl Ledger {
             to.peak,
             to.congested,
             seconds(to.settling_time()),
+            to.tested_rate,
         );
         Ok(self.execute(query).await? == 1)
     }
