@@ -5,7 +5,7 @@
 //! quickly.
 //!
 //! A concurrency limit can be mistaken for a rate. Evenly spaced requests then meet it at random, and the rate sinks to
-//! three quarters of what the provider allows. So each learned rate gets a *trial*: it is suspended for a few seconds, and
+//! three quarters of what the provider allows. So a learned rate gets a *trial*: it is suspended for a few seconds, and
 //! restored unless more gets through without it. It gets another only if it moves far from what the trial confirmed.
 
 use std::time::Duration;
@@ -69,6 +69,9 @@ const PEAK_DECAY: f64 = 0.99;
 
 /// Above this share of a rate, a measurement differs from it only by noise.
 const NEAR: f64 = 0.88;
+
+/// The share of a rate that a token bucket still admits once the rate has used up its burst allowance.
+const AFTER_OVERSHOOT: f64 = 0.75;
 
 /// The length of a trial. In a shorter one, the edges of the sample could pass for a gain.
 const TRIAL_LENGTH: Duration = Duration::from_secs(4);
@@ -170,11 +173,13 @@ impl RateControl {
             && rejected < STARTUP_TOLERANCE;
         let (rate, step) = match binding {
             Some(rate) if paused && is_significant => self.decrease_after_pause(rate),
-            Some(rate) if sample.throttled > 0 && self.needs_trial(used) => {
+            Some(rate) if sample.throttled > 0 && self.needs_trial(admitted, ceiling) => {
                 return Some(Self {
                     rate: None,
                     congested: true,
                     tested_rate: Some(rate),
+                    // A worker of an earlier release ends the trial by restoring the peak.
+                    peak: rate,
                     ..self
                 });
             }
@@ -243,14 +248,14 @@ impl RateControl {
             .filter(|_| self.rate.is_none() && self.congested)
     }
 
-    /// A trial needs a rate that has settled, is `used` fully, and is high enough for a meaningful sample.
-    fn needs_trial(self, used: f64) -> bool {
-        let Some(rate) = self.rate else {
+    /// A trial needs a rate that mostly gets through, gives a meaningful sample, and leaves room for a gain.
+    fn needs_trial(self, admitted: f64, ceiling: Option<f64>) -> bool {
+        let Some(rate) = self.rate_below(ceiling.map(|ceiling| ceiling / TRIAL_GAIN)) else {
             return false;
         };
         let covers_rate = |tested: f64| (NEAR * tested..2.0 * tested).contains(&rate);
         !self.congested
-            && used >= NEAR * rate
+            && admitted >= NEAR * rate
             && rate >= MEASURABLE_RATE
             && !self.tested_rate.is_some_and(covers_rate)
     }
@@ -259,28 +264,33 @@ impl RateControl {
     fn end_trial(self, rate: f64, sample: Sample, elapsed: Duration, paused: bool) -> Option<Self> {
         let rejected = sample.share_rejected();
         let is_significant = sample.throttled >= MIN_REJECTIONS;
-        let length = match is_significant && rejected > LIMITED_ABOVE {
-            true => MIN_INTERVAL,
-            false => TRIAL_LENGTH,
+        let is_limited = is_significant && rejected > LIMITED_ABOVE;
+        let length = if is_limited {
+            MIN_INTERVAL
+        } else {
+            TRIAL_LENGTH
         };
         if !paused && elapsed < length {
             return None;
         }
-        // The count of requests would include those that only fill the windows.
-        let served = f64::from(sample.served) / elapsed.max(MIN_INTERVAL).as_secs_f64();
-        if !paused && rejected <= TOLERANCE && served >= TRIAL_GAIN * rate {
+        // `requests` includes some that only fill the windows, and `served` lacks those that failed or are slow.
+        let admitted = f64::from(sample.requests.saturating_sub(sample.throttled));
+        let count = f64::from(sample.served).max(NEAR * admitted);
+        let reached = count / elapsed.max(MIN_INTERVAL).as_secs_f64();
+        let has_gained = !paused && !is_limited && reached >= TRIAL_GAIN * rate;
+        if has_gained && rejected <= TOLERANCE {
             return Some(Self {
-                peak: served,
+                peak: reached,
                 ..Self::default()
             });
         }
         // Less traffic without rejections shows a stall or the end of the backlog, and nothing about the limit.
-        let is_confirmed = paused || is_significant || served >= NEAR * rate;
+        let is_confirmed =
+            !has_gained && (paused || is_significant || reached >= AFTER_OVERSHOOT * rate);
         Some(Self {
             rate: Some(rate),
             step: if paused { STEP_AFTER_PAUSE } else { MIN_STEP },
-            // A token bucket lets the rate overshoot by up to a third. Its return to the limit needs no further trial.
-            tested_rate: is_confirmed.then(|| served.clamp(0.75 * rate, rate)),
+            tested_rate: is_confirmed.then(|| reached.max(AFTER_OVERSHOOT * rate).min(rate)),
             ..self
         })
     }

@@ -81,13 +81,8 @@ fn a_new_rate_is_put_on_trial_although_it_has_not_sunk() {
 
 #[test]
 fn a_rate_is_restored_after_its_trial_unless_more_got_through() {
-    let sunk = RateControl {
-        rate: Some(22.0),
-        peak: 30.0,
-        ..RateControl::default()
-    };
-    let trial = next(sunk, 21, 1, 1).expect("a whole sample");
-    assert_eq!(trial.rate, None);
+    let trial = after_rejection(22, None);
+    assert_eq!((trial.rate, trial.peak), (None, 22.0));
     let rate_after =
         |served, throttled, seconds| next(trial, served, throttled, seconds).map(|it| it.rate);
     assert_eq!(rate_after(30, 0, 1), None, "too early");
@@ -128,9 +123,50 @@ fn a_rate_that_had_overshot_gets_another_trial_only_far_from_what_was_served() {
 }
 
 #[test]
-fn a_rate_that_is_not_used_fully_is_lowered_instead_of_put_on_trial() {
-    let rate = next(learned(54, None), 30, 6, 1).and_then(|it| it.rate);
-    assert_eq!(rate.map(f64::round), Some(52.0));
+fn a_rate_that_is_far_too_high_is_lowered_instead_of_put_on_trial() {
+    for throttled in [6, 24] {
+        let rate = next(learned(54, None), 30, throttled, 1).and_then(|it| it.rate);
+        assert_eq!(rate.map(f64::round), Some(52.0));
+    }
+}
+
+#[test]
+fn a_trial_with_both_a_gain_and_rejections_confirms_nothing() {
+    let restored = next(after_rejection(22, None), 120, 3, 4).expect("a whole trial");
+    assert_eq!((restored.rate, restored.tested_rate), (Some(22.0), None));
+}
+
+#[test]
+fn failed_requests_count_towards_the_gain_of_a_trial_but_retry_after_cancels_it() {
+    let sample = Sample {
+        requests: 120,
+        throttled: 1,
+        served: 70,
+    };
+    let rates = [Duration::ZERO, SYNC_EVERY].map(|pause| {
+        let next = after_rejection(22, None).next(sample, Duration::from_secs(4), pause, None);
+        next.expect("a whole trial").rate
+    });
+    assert_eq!(rates, [None, Some(22.0)]);
+}
+
+#[test]
+fn a_rate_just_below_the_configured_one_gets_no_trial() {
+    let sample = Sample {
+        requests: 30,
+        throttled: 1,
+        served: 29,
+    };
+    let trials = [31.0, 40.0].map(|ceiling| {
+        let next = learned(30, None).next(
+            sample,
+            Duration::from_secs(1),
+            Duration::ZERO,
+            Some(ceiling),
+        );
+        next.expect("a whole sample").is_on_trial()
+    });
+    assert_eq!(trials, [false, true]);
 }
 
 #[test]

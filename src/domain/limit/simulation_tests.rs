@@ -129,6 +129,23 @@ fn a_request_that_is_served_beside_cooldowns_does_not_raise_the_limit() {
 }
 
 #[test]
+fn a_rate_that_overshoots_a_large_burst_allowance_settles_with_few_rejections() {
+    for scenario in Scenario::variants(Limit::Bucket(30.0, 300.0)).filter(|it| it.jitter > 0) {
+        for seed in 0..40 {
+            let scenario = Scenario {
+                stall: 40,
+                startup: 800,
+                claim_time: 20,
+                seed,
+                ..scenario
+            };
+            let rejected = scenario.run(60).share_rejected(20..60);
+            assert!(rejected < 0.1, "{rejected} rejected: {scenario:?}");
+        }
+    }
+}
+
+#[test]
 fn a_true_rate_limit_is_not_put_on_trial_repeatedly() {
     for limit in [
         Limit::Fixed(30, 1),

@@ -222,6 +222,7 @@ async fn samples_add_up_and_one_process_adjusts_the_rate_until_it_is_forgotten()
     assert_eq!((second.sample.requests, second.sample.throttled), (20, 5));
     let control = RateControl {
         rate: Some(7.0),
+        tested_rate: Some(6.0),
         ..RateControl::default()
     };
     assert!(
