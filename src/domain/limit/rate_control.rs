@@ -178,7 +178,7 @@ impl RateControl {
                     rate: None,
                     congested: true,
                     tested_rate: Some(rate),
-                    // A worker of an earlier release ends the trial by restoring the peak.
+                    // Earlier releases know no trials: if they meet rejections, they start from the peak.
                     peak: rate,
                     ..self
                 });
