@@ -6,7 +6,8 @@
 //!
 //! A concurrency limit can be mistaken for a rate. Evenly spaced requests then meet it at random, and the rate sinks to
 //! three quarters of what the provider allows. So a learned rate gets a *trial*: it is suspended for a few seconds, and
-//! restored unless more gets through without it. It gets another only if it moves far from what the trial confirmed.
+//! restored unless more gets through without it. It gets another if the trial was inconclusive, or if it moves far from
+//! what the trial confirmed.
 
 use std::time::Duration;
 
