@@ -6,9 +6,10 @@ use axum::extract::{Query, State};
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 
-use super::page::{ConsoleError, ConsolePage};
-use super::paging::{Pager, Paging, invalid_cursor};
-use super::{Console, links};
+use super::Console;
+use super::render::links;
+use super::render::page::{ConsoleError, ConsolePage};
+use super::render::paging::{Pager, Paging, invalid_cursor};
 use crate::ledger::control::audit::{AuditCursor, AuditEntry};
 use crate::output::format;
 

@@ -8,12 +8,12 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 
 use super::Console;
-use super::chart::Chart;
-use super::figures::FigureRow;
-use super::page::{ConsoleError, ConsolePage, NoticeQuery};
-use super::period::Period;
-use super::problem_card::{StatusProblem, checks};
-use super::samples::{MinuteSeries, backlog_chart};
+use super::render::chart::Chart;
+use super::render::figures::FigureRow;
+use super::render::page::{ConsoleError, ConsolePage, NoticeQuery};
+use super::render::period::Period;
+use super::render::problem_card::{StatusProblem, checks};
+use super::render::samples::{MinuteSeries, backlog_chart};
 use super::stats::DeliveryView;
 use crate::config::ConfiguredNames;
 use crate::domain::stats::{Dimension, GroupKey, Totals};

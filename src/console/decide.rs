@@ -10,8 +10,8 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::Console;
-use super::form::{AuthorizedForm, SubmittedForm};
-use super::page::{ConsoleError, ConsolePage, redirect, wants_json};
+use super::forms::form::{AuthorizedForm, SubmittedForm};
+use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
 use crate::ledger::control::decisions::Action;
 use crate::ops::decision::{Decision, Remedy};
 use crate::ops::operator;

@@ -9,8 +9,8 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::try_unfold;
 
-use super::form::AuthorizedForm;
-use super::page::ConsoleError;
+use super::forms::form::AuthorizedForm;
+use super::render::page::ConsoleError;
 use super::{Console, list};
 use crate::ops::export::{Export, ExportFormat, ExportRequest};
 use crate::ops::{OpsError, names};

@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Console;
 use super::decide::invalid;
-use super::form::SubmittedForm;
+use super::forms::form::SubmittedForm;
 use super::list::{self, Total};
-use super::page::{ConsoleError, ConsolePage, redirect, wants_json};
-use super::paging::{Pager, Paging};
+use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
+use super::render::paging::{Pager, Paging};
 use crate::import::region::{Regions, region};
 use crate::ledger::query::filter::Filter;
 use crate::ops::explain;

@@ -12,11 +12,12 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::list_query::{ListQuery, url_fields};
-use super::page::{ConsoleError, ConsolePage};
-use super::paging::{FETCH, Pager, Paging};
-use super::retry::form_values;
-use super::{Console, links};
+use super::Console;
+use super::forms::list_query::{ListQuery, url_fields};
+use super::forms::retry::form_values;
+use super::render::links;
+use super::render::page::{ConsoleError, ConsolePage};
+use super::render::paging::{FETCH, Pager, Paging};
 use crate::config::ConfiguredNames;
 use crate::domain::outcome::{Doubt, describe_doubt};
 use crate::domain::phase::Phase;

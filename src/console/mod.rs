@@ -1,42 +1,26 @@
 //! The web console for operators: problems, backlogs, notification histories and decisions. It is documented in
 //! `docs/operations/console.md`.
 //!
-//! Each page is one value (`page`), rendered as JSON or through an HTML template. Every request passes `guard`, which
-//! uses `auth`, `session` and `csrf`. Queries and changes go through [`crate::ops`], as on the command line.
+//! Each page is one value (`render::page`), rendered as JSON or through an HTML template. Every request passes
+//! `access::guard`. Queries and changes go through [`crate::ops`], as on the command line.
 
+mod access;
 mod audit;
-mod auth;
 mod bulk;
 mod channels;
-mod chart;
-mod csrf;
 mod decide;
 mod export;
-mod figures;
-mod filters;
 mod find;
-mod form;
-mod guard;
-mod links;
+mod forms;
 mod list;
-mod list_query;
-mod login;
 mod notification;
-mod page;
-mod paging;
 mod pause;
-mod period;
-mod problem_card;
 mod quarantine;
 mod queues;
 mod reconciliation;
-mod retry;
-mod samples;
-mod session;
+mod render;
 mod stats;
 mod suppression;
-mod templates;
-mod upload;
 mod workers;
 
 use std::collections::HashSet;
@@ -54,17 +38,18 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tower::util::MapRequest;
 
-use self::guard::{ICON, LOGIN, SCRIPT, STYLE, guard};
-use self::page::ConsoleError;
+use self::access::auth::Authenticator;
+use self::access::guard::{ICON, LOGIN, SCRIPT, STYLE, guard};
+use self::access::login;
+use self::access::session::SigningKey;
 use self::queues::QueuePoller;
-use self::session::SigningKey;
+use self::render::page::ConsoleError;
 use crate::config::{Config, ConfiguredNames};
 use crate::http::limits::timeout_layer;
 use crate::http::server::ListeningSocket;
 use crate::intake::direct::DirectIntake;
 use crate::ledger::{Ledger, LedgerError, LedgerSettings};
 use crate::provider::client::Client;
-use auth::Authenticator;
 
 /// The console has its own pool, so its queries never delay claims.
 const POOL_SIZE: u32 = 2;

@@ -7,8 +7,8 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::Console;
-use super::form::AuthorizedForm;
-use super::page::{ConsoleError, ConsolePage, NoticeQuery};
+use super::forms::form::AuthorizedForm;
+use super::render::page::{ConsoleError, ConsolePage, NoticeQuery};
 use crate::domain::identity::notification_of;
 use crate::domain::notification::Content;
 use crate::ledger::query::row::Row;

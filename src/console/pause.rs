@@ -9,9 +9,9 @@ use axum::response::{IntoResponse, Response};
 
 use super::Console;
 use super::decide::{operator_name, optional, text};
-use super::form::{AuthorizedForm, SubmittedForm};
-use super::page::{ConsoleError, ConsolePage, redirect, wants_json};
-use super::period::Period;
+use super::forms::form::{AuthorizedForm, SubmittedForm};
+use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
+use super::render::period::Period;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ops::pause::PausePlan;
 use crate::ops::{providers, time};

@@ -8,11 +8,12 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
+use super::Console;
 use super::decide::{label, lines, operator_name, text};
-use super::form::AuthorizedForm;
-use super::page::{ConsoleError, ConsolePage};
-use super::paging::{FETCH, PageQuery, Pager, Paging};
-use super::{Console, links};
+use super::forms::form::AuthorizedForm;
+use super::render::links;
+use super::render::page::{ConsoleError, ConsolePage};
+use super::render::paging::{FETCH, PageQuery, Pager, Paging};
 use crate::ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
 use crate::ledger::query::filter::Filter;
 use crate::ops::OpsError;

@@ -9,9 +9,9 @@ use minijinja::value::Serde;
 use serde::{Deserialize, Serialize};
 
 use super::Console;
-use super::links::Tab;
-use super::page::{ConsoleError, ConsolePage, is_json};
-use super::paging::{FETCH, Pager, Paging};
+use super::render::links::Tab;
+use super::render::page::{ConsoleError, ConsolePage, is_json};
+use super::render::paging::{FETCH, Pager, Paging};
 use crate::domain::reconciliation::{Finding, FindingKind, Reconciliation, ReconciliationStatus};
 use crate::output::format;
 use crate::section::values::unknown_name;

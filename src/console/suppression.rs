@@ -11,9 +11,9 @@ use serde::Serialize;
 
 use super::Console;
 use super::decide::text;
-use super::form::{AuthorizedForm, SubmittedForm};
-use super::page::{ConsoleError, ConsolePage};
-use super::paging::{PageQuery, Pager, Paging};
+use super::forms::form::{AuthorizedForm, SubmittedForm};
+use super::render::page::{ConsoleError, ConsolePage};
+use super::render::paging::{PageQuery, Pager, Paging};
 use crate::import::region::{Regions, region};
 use crate::ledger::suppression::SuppressionGroup;
 use crate::ops::OpsError;

@@ -7,7 +7,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use super::Console;
-use super::page::{ConsoleError, ConsolePage};
+use super::render::page::{ConsoleError, ConsolePage};
 use crate::ops::workers::{ProcessJson, WorkerReport, current};
 
 #[derive(Serialize)]

@@ -2,53 +2,31 @@
 //!
 //! Clock readings and random numbers are arguments, so every decision can be table-tested and model-checked.
 
-pub mod attachment;
-pub mod attribution;
-pub mod breaker;
-pub mod capability;
 pub mod change;
-pub mod consent;
-pub mod control_headers;
-pub mod controls;
-pub mod copies;
-pub mod country;
-pub mod destination;
-pub mod email;
-pub mod email_headers;
-pub mod error_code;
 pub mod event;
-pub mod export_summary;
-pub mod failure;
-pub mod gap;
+pub mod evidence;
 pub mod gate;
 pub mod health;
-pub mod identity;
-mod keyword;
 pub mod limit;
-pub mod log_record;
-pub mod mailbox;
-pub mod matching;
-pub mod notification;
-pub mod only_to;
-pub mod outcome;
+pub mod message;
+pub mod ordering;
 pub mod phase;
 pub mod policy;
-pub mod quota;
-pub mod rate;
-pub mod receipt;
 pub mod recipient;
-pub mod reconciliation;
-pub mod regions;
-pub mod resolve;
-pub mod route;
 pub mod sanitize;
-pub mod schedule;
-pub mod segments;
-pub mod send_window;
-pub mod settle;
-pub mod smart_encoding;
+pub mod send;
 pub mod stats;
-pub mod stream;
-pub mod strict_order;
-pub mod trace;
-pub mod wall_clock;
+
+pub use self::evidence::{
+    capability, controls, export_summary, gap, log_record, matching, receipt, reconciliation,
+    resolve, smart_encoding,
+};
+pub use self::gate::{consent, only_to, quota, send_window, wall_clock};
+pub use self::limit::rate;
+pub use self::message::{
+    attachment, control_headers, copies, email, email_headers, identity, notification, segments,
+    trace,
+};
+pub use self::ordering::{stream, strict_order};
+pub use self::recipient::{country, destination, mailbox, regions};
+pub use self::send::{attribution, breaker, error_code, failure, outcome, route, schedule, settle};

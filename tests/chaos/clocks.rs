@@ -18,7 +18,7 @@ const ALLOWED: &[(&str, &str)] = &[
         "src/check/providers.rs",
         "a lookup that only tests connectivity",
     ),
-    ("src/console/session.rs", "session expiry"),
+    ("src/console/access/session.rs", "session expiry"),
     ("src/events/webhook.rs", "a signature's timestamp"),
     (
         "src/cli/publish.rs",

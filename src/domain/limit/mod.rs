@@ -6,6 +6,7 @@
 //!
 //! The [`Uplink`] paces large requests, by how long they take.
 
+pub mod rate;
 mod rate_control;
 #[cfg(test)]
 mod rate_control_tests;

@@ -4,11 +4,14 @@
 //! export them. Unambiguous noise is stripped (`bare`); anything ambiguous is rejected.
 
 mod bare;
+pub mod country;
+pub mod destination;
+pub mod mailbox;
 mod phone;
+pub mod regions;
 
 use rlibphonenumber::Region;
 
-use super::mailbox;
 use super::notification::Kind;
 
 use bare::{bare, bare_for};

@@ -1,0 +1,7 @@
+//! Authentication, sessions and the checks that every request passes.
+
+pub mod auth;
+pub mod csrf;
+pub mod guard;
+pub mod login;
+pub mod session;

@@ -1,0 +1,195 @@
+//! The list's filter in a URL or form.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::retry::form_values;
+use crate::config::ConfiguredNames;
+use crate::console::decide::invalid;
+use crate::console::render::links;
+use crate::console::render::page::ConsoleError;
+use crate::domain::phase::Phase;
+use crate::domain::receipt::Delivery;
+use crate::ledger::query::filter::{Filter, Moment};
+use crate::ops::filter::{self, FilterField, NOTIFICATIONS};
+
+/// The default period for final notifications, of which there can be millions a day.
+const DEFAULT_PERIOD: Duration = Duration::from_secs(3600);
+
+/// Selects every phase. A filter without a phase selects stuck notifications instead.
+pub const ANY_PHASE: (&str, &str) = ("phase", "any");
+
+/// The filter fields that a URL may have. A recipient would stay in the browser's history: the search page takes those.
+pub fn url_fields() -> impl Iterator<Item = (String, &'static FilterField)> {
+    let fields = filter::fields(NOTIFICATIONS).filter(|field| field.flag != "to");
+    fields.map(|field| (field.flag.replace('-', "_"), field))
+}
+
+pub fn is_filter_field(name: &str) -> bool {
+    url_fields().any(|(known, _)| known == name)
+}
+
+/// The filter in a URL or form. Without a phase or delivery status it selects stuck notifications.
+#[derive(Default)]
+pub struct ListQuery {
+    /// Names and values as they were typed.
+    given: Vec<(String, String)>,
+    typed: Filter,
+}
+
+impl ListQuery {
+    /// Ignores empty and unknown fields.
+    pub fn parse<'f>(
+        fields: impl Iterator<Item = (&'f str, &'f str)>,
+    ) -> Result<Self, ConsoleError> {
+        let mut query = Self::default();
+        for (name, value) in fields.map(|(name, value)| (name, value.trim())) {
+            let field = url_fields().find(|(known, _)| known == name);
+            if let Some((name, field)) = field.filter(|_| !value.is_empty()) {
+                match (&*name, value) == ANY_PHASE {
+                    true => query.typed.phases = Phase::ALL.into(),
+                    false => (field.set)(&mut query.typed, value)
+                        .map_err(|error| invalid(&name, &error))?,
+                }
+                query.given.push((name, value.to_owned()));
+            }
+        }
+        // Stuck notifications have no error code.
+        if query.has("error") && !query.has("phase") && !query.has("delivery") {
+            query.typed.phases = Phase::ALL.into();
+            query.given.push((ANY_PHASE.0.into(), ANY_PHASE.1.into()));
+        }
+        Ok(query)
+    }
+
+    fn has(&self, field: &str) -> bool {
+        self.fields().any(|(name, _)| name == field)
+    }
+
+    pub fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.given.iter().map(|(name, value)| (&**name, &**value))
+    }
+
+    /// The URL of the list.
+    pub fn href(&self) -> String {
+        links::list(&self.fields().collect::<Vec<_>>())
+    }
+
+    /// The filter to query with.
+    pub fn filter(&self, names: &ConfiguredNames) -> Result<Filter, ConsoleError> {
+        let mut filter = filter::normalize(self.typed.clone(), names)?;
+        filter.stuck = filter.phases.is_empty() && filter.deliveries.is_empty();
+        if self.is_recent_only() {
+            filter.since = Some(Moment::Ago(DEFAULT_PERIOD));
+        }
+        Ok(filter)
+    }
+
+    /// Whether the default period applies.
+    pub fn is_recent_only(&self) -> bool {
+        let (phases, deliveries) = (&self.typed.phases, &self.typed.deliveries);
+        let includes_final = phases.iter().any(|phase| phase.is_final())
+            || (phases.is_empty() && !deliveries.is_empty());
+        includes_final && self.typed.since.is_none()
+    }
+
+    /// The typed values for the form.
+    pub fn form_values(&self) -> BTreeMap<&str, Value> {
+        form_values(self.fields())
+    }
+
+    /// The decisions that are possible for this list.
+    pub fn decisions(&self) -> Vec<&'static str> {
+        let phases = &self.typed.phases;
+        let has = |phase| phases.contains(&phase);
+        if !self.typed.deliveries.is_empty() {
+            let has_bounces = self.typed.deliveries.contains(&Delivery::Bounced);
+            return match phases.is_empty() || has(Phase::Sent) {
+                true if has_bounces => vec!["lift_bounces", "resend"],
+                true => vec!["resend"],
+                false => Vec::new(),
+            };
+        }
+        let mut all = Vec::new();
+        if self.fields().any(|field| field == ANY_PHASE) {
+            return all;
+        }
+        if phases.is_empty() || has(Phase::Parked) || has(Phase::Sending) {
+            all.push("sent");
+            if phases.is_empty() || has(Phase::Parked) {
+                all.push("resend");
+            }
+            all.push("close");
+        }
+        if has(Phase::Failed) && !has(Phase::Parked) || *phases == [Phase::Suppressed] {
+            all.extend(["resend", "lift_bounces"]);
+        }
+        if has(Phase::Queued) {
+            all.push("cancel");
+        }
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn query(fields: &[(&str, &str)]) -> ListQuery {
+        let query = ListQuery::parse(fields.iter().copied());
+        query.unwrap_or_else(|_| panic!("{fields:?} cannot be read"))
+    }
+
+    #[test]
+    fn a_list_offers_the_decisions_that_its_phases_allow() {
+        for (fields, expected) in [
+            (&[("channel", "sms")][..], &["sent", "resend", "close"][..]),
+            (&[("phase", "parked")], &["sent", "resend", "close"]),
+            (&[("phase", "sending")], &["sent", "close"]),
+            (&[("phase", "queued")], &["cancel"]),
+            (&[("phase", "sent")], &[]),
+            (&[("phase", "any")], &[]),
+            (&[("phase", "failed")], &["resend", "lift_bounces"]),
+            (&[("phase", "suppressed")], &["resend", "lift_bounces"]),
+            (&[("delivery", "bounced")], &["lift_bounces", "resend"]),
+            (&[("delivery", "undelivered")], &["resend"]),
+        ] {
+            assert_eq!(query(fields).decisions(), expected, "{fields:?}");
+        }
+    }
+
+    #[test]
+    fn a_url_takes_the_filter_flags_except_for_files_and_recipients() {
+        let fields = [
+            ("phase", "queued"),
+            ("metadata", "campaign=spring"),
+            ("metadata", "team=a b"),
+            ("key_prefix", " "),
+            ("keys", "/etc/hostname"),
+            ("to", "+442079460018"),
+        ];
+        let query = query(&fields);
+        let filter = query.filter(&ConfiguredNames::default());
+        let filter = filter.unwrap_or_else(|_| panic!("it is one"));
+        assert_eq!((filter.stuck, filter.to, filter.ids), (false, None, None));
+        assert_eq!(filter.metadata.len(), 2);
+        assert_eq!(
+            json!(query.form_values()),
+            json!({ "phase": "queued", "metadata": ["campaign=spring", "team=a b"] })
+        );
+        for invalid in [
+            &[("phase", "lost")][..],
+            &[("phase", "--yes")],
+            &[("channel", "a"), ("channel", "b")],
+        ] {
+            assert!(
+                ListQuery::parse(invalid.iter().copied()).is_err(),
+                "{invalid:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Forms that are shown again with an error, so that the operator can add what it asks for without retyping the rest.
+
+use std::collections::BTreeMap;
+
+use minijinja::context;
+use minijinja::value::Serde;
+use serde_json::Value;
+
+use super::form::SubmittedForm;
+use super::list_query::is_filter_field;
+
+/// Submitted values by field name. `metadata` is a list, and the values of other repeated fields are joined.
+pub fn form_values<'f>(
+    fields: impl Iterator<Item = (&'f str, &'f str)>,
+) -> BTreeMap<&'f str, Value> {
+    let mut all: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (name, value) in fields.filter(|(_, value)| !value.trim().is_empty()) {
+        all.entry(name).or_default().push(value);
+    }
+    let values = all.into_iter().map(|(name, values)| match name {
+        "metadata" => (name, values.into()),
+        "phase" | "delivery" => (name, values.join(",").into()),
+        _ => (name, values.join("\n").into()),
+    });
+    values.collect()
+}
+
+/// The context of `parts/bulk.html` for a submitted bulk decision.
+pub fn bulk_form(form: &SubmittedForm) -> minijinja::Value {
+    let fields = |is_filter| {
+        let fields = form.fields();
+        form_values(fields.filter(move |(name, _)| is_filter_field(name) == is_filter))
+    };
+    context! {
+        decision => Serde(form.get("decision")),
+        wanted => Serde(fields(true)),
+        given => Serde(fields(false)),
+        expanded => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use crate::ledger::control::decisions::Action;
+
+    /// Finds the flags in the string literals of the code behind a bulk decision.
+    #[test]
+    fn every_option_that_a_bulk_error_names_has_a_field() {
+        let form = include_str!("../parts/bulk.html");
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+        let mut checked = 0;
+        for directory in ["ops/bulk", "import/proof", "import/sheet"] {
+            for entry in source.join(directory).read_dir().expect("a directory") {
+                let path = entry.expect("an entry").path();
+                let code = std::fs::read_to_string(&path).unwrap_or_default();
+                let lines = code.lines().filter(|line| !line.trim().starts_with("//"));
+                for word in lines.flat_map(|line| line.split([' ', '"', '('])) {
+                    let Some(flag) = word.strip_prefix("--") else {
+                        continue;
+                    };
+                    let mut flag = flag.split(|c: char| c != '-' && !c.is_ascii_lowercase());
+                    let name = flag.next().unwrap_or_default().replace('-', "_");
+                    let has_field = form.contains(&format!("name=\"{name}\""));
+                    // Each decision has a form of its own on the list.
+                    let is_decision = Action::from_name(&name).is_some();
+                    assert!(
+                        has_field || is_decision || name.is_empty(),
+                        "{word} in {path:?}"
+                    );
+                    checked += 1;
+                }
+            }
+        }
+        assert!(checked > 10, "only {checked} flags were found");
+    }
+}

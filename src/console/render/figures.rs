@@ -1,0 +1,183 @@
+//! Delivery totals as figures that link to the notifications behind them.
+
+use serde::Serialize;
+
+use super::links;
+use super::page::is_json;
+use crate::console::forms::list_query::ANY_PHASE;
+use crate::domain::stats::{GroupKey, Totals};
+use crate::output::format;
+
+/// A share of bad outcomes from which a figure is highlighted, in percent. Alerts have their own rules.
+const NOTABLE_PERCENT: u64 = 5;
+
+/// A label, a CSS class for its color, and its count.
+pub type Outcome = (&'static str, &'static str, fn(&Totals) -> u64);
+
+/// Disjoint outcomes, in the order in which they are stacked.
+pub const OUTCOMES: [Outcome; 9] = [
+    ("Delivered", "delivered", |totals| totals.delivered),
+    ("Sent, no final receipt", "sent", |totals| {
+        let reported = totals.delivered + totals.undelivered + totals.bounced + totals.complained;
+        totals.sent.saturating_sub(reported + totals.deferred)
+    }),
+    ("Undelivered", "undelivered", |totals| totals.undelivered),
+    ("Deferred", "deferred", |totals| totals.deferred),
+    ("Bounced", "bounced", |totals| totals.bounced),
+    ("Complained", "complained", |totals| totals.complained),
+    ("Failed", "failed", |totals| totals.failed),
+    ("Expired", "expired", |totals| totals.expired),
+    ("Suppressed", "suppressed", |totals| totals.suppressed),
+];
+
+/// The totals of one group.
+#[derive(Serialize)]
+pub struct FigureRow {
+    #[serde(flatten)]
+    pub key: GroupKey,
+    #[serde(flatten)]
+    totals: Totals,
+    #[serde(skip_serializing_if = "is_json")]
+    figures: Vec<Figure>,
+    /// The outcomes as parts of one bar.
+    #[serde(skip_serializing_if = "is_json")]
+    bar: Vec<BarPart>,
+    /// The median and the 95th percentile.
+    #[serde(skip_serializing_if = "is_json")]
+    latency: [Option<String>; 2],
+    /// A page with more detail.
+    #[serde(skip_serializing_if = "is_json")]
+    pub href: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Figure {
+    label: &'static str,
+    value: u64,
+    /// A share, or why there is none.
+    note: Option<String>,
+    notable: bool,
+    href: Option<String>,
+}
+
+/// In percent.
+#[derive(Serialize)]
+struct BarPart {
+    color: &'static str,
+    x: f64,
+    width: f64,
+}
+
+impl FigureRow {
+    /// `filter` selects the group's notifications in the list. It is `None` if the list has no such filter.
+    pub fn new(key: GroupKey, totals: Totals, filter: Option<&[(&str, &str)]>) -> Self {
+        let percentile = |share| {
+            let time = totals.time_to_send.percentile(share)?;
+            Some(match time.as_millis() {
+                millis @ 0..1000 => format!("{millis} ms"),
+                _ => format::duration(time),
+            })
+        };
+        Self {
+            key,
+            figures: figures(&totals, filter),
+            bar: bar(&totals),
+            latency: [0.5, 0.95].map(percentile),
+            href: None,
+            totals,
+        }
+    }
+}
+
+/// Templates select ranges of these, so the order matters.
+fn figures(totals: &Totals, filter: Option<&[(&str, &str)]>) -> Vec<Figure> {
+    let figure = |label, value: u64, condition: (&str, &str)| Figure {
+        label,
+        value,
+        note: None,
+        notable: false,
+        href: (filter.filter(|_| value > 0))
+            .map(|rest| links::list(&[&[condition], rest].concat())),
+    };
+    let bad = |label, value: u64, of: u64, condition| Figure {
+        note: (value > 0).then(|| share(value, of)),
+        notable: value > 0 && value * 100 >= of * NOTABLE_PERCENT,
+        ..figure(label, value, condition)
+    };
+    let sent = totals.sent;
+    let ended = sent + totals.failed + totals.expired;
+    let delivered = Figure {
+        note: (sent > 0).then(|| match totals.without_receipt == sent {
+            true => "no receipts".to_owned(),
+            false => share(totals.delivered, sent),
+        }),
+        ..figure("Delivered", totals.delivered, ("delivery", "delivered"))
+    };
+    vec![
+        figure("Accepted", totals.accepted, ANY_PHASE),
+        figure("Sent", sent, ("phase", "sent")),
+        delivered,
+        bad(
+            "Undelivered",
+            totals.undelivered,
+            sent,
+            ("delivery", "undelivered"),
+        ),
+        bad("Bounced", totals.bounced, sent, ("delivery", "bounced")),
+        bad("Failed", totals.failed, ended, ("phase", "failed")),
+        figure("Suppressed", totals.suppressed, ("phase", "suppressed")),
+        bad("Deferred", totals.deferred, sent, ("delivery", "forwarded")),
+        bad("Expired", totals.expired, ended, ("phase", "expired")),
+        bad(
+            "Complained",
+            totals.complained,
+            sent,
+            ("delivery", "complained"),
+        ),
+    ]
+}
+
+/// "97.5%". Rounding never turns a part into nothing or everything.
+fn share(part: u64, whole: u64) -> String {
+    match part as f64 * 100.0 / whole.max(1) as f64 {
+        _ if part == 0 => "0%".to_owned(),
+        _ if part >= whole => "100%".to_owned(),
+        ..0.1 => "<0.1%".to_owned(),
+        percent => format!("{:.1}%", percent.min(99.9)),
+    }
+}
+
+fn bar(totals: &Totals) -> Vec<BarPart> {
+    let counts = OUTCOMES.map(|(_, color, count)| (color, count(totals)));
+    let all: u64 = counts.iter().map(|(_, count)| count).sum();
+    let mut end = 0.0;
+    let parts = counts.into_iter().filter(|(_, count)| *count > 0);
+    let parts = parts.map(|(color, count)| {
+        let (x, width) = (end, count as f64 * 100.0 / all as f64);
+        end += width;
+        BarPart { color, x, width }
+    });
+    parts.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_is_never_rounded_to_0_or_100_percent() {
+        let shares = [0, 1, 12_345, 99_999, 100_000].map(|part| share(part, 100_000));
+        assert_eq!(shares, ["0%", "<0.1%", "12.3%", "99.9%", "100%"]);
+    }
+
+    #[test]
+    fn messages_without_receipts_are_not_shown_as_zero_percent_delivered() {
+        let totals = Totals {
+            sent: 9,
+            without_receipt: 9,
+            ..Totals::default()
+        };
+        let note = figures(&totals, None).swap_remove(2).note;
+        assert_eq!(note.as_deref(), Some("no receipts"));
+    }
+}

@@ -1,0 +1,12 @@
+//! Rendering, and the parts that pages share.
+
+pub mod chart;
+pub mod figures;
+pub mod filters;
+pub mod links;
+pub mod page;
+pub mod paging;
+pub mod period;
+pub mod problem_card;
+pub mod samples;
+pub mod templates;

@@ -1,0 +1,165 @@
+//! A finding as the start page shows it: a headline, details, and the next step.
+
+use serde::Serialize;
+
+use super::links;
+use crate::domain::health::{FindingCode, Level};
+use crate::ledger::control::pauses::PauseTarget;
+use crate::ops::status::findings::HealthFinding;
+use crate::output::rich_text::RichText;
+
+/// What the findings cover, as shown to operators.
+pub fn checks(has_broker: bool) -> Vec<&'static str> {
+    let mut all = vec![
+        "notifications in doubt or parked",
+        "overdue notifications and lasting retries",
+        "unavailable providers and pauses",
+        "missing and crash-looping workers",
+        "channels and providers missing from the configuration",
+        "messages quarantined within the last hour",
+        "undelivered events",
+        "unreadable or delayed outboxes",
+        "delivery, deferral, refusal, bounce and complaint rates",
+        "SMS to consecutive numbers",
+        "missing or rejected receipts, and failing lookups",
+        "budgets, and backlogs that will expire",
+        "messages that expired or were dropped by a limit",
+        "the last reconciliation",
+    ];
+    all.extend(has_broker.then_some("queues and dead letters in RabbitMQ"));
+    all
+}
+
+/// An entry on the start page.
+#[derive(Serialize)]
+pub struct StatusProblem {
+    /// An operator must act now.
+    pub urgent: bool,
+    headline: String,
+    #[serde(rename = "told")]
+    message: RichText,
+    /// The label of the link to `href`. Both are empty if there is no link.
+    action: &'static str,
+    href: String,
+    #[serde(rename = "act")]
+    button: Option<ProblemButton>,
+    code: &'static str,
+    command: String,
+}
+
+/// A one-button form for operators with the role `act`.
+#[derive(Serialize)]
+struct ProblemButton {
+    #[serde(rename = "words")]
+    label: &'static str,
+    path: &'static str,
+    /// The form field, `channel` or `provider`, and its value.
+    part: &'static str,
+    name: String,
+}
+
+impl From<HealthFinding> for StatusProblem {
+    fn from(finding: HealthFinding) -> Self {
+        let (action, href) = link(&finding);
+        Self {
+            urgent: finding.level == Level::Critical,
+            action,
+            href,
+            button: button(&finding),
+            code: finding.code.as_str(),
+            headline: finding.headline,
+            message: finding.details,
+            command: finding.command,
+        }
+    }
+}
+
+fn button(finding: &HealthFinding) -> Option<ProblemButton> {
+    let (label, path) = match (finding.code, finding.level) {
+        (FindingCode::Paused, _) => ("Resume", "/resume"),
+        (FindingCode::ProviderUnavailable, Level::Critical) => ("Test now", "/test"),
+        (_, _) => return None,
+    };
+    let (part, name) = match &finding.channel {
+        Some(channel) => (PauseTarget::Channel, channel),
+        None => (PauseTarget::Provider, finding.provider.as_ref()?),
+    };
+    Some(ProblemButton {
+        label,
+        path,
+        part: part.as_str(),
+        name: name.clone(),
+    })
+}
+
+/// The label and the URL of the page that shows more.
+fn link(finding: &HealthFinding) -> (&'static str, String) {
+    let scope = [
+        ("channel", &finding.channel),
+        ("provider", &finding.provider),
+        ("country", &finding.country),
+        ("domain", &finding.domain),
+        ("prefix", &finding.prefix),
+    ];
+    let filtered = |conditions: &[(&str, &str)]| {
+        let mut filter = conditions.to_vec();
+        filter.extend((scope.iter()).filter_map(|(name, value)| Some((*name, value.as_deref()?))));
+        links::list(&filter)
+    };
+    let since = finding.since.map(|at| at.format("%F %R").to_string());
+    let (since, cause) = (
+        since.unwrap_or_default(),
+        finding.cause.as_deref().unwrap_or_default(),
+    );
+    let list =
+        |(name, value): (&str, &str)| ("View", filtered(&[(name, value), ("since", &since)]));
+    let page = |path: &str, name: &Option<String>| Some(format!("{path}/{}", name.as_ref()?));
+    match finding.code {
+        FindingCode::Undelivered => list(("delivery", "undelivered")),
+        FindingCode::Deferred => list(("delivery", "forwarded")),
+        FindingCode::Pumping => list(("phase", "any")),
+        FindingCode::Refusals => list(("phase", "failed")),
+        FindingCode::Bounces => list(("delivery", "bounced")),
+        FindingCode::Complaints => list(("delivery", "complained")),
+        FindingCode::ReceiptsStopped | FindingCode::ReceiptsRejected => list(("phase", "sent")),
+        FindingCode::Parked => ("Decide", filtered(&[("cause", cause)])),
+        FindingCode::Dropped | FindingCode::Unsent => {
+            ("View", filtered(&[("error", cause), ("since", "2d")]))
+        }
+        FindingCode::LogUnreliable
+        | FindingCode::LookupsFailing
+        | FindingCode::InDoubt
+        | FindingCode::ResolverStalled => ("View", filtered(&[("phase", "sending")])),
+        FindingCode::ProviderUnavailable
+        | FindingCode::Paused
+        | FindingCode::Overdue
+        | FindingCode::Retrying => ("View queued", filtered(&[("phase", "queued")])),
+        FindingCode::NotConfigured if finding.provider.is_some() => ("View", filtered(&[])),
+        FindingCode::NotConfigured => ("View", filtered(&[("phase", "queued,sending,parked")])),
+        FindingCode::Unrenderable => {
+            let key = finding.example.as_deref().unwrap_or_default();
+            ("View example", links::href("/find", &[("q", key)]))
+        }
+        FindingCode::Budget | FindingCode::BacklogExpiring | FindingCode::DeadLetters => {
+            let href = page("/channels", &finding.channel);
+            ("View channel", href.unwrap_or_default())
+        }
+        FindingCode::StatsStale
+        | FindingCode::NoWorker
+        | FindingCode::CrashLoop
+        | FindingCode::OutboxUnreadable
+        | FindingCode::OutboxDelayed => ("View workers", "/workers".into()),
+        FindingCode::BrokenGuarantee
+        | FindingCode::LogDiscrepancies
+        | FindingCode::ReconcileStale
+        | FindingCode::ReconcileIncomplete => {
+            let href = page("/reconciliation", &finding.provider);
+            (
+                "View report",
+                href.unwrap_or_else(|| "/reconciliation".into()),
+            )
+        }
+        FindingCode::Quarantined => ("View quarantine", "/quarantine".into()),
+        FindingCode::BrokerUnreachable | FindingCode::EventsLate => ("", String::new()),
+    }
+}

@@ -1,0 +1,12 @@
+//! What logs, receipts and replays prove about a notification in doubt.
+
+pub mod capability;
+pub mod controls;
+pub mod export_summary;
+pub mod gap;
+pub mod log_record;
+pub mod matching;
+pub mod receipt;
+pub mod reconciliation;
+pub mod resolve;
+pub mod smart_encoding;

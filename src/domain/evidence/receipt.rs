@@ -1,0 +1,216 @@
+//! Delivery receipts, and their effect on a notification's phase.
+
+use std::fmt;
+
+use chrono::{DateTime, Utc};
+use uuid::Uuid;
+
+use crate::domain::consent::InboundText;
+use crate::domain::phase::Phase;
+
+/// The delivery status of an accepted message. A later variant replaces an earlier one, never the reverse, whatever the
+/// order of arrival. It is not a phase: a failed delivery never causes a resend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, sqlx::Type)]
+#[sqlx(type_name = "delivery", rename_all = "lowercase")]
+pub enum Delivery {
+    /// The provider has it.
+    Accepted,
+    /// Handed on to a carrier or another mail server, which has not said what became of it.
+    Forwarded,
+    /// It did not arrive, and the provider has given up.
+    Undelivered,
+    /// It arrived. After `Undelivered`, since a message of several parts can have both.
+    Delivered,
+    /// A hard bounce. After `Delivered`, since a mail server may accept an email and return it later.
+    Bounced,
+    /// The recipient called it spam.
+    Complained,
+}
+
+impl Delivery {
+    /// Every one, in order.
+    pub const ALL: [Self; 6] = [
+        Self::Accepted,
+        Self::Forwarded,
+        Self::Undelivered,
+        Self::Delivered,
+        Self::Bounced,
+        Self::Complained,
+    ];
+
+    /// Whether it reports a problem, for which there may be an error code.
+    #[must_use]
+    pub const fn is_failure(self) -> bool {
+        matches!(self, Self::Undelivered | Self::Bounced | Self::Complained)
+    }
+
+    /// The name used in the ledger, the metrics and on the command line.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Accepted => "accepted",
+            Self::Forwarded => "forwarded",
+            Self::Undelivered => "undelivered",
+            Self::Bounced => "bounced",
+            Self::Delivered => "delivered",
+            Self::Complained => "complained",
+        }
+    }
+}
+
+impl fmt::Display for Delivery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// One event about one message, as an adapter read it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Receipt {
+    /// Our reference (a send key), where the provider gives it back.
+    pub reference: Option<Uuid>,
+    /// The provider's message id, as in its response. `None` if the two are not comparable, as with ids of SMS parts: a
+    /// different id under one reference means that the provider accepted the message twice.
+    pub provider_id: Option<String>,
+    pub delivery: Delivery,
+    /// The recipient has opted out, by STOP or by unsubscribing.
+    pub opted_out: bool,
+    /// When, by the provider's clock.
+    pub at: Option<DateTime<Utc>>,
+    /// The provider's message or code, sanitized and truncated; without the recipient.
+    pub text: String,
+    /// Why the delivery failed: see [`crate::domain::error_code`].
+    pub error_code: Option<String>,
+    /// What it reports beyond this message.
+    pub beyond: ReceiptScope,
+}
+
+impl Receipt {
+    /// Adds the address that the provider reports, if this receipt names our message and suppresses its recipient.
+    #[must_use]
+    pub fn sent_to(mut self, address: Option<&str>) -> Self {
+        let suppresses = self.opted_out || self.delivery >= Delivery::Bounced;
+        if let Some(address) = address
+            && suppresses
+            && self.reference.is_some()
+            && self.beyond == ReceiptScope::Nothing
+        {
+            self.beyond = ReceiptScope::SentTo(crate::domain::mailbox::split(address).1.to_owned());
+        }
+        self
+    }
+}
+
+/// What a receipt reports about the account, or about a recipient without naming a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReceiptScope {
+    Nothing,
+    /// The provider accepted the message but drops it because of the account, and will drop the next ones too.
+    Account,
+    /// As above, because of the message's sender.
+    Sender,
+    /// The status concerns an unidentified message to this address.
+    Of(String),
+    /// The message went to this address. Used only if a restore has lost its row.
+    SentTo(String),
+    /// The provider has lifted its suppression of this address.
+    Unsuppressed(String),
+    /// Not a delivery report: someone has sent us a text.
+    Inbound(Box<InboundText>),
+}
+
+/// A receipt's effect on its notification's phase. Any receipt, even a bounce, proves that the provider accepted the
+/// message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ReceiptEffect {
+    /// None: it is known to be sent, or a worker awaits the response. If that worker dies, the resolver finds the
+    /// receipt on the row.
+    None,
+    /// It ends doubt: sent.
+    Settles,
+    /// It was considered not sent and queued for a retry; it becomes sent.
+    Corrects,
+    /// It is final as not sent, but was sent. The phase stays, since others have acted on it; an operator must review
+    /// it.
+    Contradicts,
+}
+
+impl ReceiptEffect {
+    /// The effect in this phase. `in_doubt`: an attempt's outcome is unknown. `held`: a worker holds the claim.
+    #[must_use]
+    pub const fn on(phase: Phase, in_doubt: bool, held: bool) -> Self {
+        match phase {
+            Phase::Sent => Self::None,
+            Phase::Sending if held => Self::None,
+            Phase::Sending | Phase::Parked | Phase::Unconfirmed => Self::Settles,
+            Phase::Queued if in_doubt => Self::Settles,
+            Phase::Queued => Self::Corrects,
+            Phase::Failed
+            | Phase::Expired
+            | Phase::Superseded
+            | Phase::Suppressed
+            | Phase::Cancelled => Self::Contradicts,
+        }
+    }
+
+    /// Whether the notification becomes `sent`.
+    #[must_use]
+    pub const fn proves_sent(self) -> bool {
+        matches!(self, Self::Settles | Self::Corrects)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_receipt_causes_only_legal_transitions_to_sent() {
+        for phase in Phase::ALL {
+            for (in_doubt, held) in [(false, false), (true, false), (true, true), (false, true)] {
+                let effect = ReceiptEffect::on(phase, in_doubt, held);
+                let legal = phase.check_transition(Phase::Sent).is_ok();
+                assert!(!effect.proves_sent() || legal, "{phase}: {effect:?}");
+                let contradicts = matches!(effect, ReceiptEffect::Contradicts);
+                assert_eq!(
+                    contradicts,
+                    phase.certainly_not_sent(),
+                    "{phase}: {effect:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_receipt_does_not_disturb_a_worker_that_awaits_its_response() {
+        for in_doubt in [false, true] {
+            assert_eq!(
+                ReceiptEffect::on(Phase::Sending, in_doubt, true),
+                ReceiptEffect::None
+            );
+            assert_eq!(
+                ReceiptEffect::on(Phase::Sending, in_doubt, false),
+                ReceiptEffect::Settles
+            );
+        }
+    }
+
+    #[test]
+    fn a_receipt_contradicts_a_row_queued_without_doubt() {
+        assert_eq!(
+            ReceiptEffect::on(Phase::Queued, true, false),
+            ReceiptEffect::Settles
+        );
+        assert_eq!(
+            ReceiptEffect::on(Phase::Queued, false, false),
+            ReceiptEffect::Corrects
+        );
+    }
+
+    #[test]
+    fn a_failure_of_one_part_does_not_hide_that_it_arrived_and_a_late_bounce_does() {
+        assert!(Delivery::Delivered > Delivery::Undelivered);
+        assert!(Delivery::Bounced > Delivery::Delivered);
+        assert!(Delivery::ALL.is_sorted());
+    }
+}

@@ -1,0 +1,11 @@
+//! A notification, its content and its identity.
+
+pub mod attachment;
+pub mod control_headers;
+pub mod copies;
+pub mod email;
+pub mod email_headers;
+pub mod identity;
+pub mod notification;
+pub mod segments;
+pub mod trace;

@@ -1,0 +1,58 @@
+//! Why a notification was not sent or did not arrive.
+//!
+//! A reason is a stable code. Where none is recorded, the ledger uses the name of the phase or delivery status.
+
+use super::error_code;
+use super::outcome::{Outcome, label};
+use crate::domain::phase::Phase;
+
+/// The reason of a notification that failed without a refusal.
+pub const ATTEMPTS_EXHAUSTED: &str = "attempts_exhausted";
+
+/// The reason of an email that the recipient's server has not accepted yet. Its delivery status is `forwarded`.
+/// A receipt shows a deferral by having an error code, which is this one if the provider gave none.
+pub const DEFERRED: &str = "deferred";
+
+/// Parses a code or a reason to filter by.
+///
+/// # Errors
+/// If no stored code can be equal to it.
+pub fn parse_filter(text: &str) -> Result<String, String> {
+    let expected = "expected a provider's error code such as 30005, or a reason such as refused: `nuncio stats --by error` lists them";
+    error_code::clean(text).ok_or_else(|| expected.to_owned())
+}
+
+/// A Postgres regular expression that finds a [clean](error_code::clean) code as a whole word in a provider's message.
+#[must_use]
+pub fn code_pattern(code: &str) -> String {
+    let code = code.replace('.', r"\.");
+    format!(r"(^|[^[:alnum:]_.]){code}(?![[:alnum:]_]|\.[[:alnum:]])")
+}
+
+/// A reason and the provider's error code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// Such as `refused` or `opted_out`.
+    pub reason: &'static str,
+    /// See [`error_code`].
+    pub code: Option<String>,
+}
+
+impl Failure {
+    /// Why a notification enters `phase`, given the outcome of its last request if that is known. `None` if the phase
+    /// says it all.
+    #[must_use]
+    pub fn of(phase: Phase, outcome: Option<&Outcome>) -> Option<Self> {
+        let reason = match (phase, outcome) {
+            (Phase::Failed, Some(refusal @ Outcome::Refused { .. })) => label(refusal),
+            (Phase::Failed, _) => ATTEMPTS_EXHAUSTED,
+            (Phase::Suppressed, Some(outcome)) => label(outcome),
+            (_, _) => return None,
+        };
+        let code = outcome.and_then(|outcome| match outcome {
+            Outcome::Refused { error_code, .. } => error_code.clone(),
+            Outcome::Accepted { .. } | Outcome::NotSent { .. } | Outcome::Unknown { .. } => None,
+        });
+        Some(Self { reason, code })
+    }
+}

@@ -1,0 +1,10 @@
+//! The outcome of a request, and what follows from it: settlement, retries and failover.
+
+pub mod attribution;
+pub mod breaker;
+pub mod error_code;
+pub mod failure;
+pub mod outcome;
+pub mod route;
+pub mod schedule;
+pub mod settle;
