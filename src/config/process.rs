@@ -262,13 +262,22 @@ pub(super) fn resolver(file: &mut Section<'_, '_>) -> Option<ResolverConfig> {
     Some(resolver)
 }
 
-/// Reads `key` and `stop_keywords`.
+/// Reads `key`, `key_optional` and `stop_keywords`.
 pub(super) fn suppression(file: &mut Section<'_, '_>) -> (Option<SecretString>, Vec<String>) {
     let Some(mut section) = file.section("suppression") else {
         return (None, Vec::new());
     };
     let stop_keywords = super::consent::stop_keywords(&mut section);
-    if !section.has("key") {
+    let is_optional = section.optional("key_optional", boolean) == Some(true);
+    let unset = section.unset_variable("key").filter(|_| is_optional);
+    if let Some(name) = unset {
+        let message = format!(
+            "{name} is not set, so a copy of the database reveals erased codes and suppressed recipients: \
+             see docs/guides/suppression.md"
+        );
+        section.warn("key", message);
+    }
+    if unset.is_some() || !section.has("key") {
         section.take("key");
         section.finish();
         return (None, stop_keywords);

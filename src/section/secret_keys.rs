@@ -26,6 +26,16 @@ impl Section<'_, '_> {
         secrets.collect::<Vec<_>>().into_iter().collect()
     }
 
+    /// The variable that a secret names, if it is not set. An empty one is set: something failed to fill it in.
+    pub(crate) fn unset_variable(&self, name: &str) -> Option<&str> {
+        let text = self.peek(name)?.as_str()?;
+        // `--without-secrets` runs elsewhere than the workers, and lists the secret as not tested.
+        let is_expected =
+            secret::is_external(text) && self.context.needs != RequiredSecrets::Available;
+        secret::variable(text)
+            .filter(|variable| is_expected && (self.context.env)(variable).is_none())
+    }
+
     fn resolve_secret(&self, name: &str, text: String) -> Option<SecretString> {
         let read = match self.context.needs {
             needs if needs.has_name_for(&self.path) => secret::name_of(text, self.context.env),

@@ -33,6 +33,7 @@ const SUPPRESSION: &str = "\
 # Without this secret, a copy of the database reveals erased codes. Back it up: it can never be changed.
 [suppression]
 key = \"env:NUNCIO_SUPPRESSION_KEY\"
+key_optional = true             # start without it, until the ledger has been sealed with it
 ";
 
 const WITHOUT_BROKER: &str = "\
@@ -156,7 +157,7 @@ fn next_steps(path: &Path, args: &InitArgs, text: &str) -> String {
         lines.push("  export NUNCIO_AMQP_URL=amqp://USER:PASSWORD@HOST".into());
     }
     lines.push(
-        "  export NUNCIO_SUPPRESSION_KEY=...    # from `openssl rand -hex 32`; keep it".into(),
+        "  export NUNCIO_SUPPRESSION_KEY=...    # for production: from `openssl rand -hex 32`; keep it".into(),
     );
     let secrets = args
         .provider
@@ -235,6 +236,9 @@ mod tests {
             assert_eq!(config.broker.is_enabled(), !no_broker, "{text}");
             assert!(matches!(config.channels.len(), 3 | 6), "{text}");
             assert!(config.suppression_key.is_some(), "{text}");
+            let without_key = |name: &str| env(name).filter(|_| name != "NUNCIO_SUPPRESSION_KEY");
+            let keyless = config::parse("nuncio.toml", &text, &without_key).expect("valid");
+            assert!(keyless.suppression_key.is_none() && keyless.warnings.len() == 1);
             let email = config.channels.iter().filter(|it| it.kind == Kind::Email);
             let senders: BTreeSet<_> = email.map(|channel| &channel.from).collect();
             assert_eq!(senders.len() == 3, text.contains("\"brevo\""), "{text}");

@@ -74,3 +74,24 @@ fn a_gateway_cannot_send_with_a_list_of_secrets() {
     let error = errors_of("[providers.p]\nkind = \"http\"\nauth.bearer = [\"a\", \"b\"]");
     assert!(error.contains("lists are only for `receipts`"), "{error}");
 }
+
+#[test]
+fn key_optional_excuses_only_an_unset_variable_of_the_suppression_key() {
+    let optional = format!("suppression.key_optional = true{FILE}");
+    for (text, value, is_error) in [
+        (optional.clone(), None, false),
+        (optional.clone(), Some(""), true),
+        (optional.clone(), Some("short"), true),
+        (optional.replace("env:KEY", "env:${KEY}"), None, true),
+        (optional.replace("env:KEY", "file:/absent/key"), None, true),
+        (FILE.to_owned(), None, true),
+    ] {
+        let env = |name: &str| value.filter(|_| name == "KEY").map(str::to_owned);
+        let errors = parse("nuncio.toml", &text, &env)
+            .err()
+            .map(|errors| errors.to_string());
+        let errors = errors.unwrap_or_default();
+        assert_eq!(errors.contains("suppression.key"), is_error, "{errors}");
+        assert!(errors.contains("GRID is not set"), "{errors}");
+    }
+}

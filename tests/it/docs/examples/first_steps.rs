@@ -183,6 +183,41 @@ async fn the_generated_config_forwards_headers_and_allows_attachments_only_for_e
 }
 
 #[tokio::test]
+async fn the_generated_config_runs_without_a_suppression_key_until_one_was_used() {
+    const WARNING: &str = "NUNCIO_SUPPRESSION_KEY is not set";
+    let world = World::new().await;
+    let init = "nuncio init --no-broker --provider sandbox --print";
+    let generated = shell(&directory(&world), init, &[]).await.stdout;
+    let mut config = isolate(&world, &String::from_utf8_lossy(&generated));
+    let key = "k".repeat(32);
+    config.whole = Some(config.toml().replace(&key, "env:NUNCIO_SUPPRESSION_KEY"));
+
+    let mut worker = world.start(&config).await;
+    worker.wait_for_log(WARNING).await;
+    let publish = "publish --channel sms-codes --key k --to +442079460018 --text a";
+    world
+        .nuncio(&config, &publish.split(' ').collect::<Vec<_>>())
+        .await;
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
+    worker.stop().await;
+    let check = world.nuncio(&config, &["check"]).await;
+    assert!(
+        check.code == Some(0) && check.stdout.contains(WARNING),
+        "{check:?}"
+    );
+
+    let mut worker = world.spawn_with(&config, &[], &[("NUNCIO_SUPPRESSION_KEY", key)]);
+    worker.ready().await;
+    assert!(!worker.stop().await.stderr.contains(WARNING));
+    let ended = world.spawn(&config, &[]).ended().await;
+    assert!(
+        ended.code == Some(1) && ended.stderr.contains("is sealed"),
+        "{ended:?}"
+    );
+    assert_eq!(world.nuncio(&config, &["check"]).await.code, Some(1));
+}
+
+#[tokio::test]
 async fn init_replaces_a_file_only_with_force() {
     let world = World::new().await;
     let directory = directory(&world);
