@@ -51,6 +51,15 @@ groups:
           summary: No nuncio process can write to the database, so nothing is being sent
           runbook_url: runbook.md#task-the-database-is-unreachable
 
+      # NuncioDatabaseAway covers a database that is read-only.
+      - alert: NuncioDatabaseMisconfigured
+        expr: max by (cluster, namespace, job, code) (nuncio_health_finding{code=~"second_ledger|commits_not_durable|sequences_behind|events_not_recorded"}) > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "The database's setup endangers messages or events: {{ $labels.code }}"
+          runbook_url: runbook.md#task-the-database-is-misconfigured
+
       # A failover of the application's database takes less than 5 minutes. A warning if some rows are still relayed.
       - alert: NuncioOutboxNotRelayed
         expr: max by (cluster, namespace, job, level, outbox) (nuncio_health_finding{code=~"outbox_unreadable|outbox_delayed"}) > 0

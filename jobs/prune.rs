@@ -67,7 +67,8 @@ pub async fn run(outline: &Outline, args: &PruneArgs) -> ExitCode {
     let pass = async || {
         ledger.migrate().await?;
         if !args.dry_run {
-            events::expire_unconfigured(&ledger, &outline.events, outline.retention.keep).await?;
+            events::expire_unconfigured(&ledger, &outline.names.events, outline.retention.keep)
+                .await?;
         }
         prune::run(&ledger, outline.retention, &args.request()).await
     };

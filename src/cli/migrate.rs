@@ -42,7 +42,7 @@ pub async fn run(
     args: &MigrateArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
-    if args.drop_unused_events && outline.lacks_broker_url && !outline.events.is_empty() {
+    if args.drop_unused_events && outline.lacks_broker_url && !outline.names.events.is_empty() {
         return Err(OpsError::Usage(
             "NUNCIO_AMQP_URL is not set here, but workers may still publish events to the exchange: set it, or add \
              `enabled = false` to [broker]"
@@ -51,7 +51,7 @@ pub async fn run(
     }
     let request = MigrateRequest {
         pooled: outline.database.pgbouncer && !args.direct,
-        events: &outline.events,
+        events: &outline.names.events,
         drop_unused_events: args.drop_unused_events,
     };
     let progress = Progress::spinner();
@@ -65,6 +65,9 @@ pub async fn run(
         true => "The schema is up to date, and no index is missing.\n".to_owned(),
         false => format!("Built {}.\n", report.built.join(", ")),
     };
+    for table in &report.sequences_advanced {
+        text += &format!("Advanced the sequence of {table}.\n");
+    }
     for destination in &report.events_dropped {
         text += &format!("Stopped recording events for the {destination}.\n");
     }

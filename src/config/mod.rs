@@ -38,6 +38,7 @@ pub use types::{
     Broker, Channel, Config, Database, HttpConfig, LEASE_MARGIN, LogConfig, LogFormat,
     ReceiptsConfig, ResolverConfig, Retention,
 };
+pub(crate) use url::connect_options;
 
 use secrecy::SecretString;
 

@@ -8,6 +8,7 @@ use toml_span::Value;
 use super::limits::parse_quota;
 use super::process::queue_of;
 use crate::domain::capability::Capability;
+use crate::domain::event::Destination;
 use crate::domain::only_to::OnlyTo;
 use crate::domain::quota::Quota;
 use crate::domain::rate::Rate;
@@ -24,6 +25,8 @@ pub struct ConfiguredNames {
     /// The category of each channel that has one.
     pub categories: HashMap<String, String>,
     pub outboxes: Vec<String>,
+    /// Where events go.
+    pub events: Vec<Destination>,
     pub providers: Vec<String>,
     /// Each channel's providers, in failover order.
     pub channel_providers: HashMap<String, Vec<String>>,
@@ -78,6 +81,7 @@ impl ConfiguredNames {
         }
         let outboxes = entries(file, "outbox").map(|(name, _)| name.to_owned());
         names.outboxes.extend(outboxes);
+        names.events = destinations(file);
         names
     }
 
@@ -119,4 +123,18 @@ fn entries<'f, 'de>(
 ) -> impl Iterator<Item = (&'f str, &'f Value<'de>)> {
     let entries = file.peek(table).and_then(Value::as_table).into_iter();
     entries.flatten().map(|(key, value)| (&*key.name, value))
+}
+
+/// Works without the webhook's secret.
+fn destinations(file: &Section<'_, '_>) -> Vec<Destination> {
+    let Some(events) = file.peek("events").and_then(Value::as_table) else {
+        return Vec::new();
+    };
+    let webhook = events.get("webhook").map(|_| Destination::Webhook);
+    let publishes = events.get("exchange").and_then(Value::as_bool) != Some(false)
+        && super::broker::is_enabled(file);
+    [publishes.then_some(Destination::Exchange), webhook]
+        .into_iter()
+        .flatten()
+        .collect()
 }

@@ -1,12 +1,10 @@
 //! The subset of the configuration that ledger commands need.
 
 use secrecy::SecretString;
-use toml_span::Value;
 
 use super::ConfiguredNames;
 use super::types::{Database, LogConfig, Retention};
-use crate::domain::event::Destination;
-use crate::section::{self, ConfigErrors, Env, ParseContext, RequiredSecrets, Section};
+use crate::section::{self, ConfigErrors, Env, ParseContext, RequiredSecrets};
 
 /// The settings that are available without provider and broker secrets.
 pub struct Outline {
@@ -17,7 +15,6 @@ pub struct Outline {
     pub retention: Retention,
     pub log: LogConfig,
     pub names: ConfiguredNames,
-    pub events: Vec<Destination>,
     /// The broker is disabled only because its URL is missing, which may differ in the workers' environment.
     pub lacks_broker_url: bool,
 }
@@ -28,7 +25,6 @@ pub(super) fn parse(name: &str, text: &str, env: Env<'_>) -> Result<Outline, Con
         ..ParseContext::new(env)
     };
     section::parse(name, text, context, |file| {
-        let events = destinations(&file);
         let lacks_broker_url = !file.has("broker") && !super::broker::is_enabled(&file);
         let sections = super::read(file);
         Some(Outline {
@@ -37,22 +33,7 @@ pub(super) fn parse(name: &str, text: &str, env: Env<'_>) -> Result<Outline, Con
             retention: sections.retention,
             log: sections.log,
             names: sections.names,
-            events,
             lacks_broker_url,
         })
     })
-}
-
-/// Works without the webhook's secret.
-fn destinations(file: &Section<'_, '_>) -> Vec<Destination> {
-    let Some(events) = file.peek("events").and_then(Value::as_table) else {
-        return Vec::new();
-    };
-    let webhook = events.get("webhook").map(|_| Destination::Webhook);
-    let publishes = events.get("exchange").and_then(Value::as_bool) != Some(false)
-        && super::broker::is_enabled(file);
-    [publishes.then_some(Destination::Exchange), webhook]
-        .into_iter()
-        .flatten()
-        .collect()
 }

@@ -1,9 +1,34 @@
-//! Static checks of server URLs: several hosts, unencoded passwords and insecure TLS modes.
+//! Server URLs: several hosts, unencoded passwords and TLS modes.
 
 use std::net::IpAddr;
 
 use secrecy::{ExposeSecret, SecretString};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use url::Url;
+
+/// Parses a Postgres URL. As in libpq, `sslrootcert=system` trusts the system's CAs and makes `verify-full` the default.
+/// libpq rejects an explicit weaker mode; earlier releases connected with it, so it [only warns](insecure_transport).
+pub(crate) fn connect_options(url: &str) -> sqlx::Result<PgConnectOptions> {
+    let options: PgConnectOptions = url.parse()?;
+    let url = Url::parse(url).map_err(sqlx::Error::config)?;
+    let parameter = |names: &[&str], variable: &str| {
+        let pairs = url
+            .query_pairs()
+            .filter(|(name, _)| names.contains(&&**name));
+        let value = pairs.last().map(|(_, value)| value.into_owned());
+        value.or_else(|| std::env::var(variable).ok())
+    };
+    let roots = parameter(&["sslrootcert", "ssl-root-cert", "ssl-ca"], "PGSSLROOTCERT");
+    if roots.as_deref() != Some("system") {
+        return Ok(options);
+    }
+    // sqlx adds these certificates to the system's.
+    let options = options.ssl_root_cert_from_pem(Vec::new());
+    Ok(match parameter(&["sslmode", "ssl-mode"], "PGSSLMODE") {
+        Some(_) => options,
+        None => options.ssl_mode(PgSslMode::VerifyFull),
+    })
+}
 
 /// Splits `scheme://user@a,b/path` into one URL for each host. The rest is not validated.
 pub(super) fn split_hosts(url: &str) -> Result<Vec<String>, &'static str> {
@@ -49,7 +74,7 @@ pub(super) fn password_terminator(url: &str) -> Option<char> {
 
 /// Why a connection to a remote database could be intercepted.
 pub(super) fn insecure_transport(url: &SecretString) -> Option<&'static str> {
-    let options: PgConnectOptions = url.expose_secret().parse().ok()?;
+    let options = connect_options(url.expose_secret()).ok()?;
     let host = options.get_host();
     let is_local = options.get_socket().is_some()
         || host.starts_with('/')
@@ -118,6 +143,9 @@ mod tests {
             ("postgres://ann@db/nuncio?sslmode=verify-ca", false),
             ("postgres://ann@db/nuncio?sslmode=verify-full", true),
             ("postgres://ann@db/nuncio?sslmode=disable", true),
+            ("postgres://ann@db/nuncio?sslrootcert=system", true),
+            ("postgres://ann@db/nuncio?sslrootcert=./system", false),
+            ("postgres://db?sslrootcert=system&sslmode=require", false),
             ("postgres://ann@localhost/nuncio", true),
             ("postgres://ann@127.0.0.1:5433/nuncio", true),
             ("postgres://ann@[::1]/nuncio", true),

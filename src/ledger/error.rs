@@ -7,6 +7,7 @@ use sqlx::migrate::MigrateError;
 use thiserror::Error;
 
 use super::STATEMENT_TIMEOUT;
+use super::schema::sequences::is_collision;
 
 /// Why a ledger operation failed.
 #[derive(Debug, Error)]
@@ -29,9 +30,14 @@ pub enum LedgerError {
     SuppressionKeyMismatch,
     /// A newer, incompatible version migrated the schema.
     #[error(
-        "the database schema is newer than this program (unknown migration {0}): upgrade nuncio"
+        "the database schema is newer than this program (unknown migration {0}): upgrade nuncio. If that row of _sqlx_migrations is another application's, move its migrations to a table of their own"
     )]
     SchemaTooNew(i64),
+    /// The schema has no ledger, but sqlx's migration table.
+    #[error(
+        "the table _sqlx_migrations belongs to another application: give nuncio a schema of its own, see \"The database\" in docs/reference/configuration.md"
+    )]
+    ForeignMigrations,
     /// A migration failed.
     #[error("schema migration failed: {0}")]
     Schema(#[from] MigrateError),
@@ -89,7 +95,8 @@ impl LedgerError {
     #[must_use]
     pub fn is_data_error(&self) -> bool {
         // 22: data exception; 23: integrity constraint violation; 54000: too large
-        matches!(self.original(), Self::Database(error) if has_sqlstate(error, &["22", "23", "54000"]))
+        matches!(self.original(), Self::Database(error)
+            if has_sqlstate(error, &["22", "23", "54000"]) && !is_collision(error))
     }
 
     /// The error code that Postgres returned.
@@ -164,6 +171,10 @@ fn describe(error: &sqlx::Error) -> String {
         "the database closed the connection without a response, as a proxy does while there is no primary".into()
     } else if let Some(problem) = pgbouncer_problem(error) {
         format!("{problem} ({error})")
+    } else if is_collision(error) {
+        format!(
+            "a sequence is behind its table, as after a move by logical replication: run `nuncio migrate` as the schema's owner ({error})"
+        )
     } else if lacks_schema(error) {
         format!(
             "the database has no ledger for this version of nuncio yet: `nuncio run` or `nuncio migrate` sets it up ({error})"

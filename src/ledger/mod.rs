@@ -18,7 +18,7 @@
 //! | [`stats`] | delivery statistics: rollups and their collector |
 //! | [`control`] | circuit breakers, pauses, rate limits, operator decisions, the audit log |
 //! | [`retention`] | pruning and erasure |
-//! | [`schema`] | migrations, indexes and session settings |
+//! | [`schema`] | migrations, indexes, sequences and session settings |
 //!
 //! No transaction, row lock or connection is held while anything but the database is awaited.
 //!
@@ -63,6 +63,7 @@ use claim::gate_batch::GateQueues;
 pub use error::LedgerError;
 use pool::{Outages, PooledConnection};
 use restore::detection::{RestoreDetector, VerifiedLedger};
+use schema::session::CommitLevel;
 pub use settings::LedgerSettings;
 use status::processes::ProcessId;
 use suppression::key::KeyRing;
@@ -82,6 +83,7 @@ pub struct Ledger {
     outages: Arc<Outages>,
     /// Connections go through PgBouncer in transaction mode.
     pgbouncer: bool,
+    commit_level: CommitLevel,
     key_ring: Arc<KeyRing>,
     consent: Arc<ConsentRules>,
     done_records: Arc<FinishedBatches>,
@@ -103,6 +105,7 @@ impl Ledger {
             pool: pool::open(&settings, outages.clone())?,
             outages,
             pgbouncer: settings.pgbouncer,
+            commit_level: CommitLevel::required(settings.synchronous_replication),
             key_ring: Arc::new(KeyRing::new(settings.suppression_key)),
             consent: Arc::new(settings.consent),
             done_records: Arc::default(),

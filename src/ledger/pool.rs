@@ -10,15 +10,25 @@ use sqlx::postgres::PgPoolOptions;
 use sqlx::{Executor as _, PgConnection, PgPool, Postgres};
 
 use super::restore::switchover::mark_session;
+use super::schema::session::CommitLevel;
 use super::{ACQUIRE_TIMEOUT, LedgerSettings, STATEMENT_TIMEOUT, schema};
 
 /// Creates a pool that connects on first use.
 pub(super) fn open(settings: &LedgerSettings, outages: Arc<Outages>) -> sqlx::Result<PgPool> {
-    let marks_sessions = settings.marks_sessions;
+    let (marks_sessions, pgbouncer) = (settings.marks_sessions, settings.pgbouncer);
+    let commit_level = CommitLevel::required(settings.synchronous_replication);
     let pool = PgPoolOptions::new()
-        .after_connect(move |connection, _| match marks_sessions {
-            true => Box::pin(mark_session(connection)),
-            false => Box::pin(ready(Ok(()))),
+        .after_connect(move |connection, _| {
+            Box::pin(async move {
+                // Behind PgBouncer, this would reach one server session, and hide the level of the others.
+                if !pgbouncer {
+                    commit_level.enforce(connection).await?;
+                }
+                if marks_sessions {
+                    mark_session(connection).await?;
+                }
+                Ok(())
+            })
         })
         .max_connections(settings.pool)
         .acquire_timeout(ACQUIRE_TIMEOUT)

@@ -49,6 +49,7 @@ impl From<&Outline> for LedgerSettings {
             url: outline.database.url.clone(),
             pool: 1,
             pgbouncer: outline.database.pgbouncer,
+            synchronous_replication: outline.database.synchronous_replication,
             suppression_key: outline.suppression_key.clone(),
             ..Self::default()
         }

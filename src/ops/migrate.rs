@@ -1,4 +1,4 @@
-//! Updates the schema, builds missing indexes, and installs the triggers for statistics and configured events.
+//! Updates the schema, advances sequences, builds missing indexes, and installs the triggers for statistics and events.
 
 use serde::Serialize;
 
@@ -18,6 +18,8 @@ pub(crate) struct MigrateRequest<'a> {
 #[derive(Default, Serialize)]
 pub(crate) struct MigrateReport {
     pub(crate) built: Vec<String>,
+    /// The tables whose sequences were behind.
+    pub(crate) sequences_advanced: Vec<String>,
     pub(crate) events_dropped: Vec<&'static str>,
     /// Some triggers could not be changed.
     #[serde(skip)]
@@ -30,7 +32,10 @@ pub(crate) async fn migrate(
     progress: impl Fn(&IndexProgress),
 ) -> Result<MigrateReport, OpsError> {
     ledger.migrate().await?;
-    let mut report = MigrateReport::default();
+    let mut report = MigrateReport {
+        sequences_advanced: ledger.advance_sequences().await?,
+        ..MigrateReport::default()
+    };
     let missing = ledger.missing_indexes().await?;
     if !missing.is_empty() {
         if request.pooled {

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use secrecy::ExposeSecret as _;
-use sqlx::postgres::{PgArguments, PgConnectOptions, PgPoolOptions, PgRow};
+use sqlx::postgres::{PgArguments, PgPoolOptions, PgRow};
 use sqlx::query::Query;
 use sqlx::{AssertSqlSafe, Connection as _, FromRow, PgConnection, PgPool, Postgres};
 
+use crate::config::connect_options;
 use crate::config::outbox::Outbox;
 use crate::intake::decode::Rejection;
 use crate::ledger::pool::PooledConnection;
@@ -80,8 +81,7 @@ fn quoted(name: &str) -> String {
 impl OutboxTable {
     /// Fails if the configured URL is invalid.
     pub fn new(config: &Outbox) -> Result<Self, sqlx::Error> {
-        let options: PgConnectOptions = config.url.expose_secret().parse()?;
-        let options = options
+        let options = connect_options(config.url.expose_secret())?
             .application_name("nuncio outbox")
             // PgBouncer rejects this parameter, and no floats are used.
             .extra_float_digits(None);

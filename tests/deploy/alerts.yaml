@@ -349,6 +349,18 @@ tests:
           - { labels: '{alertname="NuncioReceiptsRejected",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioUnsent",severity="ticket"}', value: 2 }
 
+  - name: the search path has two ledgers
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="second_ledger",level="critical"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="sequences_behind",level="critical"}', values: "0x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="NuncioDatabaseMisconfigured",severity="page"}', value: 1 }
+
   - name: an outbox cannot be read
     interval: 1m
     input_series:

@@ -69,7 +69,7 @@ fn without_a_broker_a_webhook_is_the_only_destination_of_events() {
     for (has_url, expected) in [(false, &[Webhook][..]), (true, &[Exchange, Webhook][..])] {
         let env = |name: &str| env(name).filter(|_| has_url || name != "NUNCIO_AMQP_URL");
         let outline = outline::parse("nuncio.toml", &text, &env).expect("valid");
-        assert_eq!(outline.events, expected);
+        assert_eq!(outline.names.events, expected);
         assert_eq!(outline.lacks_broker_url, !has_url);
     }
 }

@@ -160,6 +160,12 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
             )
         }
         FindingCode::Quarantined => ("View quarantine", "/quarantine".into()),
-        FindingCode::BrokerUnreachable | FindingCode::EventsLate => ("", String::new()),
+        FindingCode::BrokerUnreachable
+        | FindingCode::EventsLate
+        | FindingCode::DatabaseReadOnly
+        | FindingCode::SecondLedger
+        | FindingCode::CommitsNotDurable
+        | FindingCode::SequencesBehind
+        | FindingCode::EventsNotRecorded => ("", String::new()),
     }
 }

@@ -18,6 +18,16 @@ use super::outcome::codes;
 codes! {
     /// What a finding is about. Findings of one level are listed in this order.
     FindingCode {
+        /// The database accepts no writes.
+        DatabaseReadOnly = "database_read_only",
+        /// Several schemas on the search path hold a ledger.
+        SecondLedger = "second_ledger",
+        /// `synchronous_commit` is too low, and a pooler prevents raising it.
+        CommitsNotDurable = "commits_not_durable",
+        /// Sequences generate ids that are taken.
+        SequencesBehind = "sequences_behind",
+        /// Events are configured, but their triggers are missing.
+        EventsNotRecorded = "events_not_recorded",
         /// Notifications are parked for an operator's decision.
         Parked = "parked",
         /// A provider's circuit breaker is open, or it is rate limiting requests.

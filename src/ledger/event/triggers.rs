@@ -53,15 +53,20 @@ impl Ledger {
             return Ok(true);
         }
         // Without the privilege, the attempt would only block writers: locking a table needs fewer privileges.
-        let query = sqlx::query_scalar!(
-            r#"select has_table_privilege('entry', 'trigger')
-                and has_table_privilege('acceptance', 'trigger') as "is_allowed!""#
-        );
-        if !self.fetch_one(query).await? {
+        if !self.may_enable_events().await? {
             return Ok(false);
         }
         self.change_triggers(CREATE_TRIGGERS, destination, tries)
             .await
+    }
+
+    /// Whether this user may create the triggers.
+    pub(crate) async fn may_enable_events(&self) -> Result<bool, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select has_table_privilege('entry', 'trigger')
+                and has_table_privilege('acceptance', 'trigger') as "is_allowed!""#
+        );
+        self.fetch_one(query).await
     }
 
     /// Stops recording events for a destination and deletes its pending ones. Returns `false` like

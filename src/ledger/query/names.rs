@@ -21,7 +21,8 @@ impl Ledger {
             r#"
             with common as (
                 select attname, unnest(most_common_vals::text::text[]) as name from pg_stats
-                where schemaname = current_schema() and tablename = 'entry'
+                where tablename = 'entry' and schemaname = (select nspname from pg_namespace
+                        where oid = (select relnamespace from pg_class where oid = 'entry'::regclass))
                     and attname in ('channel', 'provider')
             )
             select

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 
+use super::search_path::{SettingScope, confine};
 use super::try_ddl;
 use crate::ledger::{Ledger, LedgerError};
 
@@ -100,7 +101,8 @@ impl Ledger {
     pub(crate) async fn valid_indexes(&self, names: &[&str]) -> Result<Vec<String>, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"select name as "name!" from unnest($1::text[]) as name
-               where exists (select from pg_index where indexrelid = to_regclass(name) and indisvalid)"#,
+               where exists (select from pg_index where indexrelid = to_regclass(name) and indisvalid
+                    and pg_table_is_visible(indrelid))"#,
             names as &[&str],
         );
         self.fetch_all(query).await
@@ -118,6 +120,7 @@ impl Ledger {
         let unlimited = [("statement_timeout", "0"), ("lock_timeout", "0")];
         let options = options.as_ref().clone().options(unlimited);
         let mut session = PgConnection::connect_with(&options).await?;
+        confine(&mut session, SettingScope::Session).await?;
         while !try_lock_builder(&mut session).await? {
             tokio::time::sleep(POLL_INTERVAL).await;
             self.poll_build(&mut on_progress).await;
@@ -161,12 +164,14 @@ impl Ledger {
     }
 }
 
+/// An index of a second ledger on the search path does not count: its table is not visible.
 async fn missing(connection: &mut PgConnection) -> Result<Vec<String>, sqlx::Error> {
     let names = INDEXES.each_ref().map(|index| index.name);
     sqlx::query_scalar!(
         r#"select name as "name!" from unnest($1::text[]) as name
            where to_regclass('entry') is not null and not exists (
-                select from pg_index where indexrelid = to_regclass(name) and indisvalid)"#,
+                select from pg_index where indexrelid = to_regclass(name) and indisvalid
+                    and pg_table_is_visible(indrelid))"#,
         &names as &[&str],
     )
     .fetch_all(connection)

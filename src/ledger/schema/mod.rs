@@ -1,12 +1,15 @@
 //! Schema migrations. Every process applies them at startup, while other versions keep running.
 
 pub mod indexes;
+pub(crate) mod search_path;
+pub(crate) mod sequences;
 pub(crate) mod session;
 
 use sqlx::migrate::{MigrateError, Migration, Migrator};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqlSafeStr};
 
 use self::indexes::build_if_small;
+use self::search_path::{SettingScope, confine};
 use super::error::has_sqlstate;
 use super::{Ledger, LedgerError};
 
@@ -64,8 +67,10 @@ impl Ledger {
     /// Checks that this user has the privileges to start a worker, including any pending migration. Changes nothing.
     pub async fn check_privileges(&self) -> Result<(), LedgerError> {
         let mut connection = self.acquire().await?;
-        if !is_up_to_date(&mut connection).await? {
-            return may_update(&mut connection).await;
+        let mut transaction = connection.begin().await?;
+        confine(&mut transaction, SettingScope::Transaction).await?;
+        if !is_up_to_date(&mut transaction).await? {
+            return may_update(&mut transaction).await;
         }
         let lacking = sqlx::query_scalar!(
             r#"select needed || ' on ' || name as "lacking!"
@@ -73,7 +78,7 @@ impl Ledger {
                where not has_table_privilege(to_regclass(name), needed)"#,
             &tables().collect::<Vec<_>>() as &[&str],
         )
-        .fetch_all(&mut *connection)
+        .fetch_all(&mut *transaction)
         .await?;
         match lacking.is_empty() {
             true => Ok(()),
@@ -84,12 +89,7 @@ impl Ledger {
 
 async fn apply_pending(connection: &mut PgConnection) -> Result<(), LedgerError> {
     let mut transaction = connection.begin().await?;
-    let needs_owner =
-        |error: LedgerError| match error.sqlstate().is_some_and(|code| code == "42501") {
-            // insufficient_privilege
-            true => LedgerError::NotOwner(error.to_string()),
-            false => error,
-        };
+    confine(&mut transaction, SettingScope::Transaction).await?;
     if !is_up_to_date(&mut transaction).await? {
         update(&mut transaction).await.map_err(needs_owner)?;
     }
@@ -103,6 +103,14 @@ async fn apply_pending(connection: &mut PgConnection) -> Result<(), LedgerError>
     use_lz4(&mut transaction).await?;
     transaction.commit().await?;
     Ok(())
+}
+
+fn needs_owner(error: LedgerError) -> LedgerError {
+    // insufficient_privilege
+    match error.sqlstate().is_some_and(|code| code == "42501") {
+        true => LedgerError::NotOwner(error.to_string()),
+        false => error,
+    }
 }
 
 /// Compares versions, without locks or DDL privileges.
@@ -188,15 +196,23 @@ fn tolerate_aurora(mut migration: Migration) -> Migration {
     migration
 }
 
-/// Whether the database has no ledger yet. Fails if it is empty and not UTF-8.
+/// Whether the database has no ledger yet. Fails if none can be created in its encoding or schema.
 async fn is_empty_database(connection: &mut PgConnection) -> Result<bool, LedgerError> {
     let here = sqlx::query!(
+        // A restore creates the ledger's types before any table. Reading a table refreshes the session's catalog
+        // cache, which waiting for the migration lock does not.
         r#"select to_regclass('entry') is null and to_regclass('_sqlx_migrations') is null
                 and to_regclass('nuncio_migration') is null as "empty!",
-            getdatabaseencoding()::text as "encoding!""#
+            to_regclass('_sqlx_migrations') is not null
+                and (to_regtype('phase') is null or to_regtype('delivery') is null) as "is_foreign!",
+            pg_encoding_to_char(encoding)::text as "encoding!"
+           from pg_database where datname = current_database()"#
     )
     .fetch_one(connection)
     .await?;
+    if here.is_foreign {
+        return Err(LedgerError::ForeignMigrations);
+    }
     match here.encoding == "UTF8" {
         false if here.empty => Err(LedgerError::Encoding(here.encoding)),
         // An existing ledger keeps working in any encoding.

@@ -15,6 +15,7 @@ use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, PgConnection};
 use tokio::time::timeout;
 
+use crate::config::connect_options;
 use crate::ledger::{ACQUIRE_TIMEOUT, Ledger, LedgerError, with_timeout};
 
 /// The connection options.
@@ -22,8 +23,7 @@ pub(crate) fn options(
     url: &SecretString,
     pgbouncer: bool,
 ) -> Result<PgConnectOptions, sqlx::Error> {
-    let options: PgConnectOptions = url.expose_secret().parse()?;
-    let options = options.application_name("nuncio");
+    let options = connect_options(url.expose_secret())?.application_name("nuncio");
     if pgbouncer {
         // PgBouncer rejects unknown startup parameters.
         return Ok(options.extra_float_digits(None));
@@ -41,6 +41,37 @@ pub(crate) fn options(
         ("jit", "off"),
         ("max_parallel_workers_per_gather", "0"),
     ]))
+}
+
+/// The lowest `synchronous_commit` with which a claim survives a crash, or a failover that is declared lossless.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CommitLevel {
+    pub name: &'static str,
+    pub weaker: &'static [&'static str],
+}
+
+impl CommitLevel {
+    pub fn required(synchronous_replication: bool) -> Self {
+        let (name, weaker): (_, &[_]) = match synchronous_replication {
+            true => ("on", &["off", "local"]),
+            false => ("local", &["off"]),
+        };
+        Self { name, weaker }
+    }
+
+    /// Raises the session's level. A sufficient one is set too, so that reloading the server's configuration cannot
+    /// lower it.
+    pub async fn enforce(self, session: &mut PgConnection) -> sqlx::Result<()> {
+        sqlx::query!(
+            "select set_config('synchronous_commit', case when level = any($1) then $2 else level end, false)
+             from current_setting('synchronous_commit') as level",
+            self.weaker as &[&str],
+            self.name,
+        )
+        .fetch_one(session)
+        .await?;
+        Ok(())
+    }
 }
 
 impl Ledger {

@@ -3,6 +3,7 @@
 pub mod backlog;
 pub mod channel_stats;
 pub mod cohorts;
+pub(crate) mod database;
 pub mod evidence;
 pub mod expiry;
 pub mod health;

@@ -4,7 +4,7 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
-use super::{StatusSnapshot, evidence, losses, outboxes, pumping};
+use super::{StatusSnapshot, database, evidence, losses, outboxes, pumping};
 use crate::config::ConfiguredNames;
 use crate::domain::capability::ReceiptSupport;
 use crate::domain::health::rates::{self, RateFinding, Sample};
@@ -104,6 +104,11 @@ impl HealthFinding {
 
 const fn runbook(code: FindingCode) -> &'static str {
     match code {
+        FindingCode::DatabaseReadOnly
+        | FindingCode::CommitsNotDurable
+        | FindingCode::SequencesBehind
+        | FindingCode::EventsNotRecorded => "runbook.md#task-the-database-is-misconfigured",
+        FindingCode::SecondLedger => "runbook.md#task-there-are-two-ledgers",
         FindingCode::Undelivered => "runbook.md#task-messages-are-not-being-delivered",
         FindingCode::OutboxUnreadable | FindingCode::OutboxDelayed => {
             "runbook.md#task-an-outbox-is-not-relayed"
@@ -155,6 +160,7 @@ impl StatusSnapshot {
     /// The findings of the sections that were loaded, critical ones first.
     pub(crate) fn findings(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
         let mut all = self.interruptions(names);
+        all.extend(self.database.iter().flat_map(database::findings));
         all.extend(self.stalls(names));
         all.extend(self.delivery_findings(names));
         all.sort_by_key(|one| (one.level, one.code));

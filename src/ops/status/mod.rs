@@ -4,6 +4,7 @@
 //! what is wrong; the consumers render its result.
 
 mod capacity;
+pub(crate) mod database;
 mod evidence;
 pub(crate) mod findings;
 pub(crate) mod health;
@@ -28,8 +29,10 @@ use crate::ledger::event::EventBacklog as WaitingEvents;
 use crate::ledger::quarantine::review::QuarantinedRow;
 use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::query::stuck::StuckGroup;
+use crate::ledger::schema::sequences::SequenceScope;
 use crate::ledger::status::backlog::Backlog;
 use crate::ledger::status::channel_stats::ChannelCounts;
+use crate::ledger::status::database::DatabaseStatus;
 use crate::ledger::status::expiry::ChannelExpiry;
 use crate::ledger::status::missing_template::MissingTemplate;
 use crate::ledger::status::orphans::Orphans;
@@ -96,6 +99,8 @@ pub(crate) struct StatusSnapshot {
     pub quarantined: Vec<QuarantinedRow>,
     pub events: Vec<WaitingEvents>,
     pub health: HealthData,
+    /// Loaded with `Health`.
+    pub database: Option<DatabaseStatus>,
     /// Loaded with `Health`, and with `Blocked` if a channel is stopped.
     pub expiries: Vec<ChannelExpiry>,
     /// Set by the caller: commands query RabbitMQ on demand, and the console polls it.
@@ -156,6 +161,8 @@ impl StatusSnapshot {
             }
             StatusSection::Events => self.events = ledger.event_backlog().await?,
             StatusSection::Health => {
+                let database = ledger.database_status(&names.events, SequenceScope::Indexed);
+                self.database = Some(database.await?);
                 if self.expiries.is_empty() {
                     self.expiries = read_expiries(ledger, names, &self.outages).await?;
                 }

@@ -81,7 +81,7 @@ impl Setup {
 
         // Connect to both servers before changing either.
         let connection = to_broker(&config).await?;
-        let server: PgConnectOptions = servers.database.as_str().parse()?;
+        let server = config::connect_options(servers.database.as_str())?;
         let database = database_name(&args.name);
         create_database(&server, &database).await?;
         let url = servers.database_of(&args.name);

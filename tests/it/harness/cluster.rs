@@ -113,6 +113,15 @@ impl Server {
         copy.start().await
     }
 
+    /// Crashes the server, and starts it again on another port.
+    pub async fn crash(mut self) -> Self {
+        self.stop("immediate").await;
+        let mut process = self.process.take().expect("it was started");
+        process.wait().expect("it has ended");
+        self.address.set_port(0);
+        self.start().await
+    }
+
     async fn start(mut self) -> Self {
         let free =
             std::net::TcpListener::bind(self.address).and_then(|listener| listener.local_addr());

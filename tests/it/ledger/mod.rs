@@ -6,6 +6,7 @@ mod constraints;
 mod costs;
 mod database;
 mod due;
+mod durability;
 mod erasure;
 mod first_claims;
 mod indexes;
@@ -19,6 +20,9 @@ mod races;
 mod rate_schedule;
 mod reschedule;
 mod retention;
+mod search_path;
+mod sequences;
+mod tls;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +35,7 @@ use nuncio::ledger::transition::takeover::StaleRow;
 use nuncio::ledger::{Ledger, LedgerSettings};
 use uuid::Uuid;
 
-use crate::harness::{World, recipient};
+use crate::harness::{Config, World, recipient};
 
 /// Opens a ledger with a separate connection pool.
 pub fn open(world: &World, pool: u32) -> Ledger {
@@ -101,4 +105,28 @@ pub(crate) async fn execute(world: &World, statement: &'static str) {
         .execute(&world.database.pool)
         .await
         .expect("the statement succeeds");
+}
+
+/// The findings of `nuncio list --stuck`.
+async fn findings(world: &World, config: &Config) -> Vec<String> {
+    let listed = world.nuncio(config, &["list", "--stuck", "--json"]).await;
+    crate::ops::health::findings(&listed.stdout)
+}
+
+/// Runs a command, asserts its exit code, and returns all of its output.
+async fn run_command(world: &World, config: &Config, command: &str, code: i32) -> String {
+    let arguments: Vec<&str> = command.split(' ').collect();
+    let ended = world.nuncio(config, &arguments).await;
+    assert_eq!(ended.code, Some(code), "{command}: {ended:?}");
+    ended.stdout + &ended.stderr
+}
+
+/// Sets a default for new sessions, such as `jit = off`.
+async fn alter_database(world: &World, setting: &str) {
+    let name = world.database.url.path().trim_start_matches('/');
+    let statement = sqlx::AssertSqlSafe(format!("alter database {name} set {setting}"));
+    sqlx::raw_sql(statement)
+        .execute(&world.database.pool)
+        .await
+        .expect("a valid setting");
 }

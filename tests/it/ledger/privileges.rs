@@ -5,13 +5,13 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, PgConnection};
 
-use super::execute;
+use super::{alter_database, execute, findings, run_command};
 use crate::harness::wording::{last_line, lines_with};
 use crate::harness::{Channel, Config, Supports, World, wait_until};
 
 const MANUAL: &str = include_str!("../../../docs/reference/configuration.md");
 
-fn sms(world: &World) -> Config {
+pub(super) fn sms(world: &World) -> Config {
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     world.config().channel(channel)
 }
@@ -109,6 +109,76 @@ async fn a_user_without_ddl_privileges_can_do_everything_but_migrate() {
     assert_eq!(ended.code, Some(1), "{ended:?}");
     assert!(ended.stdout.contains("delete on entry"), "{ended:?}");
     drop_roles(&world, roles).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_that_the_user_cannot_enable_are_reported_while_sending_goes_on() {
+    let world = World::new().await;
+    let mut config = sms(&world);
+    let publisher = world.publisher(&config).await;
+    let roles = roles(&world).await;
+    run_command(&world, &as_role(&config, &roles[0]), "migrate", 0).await;
+    config.end = format!(
+        "[events]\nexchange = false\nwebhook = {{ url = \"http://{}/events\", secret = \"whsec_c2VjcmV0\" }}\n",
+        world.sandbox.address
+    );
+    let [owner, worker] = roles.each_ref().map(|role| as_role(&config, role));
+    run_command(&world, &owner, "check", 0).await;
+    let report = run_command(&world, &worker, "check", 1).await;
+    assert!(
+        report.contains("Events for the webhook are not recorded"),
+        "{report}"
+    );
+
+    let running = world.start_with_roles(&worker, "worker,events").await;
+    publisher.send("sms", "order-1").await;
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Phase::Sent);
+    assert_eq!(
+        findings(&world, &worker).await,
+        ["critical events_not_recorded - 0"]
+    );
+    running.stop().await;
+
+    run_command(&world, &owner, "migrate", 0).await;
+    run_command(&world, &worker, "check", 0).await;
+    assert_eq!(findings(&world, &worker).await, [""; 0]);
+    drop_roles(&world, roles).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sequences_that_the_user_cannot_read_are_listed_as_not_tested() {
+    const NOT_TESTED: &str = "not tested: the ledger's sequences";
+    let world = World::new().await;
+    let roles = roles(&world).await;
+    let [owner, worker] = roles.each_ref().map(|role| as_role(&sms(&world), role));
+    run_command(&world, &owner, "migrate", 0).await;
+    assert!(
+        !run_command(&world, &worker, "check", 0)
+            .await
+            .contains(NOT_TESTED)
+    );
+    let revoke = format!(
+        "revoke all on all sequences in schema public from {}",
+        roles[1]
+    );
+    execute_in(&mut world.database.session().await, &revoke).await;
+    assert!(
+        run_command(&world, &worker, "check", 0)
+            .await
+            .contains(NOT_TESTED)
+    );
+    assert_eq!(findings(&world, &worker).await, [""; 0]);
+    drop_roles(&world, roles).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_only_database_is_a_critical_finding() {
+    let world = World::new().await;
+    alter_database(&world, "default_transaction_read_only = on").await;
+    assert_eq!(
+        findings(&world, &sms(&world)).await,
+        ["critical database_read_only - 0"]
+    );
 }
 
 #[tokio::test]

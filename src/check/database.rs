@@ -1,0 +1,176 @@
+//! Tests the database, and the ledger in it.
+
+use super::{CheckReport, time_zones};
+use crate::config::{Channel, Config};
+use crate::ledger::schema::sequences::SequenceScope;
+use crate::ledger::{Ledger, LedgerError, LedgerSettings};
+use crate::ops::status::database::findings;
+
+/// The last migration of the first release that enforces every setting of [`settings_since_releases`].
+const LIMITS_MIGRATION: i64 = 55;
+
+const NO_TIMELINES: &str = "the database reports no usable WAL timeline, as on Amazon Aurora and Neon. A point-in-time \
+    recovery, a restored snapshot, clone or branch, and a failover to a lagging replica are not detected unless a worker \
+    keeps running through them: run `nuncio restored --since TIME` before you start the workers. A restored dump is \
+    detected";
+
+const NO_FSYNC: &str = "the database runs with `fsync = off`, so a power failure can lose or duplicate messages, and \
+    corrupt the ledger: turn it on";
+
+pub(super) async fn test(config: &Config, report: &mut CheckReport) -> Result<(), String> {
+    let settings = LedgerSettings {
+        // A check writes nothing.
+        marks_sessions: false,
+        ..LedgerSettings::with_pool(config, 1)
+    };
+    let ledger = Ledger::open(settings).map_err(|e| e.to_string())?;
+    ledger.check_reachable().await?;
+    ledger.connect().await.map_err(|e| e.to_string())?;
+    match ledger.writable().await {
+        Ok(true) => {}
+        Ok(false) => return Err("it is read-only".into()),
+        Err(error) => return Err(error.to_string()),
+    }
+    if !ledger.has_timelines().await.map_err(|e| e.to_string())? {
+        report.warnings.push(NO_TIMELINES.into());
+    }
+    ledger.check_privileges().await.map_err(|e| e.to_string())?;
+    test_setup(config, &ledger, report)
+        .await
+        .map_err(|e| e.to_string())?;
+    match ledger.open_suppression_list().await {
+        Err(error) if error.is_schema_missing() => {
+            report.warnings.push(error.to_string());
+            return Ok(());
+        }
+        Err(LedgerError::WrongSuppressionSecret) => {
+            return Err(LedgerError::WrongSuppressionSecret.to_string());
+        }
+        Ok(()) | Err(_) => {}
+    }
+    // An older schema has no pauses.
+    report.pauses = ledger
+        .availability_snapshot()
+        .await
+        .unwrap_or_default()
+        .pauses;
+    let unenforced = settings_since_releases(config).join(", ");
+    if !unenforced.is_empty() {
+        // The first release's schema has no process registry, and a warning about it is already recorded.
+        let older = ledger
+            .older_processes(LIMITS_MIGRATION)
+            .await
+            .unwrap_or_default()
+            .join(", ");
+        if !older.is_empty() {
+            report.warnings.push(format!(
+                "an older version of nuncio is running and does not enforce {unenforced}: upgrade {older}"
+            ));
+        }
+    }
+    report.warnings.extend(time_zones::warning(&ledger).await);
+    report
+        .warnings
+        .extend(unused_opt_outs(config, &ledger).await);
+    let providers: Vec<_> = config
+        .providers
+        .iter()
+        .map(|one| one.name.to_string())
+        .collect();
+    // The table is missing before the migration, which has its own warning.
+    for missing in ledger
+        .missing_controls(&providers)
+        .await
+        .unwrap_or_default()
+    {
+        report.warnings.push(format!(
+            "the log of {} does not show messages that it accepted: see `nuncio list --stuck`",
+            missing.provider
+        ));
+    }
+    let missing = ledger.missing_indexes().await.map_err(|e| e.to_string())?;
+    if !missing.is_empty() {
+        let missing = missing.join(", ");
+        report.warnings.push(format!("the ledger lacks the index {missing}: `nuncio migrate` builds it while workers keep running"));
+    }
+    Ok(())
+}
+
+/// Records a failure for each finding about the database.
+async fn test_setup(
+    config: &Config,
+    ledger: &Ledger,
+    report: &mut CheckReport,
+) -> Result<(), LedgerError> {
+    // `nuncio run` creates the triggers if it may. A user who is about to create the ledger will own it.
+    let events = match ledger.may_enable_events().await {
+        Ok(false) => &config.names.events[..],
+        Err(error) if !error.is_schema_missing() => return Err(error),
+        Ok(true) | Err(_) => &[],
+    };
+    let status = ledger.database_status(events, SequenceScope::All).await?;
+    if !status.has_fsync {
+        report.warnings.push(NO_FSYNC.into());
+    }
+    if status.sequences.is_incomplete {
+        report.skip("the ledger's sequences", "this user lacks `select` on them");
+    }
+    for finding in findings(&status) {
+        let error = format!(
+            "{}. {} See {}",
+            finding.headline, finding.details, finding.runbook
+        );
+        report.record("the database's setup", Err(error));
+    }
+    Ok(())
+}
+
+/// Warns about opt-outs that stop nothing, usually because their category was renamed.
+async fn unused_opt_outs(config: &Config, ledger: &Ledger) -> Vec<String> {
+    let mut opt_outs = match ledger.opt_outs_by_category().await {
+        Ok(opt_outs) => opt_outs,
+        // The pending migration has its own warning.
+        Err(error) if error.is_schema_missing() => Vec::new(),
+        Err(error) => {
+            return vec![format!(
+                "opt-outs could not be counted by category: {error}"
+            )];
+        }
+    };
+    opt_outs.retain(|(kind, category, _)| {
+        !config.channels.iter().any(|channel| {
+            channel.kind.as_str() == kind
+                && channel.consent.category.as_deref() == Some(category.as_str())
+        })
+    });
+    let warnings = opt_outs.iter().map(|(kind, category, count)| {
+        format!(
+            "no {kind} channel has the category {category:?}, so its opt-outs ({count}) stop nothing: if it was renamed, \
+             restore the name"
+        )
+    });
+    warnings.collect()
+}
+
+/// The settings in use that the first two releases do not know.
+fn settings_since_releases(config: &Config) -> Vec<&'static str> {
+    type IsSet = fn(&Channel) -> bool;
+    let settings: &[(&str, IsSet)] = &[
+        ("`regions`", |c| {
+            c.limits.regions.is_some() || c.routes_by_region()
+        }),
+        ("`per_recipient`", |c| c.limits.per_recipient.is_some()),
+        ("`budget`", |c| c.limits.budget.is_some()),
+        ("`send_window`", |c| c.limits.send_window.is_some()),
+        ("`category`", |c| c.consent.category.is_some()),
+        ("`keep_content`", |c| c.keep_content.is_some()),
+        ("`max_attachments`", |c| c.max_attachments.is_some()),
+    ];
+    let in_use = settings.iter();
+    let in_use = in_use.filter(|(_, is_set)| config.channels.iter().any(|channel| is_set(channel)));
+    let decodes = (config.intake.as_ref()).is_some_and(|intake| intake.decode_ce_headers);
+    let of_channels = in_use.map(|(name, _)| *name);
+    of_channels
+        .chain(decodes.then_some("`decode_ce_headers`"))
+        .collect()
+}
