@@ -8,11 +8,12 @@ use nuncio::ledger::Ledger;
 use nuncio::provider::Message;
 use reqwest::Method;
 use serde_json::{Value, json};
+use sqlx::migrate::Migration;
 use sqlx::postgres::PgRow;
-use sqlx::{Connection as _, Row as _};
+use sqlx::{Connection as _, PgConnection, Row as _};
 use uuid::Uuid;
 
-use super::{FIRST, RELEASES, SECOND, THIRD};
+use super::{FIRST, FOURTH, SECOND, THIRD};
 use crate::harness::{HttpClient, World, wait_until};
 
 pub async fn entries(world: &World) -> Vec<PgRow> {
@@ -158,7 +159,13 @@ async fn open_rows_of_a_release_are_settled_sent_or_resolved() {
 
 #[tokio::test]
 async fn every_released_request_renders_to_the_same_bytes() {
-    for (release, at_least) in [(FIRST, 101), (SECOND, 28), (THIRD, 4)] {
+    // With the ports that the release used instead of 20025 and 20026.
+    for (release, ports, at_least) in [
+        (FIRST, &[][..], 101),
+        (SECOND, &[], 28),
+        (THIRD, &[":24714"], 4),
+        (FOURTH, &[":24724", ":24725"], 10),
+    ] {
         let world = World::new().await;
         release.restore(&world).await;
         let url = |name: &str| {
@@ -172,10 +179,8 @@ async fn every_released_request_renders_to_the_same_bytes() {
             ))
         };
         let mut file = release.read("nuncio.toml");
-        let is_third = release.commit == THIRD.commit;
-        if is_third {
-            // The port that the release used, as its stored templates show.
-            file = file.replace(":20025", ":24714");
+        for (configured, used) in [":20025", ":20026"].into_iter().zip(ports) {
+            file = file.replace(configured, used);
         }
         let config =
             nuncio::config::parse("nuncio.toml", &file, &url).expect("a valid configuration");
@@ -187,6 +192,11 @@ async fn every_released_request_renders_to_the_same_bytes() {
                 || content.starts_with(br#"{"content_erased":"#)
             {
                 // Erased, or cancelled before it arrived.
+                continue;
+            }
+            let released: &[u8] = entry.get("request_hash");
+            if released.is_empty() {
+                // A copy is rendered when it is due.
                 continue;
             }
             let (name, provider): (&str, &str) = (entry.get("channel"), entry.get("provider"));
@@ -209,6 +219,9 @@ async fn every_released_request_renders_to_the_same_bytes() {
             if let Some(headers) = content.metadata.remove("\u{1}headers") {
                 content.headers = serde_json::from_str(&headers).expect("headers are JSON");
             }
+            if let Some(extended) = &mut content.extended {
+                content.headers = std::mem::take(&mut extended.stored_headers);
+            }
             if !content.attachments.is_empty() {
                 let is_complete = ledger.load_attachments(&mut content.attachments).await;
                 assert!(is_complete.expect("the files can be read"));
@@ -216,17 +229,13 @@ async fn every_released_request_renders_to_the_same_bytes() {
             let generation = u32::try_from(entry.get::<i32, _>("generation")).expect("above zero");
             let message = Message::new(channel, &notification, generation);
             let provider = provider.expect("its provider is configured");
-            let request = match is_third {
+            let request = match release.commit != FIRST.commit && release.commit != SECOND.commit {
                 true => provider.request(&message),
                 false => provider.of_first_release().request(&message),
             };
             let hash = request.expect("the request can be built").hash();
             let key = &notification.key;
-            assert_eq!(
-                entry.get::<&[u8], _>("request_hash"),
-                hash,
-                "{key} on {name}"
-            );
+            assert_eq!(released, hash, "{key} on {name}");
             compared += 1;
         }
         assert!(compared >= at_least, "{compared}");
@@ -235,27 +244,58 @@ async fn every_released_request_renders_to_the_same_bytes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_backup_does_not_block_migrations() {
-    for release in RELEASES {
+    /// Migrations of 60142e7 that add a column, as its upgrade steps say. Do not add to this list.
+    const KNOWN_EXCEPTIONS: [i64; 2] = [60, 72];
+    /// What `pg_dump` locks.
+    const ALL_TABLES: &str = "do $$ begin execute (
+        select format('lock %s in access share mode', string_agg(quote_ident(tablename), ', '))
+        from pg_tables where schemaname = 'public'); end $$";
+    /// Migrations up to 5bacbaa alter several small tables.
+    const MESSAGE_TABLES: &str =
+        "lock entry, history, claim_batch, acceptance in access share mode";
+    let migrations = sqlx::migrate!();
+    for (release, locks, exceptions) in [
+        (FIRST, MESSAGE_TABLES, &[][..]),
+        (SECOND, MESSAGE_TABLES, &[]),
+        (THIRD, ALL_TABLES, &KNOWN_EXCEPTIONS),
+        (FOURTH, ALL_TABLES, &[]),
+    ] {
         let world = World::new().await;
         release.restore(&world).await;
         let mut session = world.database.session().await;
+        for known in migrations
+            .iter()
+            .filter(|one| exceptions.contains(&one.version))
+        {
+            apply_ahead(&mut session, known).await;
+        }
         let mut backup = session.begin().await.expect("a session");
-        sqlx::query("lock table entry, history, claim_batch, acceptance in access share mode")
-            .execute(&mut *backup)
-            .await
-            .expect("locked as pg_dump does");
+        sqlx::raw_sql(locks).execute(&mut *backup).await.unwrap();
         let ledger = Ledger::open(world.database.url.as_str()).expect("the URL can be read");
-        ledger
-            .migrate()
-            .await
-            .expect("the migrations succeed during the backup");
+        let migrated = ledger.migrate().await;
+        assert!(migrated.is_ok(), "{}: {migrated:?}", release.commit);
         backup.rollback().await.expect("the backup ends");
     }
 }
 
+/// Applies one migration out of order.
+async fn apply_ahead(session: &mut PgConnection, migration: &Migration) {
+    let applied = sqlx::raw_sql(migration.sql.clone()).execute(&mut *session);
+    applied.await.unwrap();
+    sqlx::query(
+        "insert into nuncio_migration (version, description, success, checksum, execution_time)
+         values ($1, '', true, $2, 0)",
+    )
+    .bind(migration.version)
+    .bind(&*migration.checksum)
+    .execute(session)
+    .await
+    .unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_of_a_release_can_be_restored_over_the_upgraded_ledger() {
-    for release in [SECOND, THIRD] {
+    for release in [SECOND, THIRD, FOURTH] {
         let world = World::new().await;
         release.restore(&world).await;
         let (config, backup) = (release.config(&world), world.database.dump().await);

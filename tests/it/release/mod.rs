@@ -5,6 +5,8 @@ mod old_program;
 mod surface;
 mod upgrade_0d731e0;
 mod upgrade_5bacbaa;
+mod upgrade_60142e7;
+mod upgraded;
 
 use std::mem::take;
 use std::path::PathBuf;
@@ -109,7 +111,25 @@ pub const THIRD: Release = Release {
     ],
 };
 
-const RELEASES: [Release; 3] = [FIRST, SECOND, THIRD];
+pub const FOURTH: Release = Release {
+    commit: "60142e7",
+    stopped_at: "2026-12-29 03:30:40+00",
+    channels: &[],
+    commands: &[
+        "list",
+        "explain lost",
+        "find +442079460201",
+        "stats --by channel",
+        "block list",
+        "explain order/1",
+        "events list",
+        "quarantine list",
+        "plan",
+        "providers",
+    ],
+};
+
+const RELEASES: [Release; 4] = [FIRST, SECOND, THIRD, FOURTH];
 
 impl Release {
     fn path(&self, file: &str) -> PathBuf {

@@ -166,6 +166,7 @@ fn metrics() -> String {
     }
     metrics.health.set_findings(std::iter::empty());
     metrics.http.listener("intake").open.inc();
+    metrics.smtp.errors(550).inc();
     let (route, method) = ("/", "GET");
     let (requests, _) = metrics.http.request(ByOperation { route, method }, 200);
     requests.inc();
