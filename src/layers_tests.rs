@@ -58,12 +58,12 @@ fn a_module_imports_only_those_after_it_in_the_list_of_layers() {
             .display()
             .to_string();
         let module = file.split(['/', '.']).next().unwrap_or_default();
-        // lib.rs, main.rs and this file are no modules of the crate that others could use.
+        // lib.rs, main.rs and the modules for tests are in no layer.
         let Some(own) = position(module) else {
             continue;
         };
         for (line, number) in text.lines().zip(1..) {
-            let upwards = |used: &&str| *used != module && position(used) < Some(own);
+            let upwards = |used: &&str| *used != "manual" && position(used) < Some(own);
             for used in named(line).filter(upwards) {
                 violations.push(format!("src/{file}:{number}: {module} uses {used}"));
             }

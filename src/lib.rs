@@ -82,6 +82,8 @@ pub mod intake;
 #[cfg(test)]
 mod layers_tests;
 pub mod ledger;
+#[cfg(test)]
+mod manual;
 pub mod ops;
 pub mod outbox;
 pub mod output;

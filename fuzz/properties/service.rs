@@ -3,6 +3,7 @@
 //!
 //! An input is a line `service|status`, header lines, an empty line, and the body.
 
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -17,7 +18,11 @@ use super::text;
 
 /// The accounts from docs/reference/providers.md, each on a channel named after its service.
 static SERVICES: LazyLock<Vec<Arc<Channel>>> = LazyLock::new(|| {
-    let manual = include_str!("../../docs/reference/providers.md");
+    // This file is part of both nuncio's tests and the crate in fuzz/.
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .find_map(|root| std::fs::read_to_string(root.join("docs/reference/providers.md")).ok())
+        .expect("the manual exists");
     let blocks = manual.split("```toml\n").skip(1);
     let blocks = blocks.filter_map(|rest| rest.split("```").next());
     let mut file = "[receipts]\nurl = \"https://hooks.example.com\"\n".to_owned();

@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn the_manual_explains_each_reason() {
-        let manual = include_str!("../../docs/reference/messages.md");
+        let manual = crate::manual::page("docs/reference/messages.md");
         let (_, table) = manual
             .split_once("| reason | what is wrong |")
             .expect("a table");

@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn the_providers_page_has_the_current_table() {
-        let page = include_str!("../../docs/reference/providers.md");
+        let page = crate::manual::page("docs/reference/providers.md");
         let line = |cells: [String; 7]| format!("| {} |\n", cells.join(" | "));
         let mut expected = line(HEADER.map(str::to_owned)) + "|---|---|---|---|---|---|---|\n";
         for (name, service) in SERVICES {
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn the_page_on_adding_a_provider_shows_one_that_compiles() {
-        let page = include_str!("../../docs/internals/adding-a-provider.md");
+        let page = crate::manual::page("docs/internals/adding-a-provider.md");
         let example = include_str!("adapters/pigeon.rs");
         assert!(page.contains(&format!("```rust\n{example}```\n")));
         assert_eq!(crate::provider::adapters::pigeon::SERVICE.name, "pigeon");

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::*;
 
 const EXAMPLE: &str = include_str!("../../../examples/nuncio.toml");
-const REFERENCE: &str = include_str!("../../../docs/reference/configuration.md");
+const REFERENCE: &str = "docs/reference/configuration.md";
 const PROVIDER_PAGES: [&str; 2] = [
-    include_str!("../../../docs/reference/providers.md"),
-    include_str!("../../../docs/guides/http-provider.md"),
+    "docs/reference/providers.md",
+    "docs/guides/http-provider.md",
 ];
 
 /// The example with its commented-out keys and tables enabled.
@@ -59,7 +59,7 @@ fn without_names(path: &str) -> String {
 /// The keys in the first column of the reference's tables, each with its row.
 fn reference_rows() -> BTreeMap<String, &'static str> {
     let mut rows = BTreeMap::new();
-    for section in REFERENCE.split("\n## ") {
+    for section in crate::manual::page(REFERENCE).split("\n## ") {
         let prefix = match section.lines().next() {
             Some("Global keys") => "",
             Some("`[channels.NAME]`") => "channels.NAME.",
@@ -113,7 +113,7 @@ fn the_reference_has_every_key_outside_providers() {
 
 #[test]
 fn the_manual_mentions_every_provider_key() {
-    let pages = PROVIDER_PAGES.concat();
+    let pages = PROVIDER_PAGES.map(crate::manual::page).concat();
     let blocks = pages.split("```toml\n").skip(1);
     let blocks = blocks.filter_map(|rest| rest.split("```").next());
     let example = full_example();

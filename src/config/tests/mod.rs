@@ -137,7 +137,7 @@ fn the_examples_load() {
 
 #[test]
 fn every_service_has_an_example_that_loads() {
-    let manual = include_str!("../../../docs/reference/providers.md");
+    let manual = crate::manual::page("docs/reference/providers.md");
     let blocks = manual.split("```toml\n").skip(1);
     let mut kinds = vec!["http"];
     for block in blocks.filter_map(|rest| rest.split("```").next()) {
@@ -177,7 +177,7 @@ fn secret(name: &str) -> Option<String> {
 
 #[test]
 fn every_gateway_in_the_manual_loads() {
-    let manual = include_str!("../../../docs/guides/http-provider.md");
+    let manual = crate::manual::page("docs/guides/http-provider.md");
     let blocks = manual
         .split("```toml\n")
         .skip(1)

@@ -9,14 +9,14 @@ use sqlx::AssertSqlSafe;
 use crate::harness::World;
 use crate::{ledger, release};
 
-const PAGE: &str = include_str!("../../../docs/reference/queries.md");
+const PAGE: &str = "docs/reference/queries.md";
 
 /// Row counts, grouped by the values of some fields.
 type Tally = BTreeMap<String, i64>;
 
 /// The queries by their headings.
 fn queries() -> BTreeMap<&'static str, &'static str> {
-    let sections = PAGE.split("\n## ").skip(1);
+    let sections = crate::docs::references::page(PAGE).split("\n## ").skip(1);
     let query = |section: &'static str| {
         let (heading, text) = section.split_once('\n')?;
         let (_, query) = text.split_once("```sql\n")?;

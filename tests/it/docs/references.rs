@@ -9,8 +9,11 @@ fn read(path: &Path) -> Option<String> {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).ok()
 }
 
-pub fn page(path: &str) -> String {
-    read(Path::new(path)).unwrap_or_else(|| panic!("{path} cannot be read"))
+/// Reads a page at run time, so that editing it recompiles nothing.
+pub fn page(path: &str) -> &'static str {
+    read(Path::new(path))
+        .unwrap_or_else(|| panic!("{path} cannot be read"))
+        .leak()
 }
 
 /// Every Markdown page of the manual, relative to the repository.
@@ -93,7 +96,7 @@ fn every_test_cited_in_the_docs_exists() {
 
 #[test]
 fn every_known_failure_and_every_invariant_has_a_test() {
-    let cases = items(&page("docs/internals/cases.md"));
+    let cases = items(page("docs/internals/cases.md"));
     assert!(cases.len() > 40, "only {} cases", cases.len());
     let proof = page("docs/internals/proof.md");
     let invariants = proof

@@ -379,7 +379,7 @@ async fn the_statistics_collector_bounds_a_step_without_sorting() {
 }
 
 /// Documents the optional indexes.
-const BENCHMARK: &str = include_str!("../../../docs/operations/benchmark.md");
+const BENCHMARK: &str = "docs/operations/benchmark.md";
 
 /// The arguments of the `nuncio list` statement: defaults, with `overrides` by parameter number.
 fn list_arguments(overrides: &[(usize, &str)]) -> String {
@@ -450,7 +450,7 @@ async fn every_list_filter_uses_an_index() {
             "{filters:?}: {found:?}"
         );
     }
-    let (_, chosen) = BENCHMARK
+    let (_, chosen) = crate::docs::references::page(BENCHMARK)
         .split_once("## Indexes of your choice")
         .and_then(|(_, section)| section.split_once("```sql"))
         .expect("the page lists optional indexes");

@@ -9,7 +9,7 @@ use super::{alter_database, execute, findings, run_command};
 use crate::harness::wording::{last_line, lines_with};
 use crate::harness::{Channel, Config, Supports, World, wait_until};
 
-const MANUAL: &str = include_str!("../../../docs/reference/configuration.md");
+const MANUAL: &str = "docs/reference/configuration.md";
 
 pub(super) fn sms(world: &World) -> Config {
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
@@ -21,7 +21,10 @@ async fn roles(world: &World) -> [String; 2] {
     let name = world.database.url.path().trim_start_matches('/');
     let roles = ["owner", "worker"].map(|role| format!("{name}_{role}"));
     let [owner, worker] = &roles;
-    let grants = MANUAL.split("\\c nuncio\n").nth(1).expect("the grants");
+    let grants = crate::docs::references::page(MANUAL)
+        .split("\\c nuncio\n")
+        .nth(1)
+        .expect("the grants");
     let grants = grants.split("```").next().expect("their end");
     let grants = grants.replace("nuncio_owner", owner);
     let grants = grants.replace("to nuncio;", &format!("to {worker};"));

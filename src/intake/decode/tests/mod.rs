@@ -101,7 +101,7 @@ fn reason_in(name: &str, body: &[u8], envelope: &Envelope) -> &'static str {
 
 #[test]
 fn the_examples_in_the_manual_are_right() {
-    let manual = include_str!("../../../../docs/reference/messages.md");
+    let manual = crate::manual::page("docs/reference/messages.md");
     let mut examples = manual.split("```json\n").skip(1);
     for name in ["sms", "email"] {
         let (example, _) = examples

@@ -34,7 +34,7 @@ const EMPTY_OUTPUTS: [&str; 4] = [
 ];
 
 fn runbook() -> String {
-    crate::docs::references::page("runbook.md")
+    crate::docs::references::page("runbook.md").to_owned()
 }
 
 /// Defines one test per task, named after its heading.

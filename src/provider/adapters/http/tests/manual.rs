@@ -3,12 +3,12 @@
 use super::*;
 use crate::domain::outcome::{Outcome, label};
 
-const MANUAL: &str = include_str!("../../../../../docs/guides/http-provider.md");
+const MANUAL: &str = "docs/guides/http-provider.md";
 
 /// A gateway of the manual.
 fn example(name: &str) -> Arc<dyn Adapter> {
     let head = format!("[providers.{name}]\n");
-    let mut blocks = MANUAL.split("```toml\n").skip(1);
+    let mut blocks = crate::manual::page(MANUAL).split("```toml\n").skip(1);
     let block = blocks.find(|block| block.starts_with(&head));
     let block = block.and_then(|block| block.split("```").next());
     let providers = parse(block.unwrap_or_else(|| panic!("there is no {name}")));
