@@ -97,7 +97,14 @@ async fn a_healthy_round_has_findings_only_until_its_workers_start() {
 }
 
 /// What the operators of most feature rounds do.
-const ACTIONS: &[&str] = &["Request", "Paused", "OptedOut", "Rescheduled"];
+const ACTIONS: &[&str] = &[
+    "Stored",
+    "Request",
+    "Paused",
+    "OptedOut",
+    "Rescheduled",
+    "RescheduleStored",
+];
 
 /// One feature round, whose journals must have the expected facts.
 async fn features(fault: Fault, part: usize, expected: &[&str]) {

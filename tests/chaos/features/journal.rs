@@ -21,6 +21,10 @@ pub enum Fact {
     Submitted,
     /// A later `send_at` was accepted in the same way.
     Rescheduled { to: Millis },
+    /// Its row was first seen in the ledger. How soon a queue or an outbox is read is not promised.
+    Stored,
+    /// The ledger was first seen to have received that later `send_at`, in time or not.
+    RescheduleStored,
     /// A request reached a provider, which `sent` a copy or did not.
     Request {
         provider: usize,

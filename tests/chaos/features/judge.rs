@@ -138,11 +138,9 @@ impl<'a> Judge<'a> {
             Fact::CampaignStopped { began } => {
                 // A cancel cannot find a message that a restore has lost.
                 let is_known = timeline.first(&Fact::RowLost).is_none_or(|lost| lost > at);
-                // Nor does it look into outboxes, so their rows need time to reach the ledger.
+                // Nor does it stop what is still in an outbox.
                 let is_known = is_known
-                    && (!self.case.has("outbox")
-                        || timeline.running_time(timeline.first(&Fact::Submitted)?..*began)
-                            >= GRACE);
+                    && (!self.case.has("outbox") || timeline.first(&Fact::Stored)? <= *began);
                 (
                     is_known && self.has_late_request(None, at, lost.min(reopening)),
                     "request after bulk cancel",
@@ -157,7 +155,14 @@ impl<'a> Judge<'a> {
                 "request during pause",
             ),
             Fact::Rescheduled { to } => {
-                let is_in_time = timeline.running_time(at..self.own.message.send_at?) > GRACE;
+                let stored = match timeline.first(&Fact::RescheduleStored) {
+                    _ if !self.case.has("queue") && !self.case.has("outbox") => at,
+                    Some(stored) => stored,
+                    None if is_restored || self.own.row.is_erased => return None,
+                    // It never reached the ledger.
+                    None => at,
+                };
+                let is_in_time = stored < self.own.message.send_at?;
                 // It may have waited in the queue until after the backup.
                 let end = timeline
                     .restores()
@@ -171,6 +176,8 @@ impl<'a> Judge<'a> {
             }
             Fact::Submitting
             | Fact::Submitted
+            | Fact::Stored
+            | Fact::RescheduleStored
             | Fact::Request { .. }
             | Fact::MayEnd(_)
             | Fact::Undelivered
@@ -356,9 +363,7 @@ impl<'a> Judge<'a> {
             return false;
         };
         let timeline = &self.own.timeline;
-        let was_in_time = timeline
-            .first(&Fact::Submitted)
-            .is_some_and(|at| timeline.running_time(at..submitted + GAP_TIMEOUT) > GRACE);
+        let was_in_time = timeline.first_or_never(&Fact::Stored) < submitted + GAP_TIMEOUT;
         let was_unavailable = !timeline
             .times(|fact| matches!(fact, Fact::RowLost | Fact::Reported(Phase::Parked)))
             .is_empty();

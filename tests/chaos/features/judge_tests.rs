@@ -140,6 +140,41 @@ fn a_stall_extends_the_grace_period_by_its_length() {
 }
 
 #[test]
+fn a_reschedule_holds_from_when_the_ledger_has_it() {
+    for (source, stored, expected) in [
+        ("queue", Some(4900), "reschedule ignored"),
+        ("queue", Some(5100), ""),
+        ("outbox", Some(5100), ""),
+        ("queue", None, "reschedule ignored"),
+        ("http", Some(5100), "reschedule ignored"),
+    ] {
+        let mut facts = vec![(0, Fact::Rescheduled { to: 15_000 })];
+        facts.extend(stored.map(|at| (at, Fact::RescheduleStored)));
+        facts.push((5200, COPY));
+        let mut sent = outcome(Sent, &facts);
+        sent.message.send_at = Some(5000);
+        assert_eq!(
+            judge_outcomes(&[source], vec![sent]),
+            expected,
+            "{source} {stored:?}"
+        );
+    }
+}
+
+#[test]
+fn a_bulk_cancel_stops_only_the_outbox_rows_that_the_ledger_had() {
+    for (stored, expected) in [(4900, "request after bulk cancel"), (5100, "")] {
+        let facts = [
+            (0, Fact::Submitted),
+            (stored, Fact::Stored),
+            (5200, Fact::CampaignStopped { began: 5000 }),
+            (8900, COPY),
+        ];
+        assert_eq!(judge(&["outbox"], &[(Sent, &facts)]), expected);
+    }
+}
+
+#[test]
 fn a_final_phase_must_be_true_and_have_a_reason() {
     assert_eq!(judge_sent(&[]), "phase says sent");
     let cancelled = [(0, COPY), (1, Fact::MayEnd(Cancelled))];
@@ -164,7 +199,7 @@ fn messages_of_a_stream_are_judged_together() {
 fn strict_ordering_skips_only_a_message_that_was_late() {
     let newer = [(0, Fact::Submitting), (7000, COPY)];
     for (at, expected) in [(6000, ""), (500, "dropped without a rule")] {
-        let older = [(at, Fact::Submitted)];
+        let older = [(0, Fact::Submitted), (at, Fact::Stored)];
         assert_eq!(
             judge(&["strict"], &[(Superseded, &older), (Sent, &newer)]),
             expected

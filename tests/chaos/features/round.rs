@@ -168,6 +168,7 @@ impl Round {
         tokio::select! {
             () = play => {}
             () = stage.record_stalls() => {}
+            () = stage.record_arrivals() => {}
         }
         fleet.stop().await;
         assert_eq!(world.count_log_lines("panicked"), 0, "a worker panicked");

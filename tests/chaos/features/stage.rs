@@ -1,5 +1,6 @@
 //! The running system of a feature round, shared by the fault and the operators.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use nuncio::domain::phase::Phase;
 use serde_json::Value;
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 use super::application::Application;
 use super::journal::{Fact, Journal, Millis};
@@ -21,7 +23,7 @@ const IDLE: Millis = 7000;
 /// Longer than any lease, and than the wait for a receipt.
 const TIME_SKIP: Duration = Duration::from_secs(16 * 60);
 
-/// The interval of the stall probe, and the delay from which it counts as a stall.
+/// The interval of the probes, and the delay that counts as a stall.
 const PROBE: Millis = 250;
 
 pub struct Stage<'a> {
@@ -162,6 +164,31 @@ impl<'a> Stage<'a> {
                 .expect("the database responds");
             if self.clock().now() - since > PROBE {
                 self.record(&Fact::Stalled { since });
+            }
+        }
+    }
+
+    /// Journals when messages and their reschedules appear in the ledger.
+    pub async fn record_arrivals(&self) {
+        let mut expected = HashMap::new();
+        for workload in self.workloads {
+            for index in 0..workload.messages.len() {
+                for (is_repeat, fact) in [(false, Fact::Stored), (true, Fact::RescheduleStored)] {
+                    expected.insert((workload.id(index), is_repeat), (workload, index, fact));
+                }
+            }
+        }
+        loop {
+            self.clock().sleep_until(self.clock().now() + PROBE).await;
+            let _ledger = self.ledger_lock.read().await;
+            let stored = sqlx::query_as::<_, (Uuid, bool)>(
+                "select id, false from entry union all select notification_id, true from history where event = 'repeat'",
+            );
+            let stored = stored.fetch_all(&self.world.database.pool).await;
+            for key in stored.expect("the ledger can be read") {
+                if let Some((workload, index, fact)) = expected.remove(&key) {
+                    workload.journal.record(index, fact);
+                }
             }
         }
     }
