@@ -71,6 +71,11 @@ impl Broker {
     /// The depth of each of the test's queues, including dead-letter queues. `None` without rabbitmqctl, the only
     /// source of unacked counts.
     pub async fn depths(&self) -> Option<BTreeMap<String, Depth>> {
+        self.depths_of(&self.prefix).await
+    }
+
+    /// Like [`Broker::depths`], for the queues with another prefix.
+    pub async fn depths_of(&self, prefix: &str) -> Option<BTreeMap<String, Depth>> {
         let ctl = environment::rabbitmqctl()?;
         let list = [
             "-q",
@@ -88,7 +93,7 @@ impl Broker {
             let unacked = words.next()?.trim().parse().ok()?;
             Some((name, Depth { ready, unacked }))
         };
-        let ours = |line: &&str| line.starts_with(&self.prefix);
+        let ours = |line: &&str| line.starts_with(prefix);
         Some(listed.lines().filter(ours).filter_map(depth).collect())
     }
 

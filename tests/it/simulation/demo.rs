@@ -95,11 +95,9 @@ impl<'a> Demo<'a> {
             queues: self
                 .world
                 .broker
-                .depths()
+                .depths_of(&format!("{}.", self.name))
                 .await
-                .unwrap_or_default()
-                .into_keys()
-                .collect(),
+                .map(|depths| depths.into_keys().collect()),
         };
         std::fs::remove_dir_all(&folder).expect("it can be removed");
         (output.status.code(), stdout, leftovers)
@@ -113,7 +111,8 @@ struct Leftovers {
     files: Vec<PathBuf>,
     workers: Vec<String>,
     database: i64,
-    queues: Vec<String>,
+    /// `None` on a broker without rabbitmqctl.
+    queues: Option<Vec<String>>,
 }
 
 impl Leftovers {
@@ -121,7 +120,7 @@ impl Leftovers {
         let is_empty = self.files.is_empty()
             && self.workers.is_empty()
             && self.database == 0
-            && self.queues.is_empty();
+            && self.queues.as_ref().is_none_or(Vec::is_empty);
         assert!(is_empty, "the demo did not clean up: {self:#?}");
     }
 }
@@ -249,6 +248,7 @@ async fn a_demo_does_not_drop_a_database_that_is_in_use() {
         "{}",
         leftovers.stderr
     );
+    assert_ne!(leftovers.queues, Some(vec![]), "the queues are kept too");
     let rows: i64 =
         sqlx::query_scalar("select count(*) from notification where channel <> 'hello'")
             .fetch_one(&mut session)
@@ -261,5 +261,8 @@ async fn a_demo_does_not_drop_a_database_that_is_in_use() {
         .ended()
         .await;
     assert_eq!(code, Some(0), "{}", leftovers.stderr);
-    assert_eq!((leftovers.database, leftovers.queues), (0, vec![]));
+    assert_eq!(
+        (leftovers.database, leftovers.queues.unwrap_or_default()),
+        (0, vec![])
+    );
 }

@@ -12,15 +12,57 @@ use nuncio::domain::phase::Phase::{Sending, Sent};
 use tokio_util::sync::CancellationToken;
 
 use super::{config, execute, file, invoice, serve};
-use crate::harness::{Row, World, wait_until};
+use crate::harness::{Config, Row, World, wait_until};
 
 const FILE_BYTES: usize = 5_000_000;
 
 /// The files that fit into a channel's budget of 64 MiB.
 const IN_FLIGHT: usize = 13;
 
+/// With so long a timeout, the uplink admits more than the memory budget.
+fn limited_by_memory(world: &World, url: &str) -> Config {
+    let mut config = config(world, "7MB", &[("resend", url)]).grace("61m");
+    config.end = config.end.replace("\"2m\"", "\"1h\"");
+    config
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn large_emails_use_bounded_memory_and_do_not_block_other_channels() {
+async fn a_backlog_of_large_emails_takes_less_memory_than_its_requests() {
+    const COPIES: usize = 50;
+    let (world, arrived) = (World::new().await, Arc::new(AtomicUsize::new(0)));
+    let counter = arrived.clone();
+    let never_respond = move |_: Bytes| {
+        counter.fetch_add(1, Ordering::Relaxed);
+        std::future::pending::<()>()
+    };
+    let url = serve(axum::Router::new().fallback(never_respond)).await;
+    let config = super::private_copies::allowing(limited_by_memory(&world, &url));
+    let publisher = world.publisher(&config).await;
+    let worker = world.start(&config).await;
+    let idle_kib = worker.peak_kib();
+    let mut email = invoice("m", &file(1, FILE_BYTES));
+    email["bcc"] = (1..COPIES).map(|n| format!("{n}@example.org")).collect();
+    publisher.json("mail", &email).await;
+    let claimed = wait_until("every claimed email has arrived", async || {
+        let claimed = world
+            .rows()
+            .await
+            .iter()
+            .filter(|row| row.attempt > 0)
+            .count();
+        (arrived.load(Ordering::Relaxed) >= claimed.max(IN_FLIGHT)).then_some(claimed)
+    })
+    .await;
+    let used = (worker.peak_kib() - idle_kib) as usize * 1024;
+    assert!(
+        used < COPIES * FILE_BYTES / 3 * 4,
+        "{used} bytes for {claimed} emails"
+    );
+    assert_eq!(claimed, IN_FLIGHT);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_emails_do_not_block_other_channels() {
     let emails = std::env::var("NUNCIO_TEST_EMAILS").map_or(2, |n| n.parse().unwrap());
     let world = World::new().await;
     let (arrived, may_respond) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
@@ -35,9 +77,7 @@ async fn large_emails_use_bounded_memory_and_do_not_block_other_channels() {
         format!(r#"{{"id": "{}"}}"#, uuid::Uuid::new_v4())
     };
     let url = serve(axum::Router::new().fallback(respond)).await;
-    // With so long a timeout, the uplink admits more than the memory budget.
-    let mut config = config(&world, "7MB", &[("resend", &url)]).grace("61m");
-    config.end = config.end.replace("\"2m\"", "\"1h\"");
+    let config = limited_by_memory(&world, &url);
     let codes = world.publisher(&config).await;
     // The harness's publisher would keep a copy of each.
     let (_connection, amqp) = world.broker.channel().await;
@@ -102,6 +142,7 @@ async fn large_emails_use_bounded_memory_and_do_not_block_other_channels() {
     println!(
         "{emails} emails: peak RSS {peak_mb} MB; codes: median {median:.0?}, slowest {max:.0?}"
     );
+    // The measurement's bound. The default backlog is too small to reach it.
     assert!(peak_mb < 512, "{peak_mb} MB");
     worker.stop().await;
 }

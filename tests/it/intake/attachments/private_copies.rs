@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{Service, config, execute};
 use crate::harness::{Config, Row, World, wait_until};
 
-fn allowing(mut config: Config) -> Config {
+pub fn allowing(mut config: Config) -> Config {
     let setting = "private_copies = true\nmax_attachments";
     config.end = config.end.replace("max_attachments", setting);
     config

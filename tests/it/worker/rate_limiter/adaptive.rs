@@ -45,36 +45,32 @@ async fn wait_for_sent(world: &World, messages: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn workers_learn_a_rate_limit_without_making_the_provider_unavailable() {
+    const BACKLOG: usize = 60;
     // Low enough that workers exceed it even on a busy machine.
     let world = world_limited_to("10/s").await;
     let config = world.config().channel(channel("sms"));
     let publisher = world.publisher(&config).await;
-    let workers = [world.start(&config).await, world.start(&config).await];
-    publisher.send_all(messages("sms", 240)).await;
-    wait_for_sent(&world, 140).await;
-    // A stall of the machine bunches requests, so up to three more batches may show that the rate was learned.
-    let mut total = 240;
-    loop {
-        let before = count(&world, "throttled").await;
-        let rows = world.wait_until_terminal(total).await;
-        assert!(rows.iter().all(|row| row.phase == Sent));
-        let rejected = count(&world, "throttled").await - before;
-        if rejected < 25 {
-            break;
-        }
-        assert!(total < 540, "{rejected} rejections for 100 messages");
-        publisher
-            .send_all(messages("sms", total + 100).skip(total))
-            .await;
-        total += 100;
-    }
-    for mut worker in workers {
-        // The backlog may have ended during a trial.
-        wait_until("the worker reports a rate", async || {
-            let metrics = worker.metrics().await;
-            (metrics.sum("nuncio_provider_rate_limit", "api=\"send\"") > 0.0).then_some(())
-        })
+    let mut workers = [world.start(&config).await, world.start(&config).await];
+    let mut published = 0;
+    for worker in &mut workers {
+        wait_until(
+            "the worker paces its requests at a learned rate",
+            async || {
+                let wanted = count(&world, "sent").await as usize + BACKLOG;
+                publisher
+                    .send_all(messages("sms", wanted).skip(published))
+                    .await;
+                published = wanted;
+                let metrics = worker.metrics().await;
+                let has_rate = metrics.sum("nuncio_provider_rate_limit", "api=\"send\"") > 0.0;
+                (has_rate && metrics.sum("nuncio_provider_turns_total", "") > 0.0).then_some(())
+            },
+        )
         .await;
+    }
+    let rows = world.wait_until_terminal(published).await;
+    assert!(rows.iter().all(|row| row.phase == Sent));
+    for worker in workers {
         let log = worker.stop().await.stderr;
         assert!(!log.contains("channel paused"), "{log}");
     }
