@@ -19,7 +19,7 @@ const LASTING: [&str; 4] = [
 
 /// With no worker running, every channel that has unsent messages must have a finding. Returns how many there are.
 pub async fn assert_unsent_are_reported(world: &World, config: &Config, channels: &[&str]) -> u64 {
-    // `World::advance_time` ages only the rows in `sending`.
+    // `World::age_leases` ages only the rows in `sending`.
     let aged =
         "update entry set due_at = least(due_at, now()) - interval '6 min' where phase = 'queued'";
     let aged = sqlx::query(aged).execute(&world.database.pool).await;

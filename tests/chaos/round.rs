@@ -314,7 +314,7 @@ impl Runner<'_> {
         })
         .await;
         self.fleet.stop().await;
-        self.world.advance_time(MAX_LEASE).await;
+        self.world.age_leases(MAX_LEASE).await;
         self.assert_unsent_are_reported().await;
         self.fleet.start(1);
         self.fleet.ready().await;

@@ -205,12 +205,20 @@ async fn shared_vhost(ctl: &[String], user: &str) -> &'static str {
     vhost
 }
 
-/// Uses small frames: lapin initialises two buffers of 32 maximum-size frames, which takes a debug build 80 ms at the
+/// lapin initialises two buffers of 32 maximum-size frames, which takes a debug build 80 ms at the
 /// broker's default of 128 KiB.
-async fn connect(url: &Url) -> lapin::Result<Connection> {
+pub(super) fn with_small_frames(url: &Url) -> Url {
     let mut url = url.clone();
     url.query_pairs_mut().append_pair("frame_max", "8192");
-    Connection::connect(url.as_str(), ConnectionProperties::default()).await
+    url
+}
+
+async fn connect(url: &Url) -> lapin::Result<Connection> {
+    Connection::connect(
+        with_small_frames(url).as_str(),
+        ConnectionProperties::default(),
+    )
+    .await
 }
 
 async fn queue_counts(channel: &AmqpChannel, queue: &str) -> lapin::Result<(u32, u32)> {

@@ -213,7 +213,7 @@ impl Config {
             whole: None,
             receipts: false,
             database: database.clone(),
-            broker: broker.url.clone(),
+            broker: super::broker::with_small_frames(&broker.url),
             prefix: broker.prefix.clone(),
             sandbox,
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use nuncio::broker::publisher::Publisher as Confirmed;
 use nuncio::broker::topology;
 use nuncio::domain::identity;
+use nuncio::ledger::Ledger;
 use nuncio::simulation::sandbox::Settings;
 use uuid::Uuid;
 
@@ -271,9 +272,27 @@ impl World {
         .await
     }
 
-    /// Simulates elapsed time by moving the timestamps of every `sending` row into the past. Use it only while no live
-    /// worker holds a claim, because a worker's own clock cannot be moved.
+    /// Simulates elapsed time for every `sending` row, and the grace period of the leases that expire. Use it only while
+    /// no live worker holds a claim, because a worker's own clock cannot be moved.
     pub async fn advance_time(&self, time: Duration) {
+        self.age_leases(time).await;
+        self.skip_worker_grace().await;
+    }
+
+    /// Ends the time that a resolver would give the holders of expired leases to write their outcomes.
+    pub async fn skip_worker_grace(&self) {
+        let channels =
+            sqlx::query_scalar("select distinct channel from entry").fetch_all(&self.database.pool);
+        let channels: Vec<String> = channels.await.expect("the ledger can be read");
+        let channels: Vec<_> = channels.into_iter().map(|name| (name, None)).collect();
+        let ledger = Ledger::open(self.database.url.as_str()).expect("the URL is valid");
+        let granted = ledger.grant_lease_grace(&channels, Duration::ZERO).await;
+        granted.expect("the ledger can be written");
+        ledger.close().await;
+    }
+
+    /// Like [`World::advance_time`], but leaves it to nuncio to notice the expired leases.
+    pub async fn age_leases(&self, time: Duration) {
         sqlx::query(
             "update entry e set
                 accepted_at = e.accepted_at - $1, due_at = e.due_at - $1,

@@ -85,7 +85,7 @@ async fn an_acceptance_applies_until_the_claim_is_taken_over() {
         let settled = ledger.apply(&[accepted(ids[index], token)]).await;
         settled.expect("the query succeeds").len()
     };
-    world.advance_time(Duration::from_secs(61)).await;
+    world.age_leases(Duration::from_secs(61)).await;
     assert_eq!(settle(0).await, 1);
     // The grace period deletes the batch, takes over no claim, and leaves the attempt numbers unchanged.
     let channels = [("sms".to_owned(), None)];
@@ -99,7 +99,7 @@ async fn an_acceptance_applies_until_the_claim_is_taken_over() {
         .await;
     assert!(taken.expect("the query succeeds").is_empty());
     assert_eq!(settle(1).await, 1);
-    world.advance_time(lease).await;
+    world.age_leases(lease).await;
     let taken = take_over(&ledger, "sms", 10, Uuid::new_v4()).await;
     let taken: Vec<_> = taken.iter().map(|row| row.notification.id).collect();
     assert_eq!(taken, [ids[2]]);
@@ -125,7 +125,7 @@ async fn no_resolver_takes_a_claim_while_its_acceptance_is_being_written() {
     let claims = [claim("order-1")];
     let claimed = ledger.claim(&terms(), &claims, token).await;
     claimed.expect("claimed");
-    world.advance_time(Duration::from_secs(61)).await;
+    world.age_leases(Duration::from_secs(61)).await;
     // Blocks the insert, at which point the statement has locked the batch.
     execute(
         &world,
@@ -181,7 +181,7 @@ async fn expired_claims_are_listed_as_stuck_before_and_after_takeover() {
         (open.sending, open.stale, listed)
     };
     assert_eq!(stuck().await, (1, 0, vec![]));
-    world.advance_time(Duration::from_secs(61)).await;
+    world.age_leases(Duration::from_secs(61)).await;
     assert_eq!(stuck().await, (1, 1, vec![lost]));
 
     let channels = [("sms".to_owned(), None)];
@@ -197,7 +197,7 @@ async fn expired_claims_are_listed_as_stuck_before_and_after_takeover() {
     assert_eq!(taken, [(lost, 2)]);
     assert_eq!(batch_count(&world).await, 0);
     assert_eq!(stuck().await, (1, 0, vec![]), "held by the resolver");
-    world.advance_time(lease).await;
+    world.age_leases(lease).await;
     assert_eq!(stuck().await, (1, 1, vec![lost]));
     ledger.close().await;
 }
@@ -263,7 +263,7 @@ async fn a_rejected_transition_leaves_the_claim_for_the_resolver() {
         Move::of_claim(first(token, id), Change::to(Phase::Queued)).expect("a legal transition");
     record_outcome(&ledger, requeue.wait(Duration::ZERO)).await;
     assert_eq!(batch_count(&world).await, 1);
-    world.advance_time(Duration::from_secs(61)).await;
+    world.age_leases(Duration::from_secs(61)).await;
     assert_eq!(take_over(&ledger, "sms", 10, Uuid::new_v4()).await.len(), 1);
     ledger.close().await;
 }

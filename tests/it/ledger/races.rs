@@ -157,7 +157,7 @@ async fn a_stale_attempt_or_another_phase_changes_nothing() {
         .claim(&terms(), &[new], Uuid::new_v4())
         .await
         .expect("claimed");
-    world.advance_time(Duration::from_secs(61)).await;
+    world.age_leases(Duration::from_secs(61)).await;
     let taken = take_over(&ledger, "sms", 10, Uuid::new_v4()).await;
     assert_eq!(taken[0].attempt, 2);
 
@@ -271,7 +271,7 @@ async fn a_retried_claim_succeeds_only_with_its_token_and_first_attempt() {
         .apply(&[sent(id, 1)])
         .await
         .expect("the query succeeds");
-    world.advance_time(Duration::from_secs(61)).await;
+    world.age_leases(Duration::from_secs(61)).await;
     assert_eq!(take_over(&ledger, "sms", 10, ours).await.len(), 1);
     let results = ledger
         .claim(&terms(), &batch, ours)
@@ -426,7 +426,7 @@ async fn a_stored_unclassified_response_is_the_doubt_cause_after_a_crash() {
         .store_unclassified(&[unclassified])
         .await
         .expect("kept");
-    world.advance_time(Duration::from_secs(61)).await;
+    world.age_leases(Duration::from_secs(61)).await;
     let taken = take_over(&ledger, "sms", 10, Uuid::new_v4()).await;
     assert_eq!(taken[0].cause, Doubt::Unclassified);
 }

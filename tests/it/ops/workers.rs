@@ -30,7 +30,7 @@ async fn a_crash_looping_worker_is_reported_with_its_lost_claims() {
         .execute(&world.database.pool)
         .await
         .expect("the update succeeds");
-    world.advance_time(Duration::from_secs(61)).await;
+    world.age_leases(Duration::from_secs(61)).await;
     let mut worker = world.start(&config).await;
     let report = wait_until("its claim is counted as lost", async || {
         let listed = world.nuncio(&config, &["workers", "--json"]).await;

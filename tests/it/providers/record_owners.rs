@@ -142,6 +142,7 @@ impl Account {
 
     /// Runs the resolver until it has looked up every row in doubt.
     async fn look_up(&self) {
+        self.world.skip_worker_grace().await;
         let resolver = self.world.start_with_roles(&self.config, "resolver").await;
         for row in self.world.rows().await {
             wait_until("it is looked up", async || {

@@ -133,7 +133,7 @@ async fn a_crash_between_acceptance_and_response_is_settled_by_evidence_or_polic
     wait_for_claims(&world, &config).await;
     worker.kill().await;
 
-    world.advance_time(LEASE).await;
+    world.age_leases(LEASE).await;
     // Run the resolver as repeated single passes, as a scheduler would.
     let worker = world.start_with_roles(&config, "worker").await;
     let mut parked = String::new();
