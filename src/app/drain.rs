@@ -49,10 +49,18 @@ impl RunningProcess {
         deadline: Instant,
         is_orderly: bool,
     ) -> ShutdownReport {
-        let in_flight = match workers {
-            Some(workers) => workers.drain(deadline).await,
-            None => 0,
+        let end_sessions = async {
+            self.smtp_listeners.close();
+            let _ = timeout_at(deadline, self.smtp_listeners.wait()).await;
+            self.submissions_stop.cancel();
         };
+        let drain = async {
+            match workers {
+                Some(workers) => workers.drain(deadline).await,
+                None => 0,
+            }
+        };
+        let ((), in_flight) = tokio::join!(end_sessions, drain);
         self.background_stop.cancel();
         self.background.close();
         // A resolver pass may use the rest of the grace period.

@@ -120,7 +120,8 @@ impl RunningProcess {
                 }
                 Protocol::Smtp { implicit_tls } => {
                     tracing::info!(implicit_tls, %address, "listening for SMTP");
-                    self.spawn_background(smtp.clone().serve(socket, implicit_tls));
+                    let serving = smtp.clone().serve(socket, implicit_tls);
+                    self.supervisor.spawn(&self.smtp_listeners, serving);
                 }
             }
             self.health.set_serving(protocol.listener());

@@ -101,8 +101,12 @@ struct RunningProcess {
     supervisor: Supervisor,
     /// Tasks other than the workers.
     background: TaskTracker,
+    /// The SMTP listeners, which end with their last session.
+    smtp_listeners: TaskTracker,
     /// Cancelled when shutdown begins: no new work is started.
     stop: CancellationToken,
+    /// Cancelled once no SMTP session can submit an email any more.
+    submissions_stop: CancellationToken,
     /// Cancelled once the workers have drained.
     background_stop: CancellationToken,
 }
@@ -146,6 +150,8 @@ pub async fn run(
         supervisor: Supervisor::new(stop.clone()),
         background: TaskTracker::new(),
         stop: stop.clone(),
+        smtp_listeners: TaskTracker::new(),
+        submissions_stop: CancellationToken::new(),
         background_stop: CancellationToken::new(),
     };
     let workers = process.start(roles, listeners).await?;

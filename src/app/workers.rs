@@ -98,7 +98,7 @@ impl RunningProcess {
         let all = workers.lanes.iter().map(|lane| {
             let (submissions, claimers) = Submissions::new(lane, is_worker, intake);
             for claimer in claimers {
-                let claiming = claimer.run(self.stop.clone());
+                let claiming = claimer.run(self.submissions_stop.clone());
                 self.supervisor.spawn(&workers.intake, claiming);
             }
             submissions

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::SmtpServer;
 use super::reply::Reply;
@@ -25,6 +25,10 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the last replies may wait for a client that does not read.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a session may go on after shutdown has begun. A client that gets 421 for its QUIT raises an error, and its
+/// job sends the email again. An idle connection delays shutdown by this much.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
+
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
@@ -39,6 +43,8 @@ pub(super) struct Connection {
     output: BytesMut,
     /// Completes when the client has taken too long, or the connection is evicted.
     timer: BoxFuture<'static, ()>,
+    /// Completes when the client has had its time to end the session during shutdown.
+    shutdown_timer: BoxFuture<'static, ()>,
 }
 
 impl Connection {
@@ -48,6 +54,7 @@ impl Connection {
         server.connections.open().inc();
         Self {
             timer: timer(&server, LOGIN_TIMEOUT),
+            shutdown_timer: shutdown_timer(&server),
             server,
             stream: Box::new(stream),
             input: BytesMut::new(),
@@ -57,6 +64,11 @@ impl Connection {
 
     pub(super) fn restart_timer(&mut self, limit: Duration) {
         self.timer = timer(&self.server, limit);
+    }
+
+    /// Call this after an email, whose commit may have used up the time for QUIT. No further email can begin.
+    pub(super) fn restart_shutdown_timer(&mut self) {
+        self.shutdown_timer = shutdown_timer(&self.server);
     }
 
     pub(super) fn reply(&mut self, reply: &Reply) {
@@ -89,7 +101,7 @@ impl Connection {
             self.stream.flush().await?;
             self.stream.read_buf(&mut self.input).await
         };
-        match wait_for_client(&self.server, &mut self.timer, read).await? {
+        match wait_for_client(&mut self.shutdown_timer, &mut self.timer, read).await? {
             0 => Err(Closing(None)),
             _ => Ok(()),
         }
@@ -108,7 +120,8 @@ impl Connection {
             plain.write_all_buf(&mut output).await?;
             acceptor.accept(plain).await
         };
-        let encrypted = wait_for_client(&self.server, &mut self.timer, handshake).await?;
+        let encrypted =
+            wait_for_client(&mut self.shutdown_timer, &mut self.timer, handshake).await?;
         self.stream = Box::new(encrypted);
         Ok(())
     }
@@ -136,16 +149,26 @@ fn timer(server: &SmtpServer, limit: Duration) -> BoxFuture<'static, ()> {
     Box::pin(async move { connections.expire_after(limit).await })
 }
 
+fn shutdown_timer(server: &SmtpServer) -> BoxFuture<'static, ()> {
+    let stop = server.stop.clone();
+    // Twice this and a commit must fit into the grace period.
+    let limit = SHUTDOWN_TIMEOUT.min(server.config.shutdown_grace / 3);
+    Box::pin(async move {
+        stop.cancelled().await;
+        sleep(limit).await;
+    })
+}
+
 /// Only a connection that waits for its client is closed, so a commit is never interrupted.
 async fn wait_for_client<T>(
-    server: &SmtpServer,
+    shutdown_timer: &mut BoxFuture<'static, ()>,
     timer: &mut BoxFuture<'static, ()>,
     work: impl Future<Output = io::Result<T>>,
 ) -> Result<T, Closing> {
     let reply = tokio::select! {
         // In this order, so that a client that never pauses cannot outlast the other two.
         biased;
-        () = server.stop.cancelled() => Reply::new(421, "4.3.2", "shutting down; reconnect"),
+        () = shutdown_timer => Reply::shutting_down(),
         () = timer => Reply::new(421, "4.4.2", "timeout, or too many connections; reconnect"),
         result = work => return result.map_err(|error| {
             tracing::debug!(%error, "an SMTP connection failed");

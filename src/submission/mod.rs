@@ -54,7 +54,7 @@ pub struct SmtpServer {
 }
 
 impl SmtpServer {
-    /// Serves until `stop`. An email that is being committed then still gets its reply.
+    /// Serves until `stop`. Open sessions then get a moment to finish their email and quit.
     pub async fn serve(self: Arc<Self>, socket: ListeningSocket, implicit_tls: bool) {
         // Prometheus sees no increase in a series that starts at its first event.
         for code in [451, 535, 552, 554] {
@@ -103,6 +103,7 @@ impl SmtpServer {
                     Err(reply) => reply,
                 };
                 connection.reply(&reply);
+                connection.restart_shutdown_timer();
             }
         }
         // Otherwise anyone could keep a connection by sending commands.

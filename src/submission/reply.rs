@@ -25,6 +25,10 @@ impl Reply {
         }
     }
 
+    pub(super) fn shutting_down() -> Self {
+        Self::new(421, "4.3.2", "shutting down; reconnect")
+    }
+
     pub(super) fn with_line(mut self, text: impl Into<Cow<'static, str>>) -> Self {
         self.lines.push(text.into());
         self

@@ -127,6 +127,9 @@ impl<'a> Session<'a> {
                 mechanism,
                 initial_response,
             } => self.begin_login(mechanism, &initial_response)?,
+            Request::Mail { .. } if self.server.stop.is_cancelled() => {
+                return Ok(Step::Close(Reply::shutting_down()));
+            }
             Request::Mail { from } => self.mail(&from, text)?,
             Request::Rcpt { to } => {
                 let address = as_written(&to.address, text).ok_or(Error::InvalidRecipientAddress);

@@ -60,14 +60,35 @@ async fn shutdown_closes_idle_sessions_and_completes_a_commit() {
     let lock = sqlx::raw_sql("begin; lock table entry in share mode");
     lock.execute(&mut session).await.unwrap();
     assert_eq!(busy.begin(FROM, &[ANN]).await.unwrap().code, 354);
+    worker.terminate();
+    worker.wait_for_log("stopping").await;
     busy.write(&(email("k", "Hi") + ".\r\n")).await.unwrap();
     world.database.wait_for_blocked_claims(1).await;
 
-    worker.terminate();
+    // The commit outlasts the time that sessions get.
     assert!(idle.reply().await.unwrap().text.starts_with("421 4.3.2"));
     sqlx::raw_sql("commit").execute(&mut session).await.unwrap();
     assert_eq!(busy.reply().await.unwrap().code, 250);
-    assert_eq!(busy.reply().await.unwrap().code, 421);
+    expect(&mut busy, &[("QUIT", "221 ")]).await;
+    assert_eq!(worker.ended().await.code, Some(0));
+    assert_eq!(world.rows().await.len(), 1);
+}
+
+#[tokio::test]
+async fn shutdown_refuses_only_a_new_email() {
+    let (world, mut worker) = start_intake().await;
+    let (mut done, mut pooled) = (connect(&mut worker).await, connect(&mut worker).await);
+    let reply = done.send(FROM, &[ANN], &email("k", "Hi")).await;
+    assert_eq!(reply.unwrap().code, 250);
+
+    worker.terminate();
+    worker.wait_for_log("stopping").await;
+    expect(&mut done, &[("RSET", "250 "), ("QUIT", "221 ")]).await;
+    expect(
+        &mut pooled,
+        &[(&format!("MAIL FROM:<{FROM}>"), "421 4.3.2")],
+    )
+    .await;
     assert_eq!(worker.ended().await.code, Some(0));
     assert_eq!(world.rows().await.len(), 1);
 }
