@@ -16,10 +16,17 @@ use crate::domain::identity::{notification_id, notification_of};
 use crate::domain::phase::Phase;
 use crate::ledger::LedgerError;
 use crate::ledger::query::row::Row;
+use crate::ops::OpsError;
 use crate::ops::applications::{self, MAX_COPIES};
 
 impl From<LedgerError> for Problem {
     fn from(error: LedgerError) -> Self {
+        OpsError::from(error).into()
+    }
+}
+
+impl From<OpsError> for Problem {
+    fn from(error: OpsError) -> Self {
         tracing::warn!(%error, "API request failed");
         Self::ledger_unavailable()
     }
@@ -97,7 +104,7 @@ async fn cancel(api: &Api, caller: &ApiCaller, id: Uuid) -> Result<Response, Pro
         return Err(Problem::bad_key(detail));
     }
     for row in rows {
-        applications::cancel(&api.ledger, &row, &caller.name).await?;
+        applications::cancel(&api.ledger, row, &caller.name, "requested over HTTP").await?;
     }
     let rows = find(api, caller, id).await?;
     let left: Vec<&Row> = rows
@@ -114,9 +121,9 @@ async fn cancel(api: &Api, caller: &ApiCaller, id: Uuid) -> Result<Response, Pro
         return status(api, id, &rows).await;
     };
     let detail = match row.phase {
-        Phase::Sending => "the request to the provider may be in flight".to_owned(),
-        Phase::Queued => "it may have been sent, and is queued to be sent again".to_owned(),
-        Phase::Parked => "it may have been sent, and awaits an operator's decision".to_owned(),
+        Phase::Sending | Phase::Queued | Phase::Parked => {
+            "it was not stopped, because a request is in flight or being settled: repeat this request".to_owned()
+        }
         Phase::Unconfirmed => "it may have been sent, and will not be sent again".to_owned(),
         Phase::Sent
         | Phase::Failed

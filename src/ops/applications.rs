@@ -4,12 +4,13 @@ use serde::Serialize;
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::decision::{Decision, decide};
+use super::OpsError;
+use super::decision::Decision;
 use super::explain::status::status_lines;
 use super::json::{HistoryJson, RowJson};
-use super::resolve::advance_stream;
+use super::resolve::{ResolveRequest, apply_verified};
+use crate::config::ConfiguredNames;
 use crate::domain::copies::rank;
-use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::ledger::query::row::Row;
@@ -129,18 +130,17 @@ pub(crate) async fn may_lack_copies(
     Ok(is_from_smtp && ledger.may_lack_rows().await?)
 }
 
-/// Cancels a notification that certainly has not been sent. A queued one that may have been
-/// sent during a gap is stopped too, but ends as `unconfirmed`.
-pub async fn cancel(ledger: &Ledger, row: &Row, by: &str) -> Result<(), LedgerError> {
-    let in_doubt = row.in_doubt_since().is_some();
-    if row.phase != Phase::Queued || (in_doubt && row.cause() != Some(Doubt::LedgerRestored)) {
-        return Ok(());
-    }
-    let Ok(change) = decide(row, &Decision::Cancel, by, "requested over HTTP") else {
-        return Ok(());
+/// Cancels a notification as `nuncio cancel` does: one in doubt ends as `unconfirmed`, unless a request is in flight.
+/// Any gap must have been recorded. Returns whether it changed.
+pub async fn cancel(ledger: &Ledger, row: Row, by: &str, reason: &str) -> Result<bool, OpsError> {
+    let request = ResolveRequest {
+        decision: Decision::Cancel,
+        by: by.to_owned(),
+        reason: reason.to_owned(),
+        attempt: None,
+        sends: None,
     };
-    if ledger.apply(&[change]).await?.contains(&row.id) {
-        advance_stream(ledger, row).await;
-    }
-    Ok(())
+    // Only a resend depends on the configuration.
+    let outcome = apply_verified(ledger, &ConfiguredNames::default(), &request, row).await?;
+    Ok(outcome.result.is_ok())
 }

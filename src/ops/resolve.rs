@@ -92,9 +92,19 @@ pub(crate) async fn apply(
     ledger: &Ledger,
     names: &ConfiguredNames,
     request: &ResolveRequest,
-    mut row: Row,
+    row: Row,
 ) -> Result<ResolveOutcome, OpsError> {
     super::restored::require_recorded(ledger).await?;
+    apply_verified(ledger, names, request, row).await
+}
+
+/// [`apply`] for a caller that has made sure that any gap is recorded.
+pub(super) async fn apply_verified(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    request: &ResolveRequest,
+    mut row: Row,
+) -> Result<ResolveOutcome, OpsError> {
     for _ in 0..MAX_TRIES {
         let (change, warnings) = match plan(ledger, names, request, &row).await? {
             Ok(planned) => planned,
@@ -118,7 +128,9 @@ pub(crate) async fn apply(
         let was_only_checked = (current.phase, current.sends) == (Phase::Sending, row.sends)
             && row.phase == Phase::Sending
             && current.delivery == row.delivery;
-        if !was_only_checked || request.attempt.is_some() {
+        // Nor is a retry a reason to let a cancelled notification be sent.
+        let still_applies = was_only_checked || request.decision == Decision::Cancel;
+        if !still_applies || request.attempt.is_some() {
             let is_same = (current.attempt, current.phase) == (row.attempt, row.phase);
             let why = match is_same && current.expired() {
                 true => expired(&current),

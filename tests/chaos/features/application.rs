@@ -63,15 +63,16 @@ impl Listeners {
         body: String,
     ) -> Option<Vec<(String, Phase)>> {
         let request = self.request(&self.api, method, &format!("v1/notifications{query}"));
-        let response = request
-            .bearer_auth(TOKEN)
-            .body(body)
-            .send()
-            .await
-            .ok()?
-            .error_for_status()
-            .ok()?;
+        let response = request.bearer_auth(TOKEN).body(body).send().await.ok()?;
+        let status = response.status();
+        if !status.is_success() && status != 409 {
+            return None;
+        }
         let body: Value = serde_json::from_str(&response.text().await.ok()?).expect("JSON");
+        if status == 409 {
+            // A DELETE has stopped a message in doubt.
+            return (body["phase"] == "unconfirmed").then(Vec::new);
+        }
         let copies = body["copies"]
             .as_array()
             .map_or(std::slice::from_ref(&body), Vec::as_slice);

@@ -1,5 +1,6 @@
 //! Notifications over HTTP, as applications post them.
 
+mod cancel;
 mod copies;
 mod listener;
 

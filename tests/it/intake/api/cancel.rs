@@ -1,0 +1,61 @@
+//! `DELETE` while a provider is failing.
+
+use nuncio::domain::policy::Policy::AtLeastOnce;
+use nuncio::simulation::sandbox::Fault;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delete_stops_a_row_in_doubt_unless_its_request_is_in_flight() {
+    let world = World::new().await;
+    let mut config = config(&world);
+    config.channels[0] = Channel::new("sms", AtLeastOnce, Supports::Replay);
+    let mut worker = world.start_with_roles(&config, "worker,intake").await;
+    let shop = Application::connect(&mut worker, "secret").await;
+    let delete = async |key: &str| {
+        let response = send(shop.request(Method::DELETE, &format!("?key={key}"))).await;
+        assert_eq!(response.status, 409, "{}", response.json);
+        response.json["phase"].clone()
+    };
+
+    let in_flight = World::reference("sms", "in-flight");
+    world.sandbox.script([(in_flight, vec![Fault::Hang])]).await;
+    shop.post(&body("sms", "in-flight")).await;
+    world.sandbox.wait_for_sends(in_flight, 1).await;
+    assert_eq!(delete("in-flight").await, "sending");
+    world.sandbox.release().await;
+
+    for (key, state) in [
+        ("resolving", "phase = 'sending'"),
+        (
+            "requeued",
+            "phase = 'queued', due_at = now() + interval '5 minutes'",
+        ),
+        (
+            "parked",
+            "phase = 'parked', due_at = null, parked_at = now()",
+        ),
+    ] {
+        let id = World::reference("sms", key);
+        world.sandbox.script([(id, vec![Fault::Drop])]).await;
+        shop.post(&body("sms", key)).await;
+        world
+            .wait_for_row("in doubt", "sms", key, |row| row.doubt_since.is_some())
+            .await;
+        let update = sqlx::AssertSqlSafe(format!("update entry set {state} where id = '{id}'"));
+        sqlx::raw_sql(update)
+            .execute(&world.database.pool)
+            .await
+            .expect(state);
+        assert_eq!(delete(key).await, "unconfirmed", "{key}");
+    }
+    worker.stop().await;
+
+    world
+        .advance_time(std::time::Duration::from_secs(600))
+        .await;
+    let worker = world.start(&config).await;
+    world.wait_until_terminal(4).await;
+    worker.stop().await;
+    assert_eq!(world.sandbox.summary().await["sent"], 1);
+}
