@@ -12,7 +12,8 @@ use crate::import::keys::KeyFile;
 use crate::ledger::Ledger;
 use crate::ledger::query::filter::{Filter, Moment};
 use crate::ops::filter::{self, NOTIFICATIONS, QUARANTINE, QUEUE};
-use crate::ops::{OpsError, keys, time};
+use crate::ops::keys::{self, KeyMatches};
+use crate::ops::{OpsError, time};
 use crate::output::format;
 use crate::output::terminal::{print_stderr, shell_quote};
 
@@ -46,22 +47,42 @@ impl<const SCOPE: u8> FilterArgs<SCOPE> {
         with_copies: bool,
         terminal: &mut Terminal<'_>,
     ) -> Result<(Filter, Vec<String>), OpsError> {
+        let (filter, keys) = self.select(ledger, names, with_copies, terminal).await?;
+        Ok((filter, Vec::from_iter(keys.warning)))
+    }
+
+    /// [`Self::filter`], with all that the keys file matches.
+    pub(crate) async fn select(
+        &self,
+        ledger: &Ledger,
+        names: &ConfiguredNames,
+        with_copies: bool,
+        terminal: &mut Terminal<'_>,
+    ) -> Result<(Filter, KeyMatches), OpsError> {
         let mut filter = filter::normalize(self.typed.clone(), names)?;
-        let mut warnings = Vec::new();
+        let mut found = KeyMatches::default();
         if let Some(path) = &self.keys_file {
             let file = terminal.file(path).and_then(KeyFile::read);
             let file = file.map_err(unreadable(path))?;
             let (name, channel) = (display(path), self.channel.as_deref());
-            let (ids, warning) =
-                keys::find_ids(&name, file, channel, with_copies, ledger, names).await?;
-            if let Some(warning) = warning {
-                let warning = format!("{name}: {warning}");
+            found = keys::find_ids(&name, file, channel, with_copies, ledger, names).await?;
+            if let Some(warning) = &mut found.warning {
+                *warning = format!("{name}: {warning}");
                 print_stderr(&format_args!("{warning}"));
-                warnings.push(warning);
             }
-            filter.ids = Some(ids);
+            filter.ids = Some(found.ids.clone());
         }
-        Ok((filter, warnings))
+        Ok((filter, found))
+    }
+
+    /// Whether no condition can select only some copies of a message that the keys file names.
+    pub(super) fn selects_whole_messages(&self) -> bool {
+        let channel = self.channel.clone();
+        self.typed
+            == Filter {
+                channel,
+                ..Filter::default()
+            }
     }
 
     /// The filter for messages of a channel, or of all channels, that are not in the ledger.

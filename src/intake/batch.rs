@@ -101,6 +101,7 @@ impl Ingested {
             | Claim::Expired
             | Claim::Superseded
             | Claim::Suppressed
+            | Claim::Cancelled
             | Claim::Duplicate(_) => None,
         }
     }
@@ -335,7 +336,7 @@ pub(super) fn count_claim(lane: &Lane, claim: &Result<Claim, Rejection>) {
 }
 
 /// The label values of the claims metric: the results of a claim, and `due` for a row claimed from the queue.
-pub const RESULTS: [&str; 11] = [
+pub const RESULTS: [&str; 12] = [
     "claimed",
     "in_doubt",
     "queued",
@@ -343,6 +344,7 @@ pub const RESULTS: [&str; 11] = [
     "expired",
     "superseded",
     "suppressed",
+    "cancelled",
     "duplicate",
     TOO_OLD_TO_KNOW,
     "conflict",
@@ -357,6 +359,7 @@ fn result_label(outcome: &Result<Claim, Rejection>) -> &'static str {
         Ok(Claim::Expired) => "expired",
         Ok(Claim::Superseded) => "superseded",
         Ok(Claim::Suppressed) => "suppressed",
+        Ok(Claim::Cancelled) => "cancelled",
         Ok(Claim::Duplicate(_)) => "duplicate",
         Ok(Claim::TooOldToKnow) => TOO_OLD_TO_KNOW,
         Ok(Claim::Conflict { .. }) => "conflict",

@@ -131,8 +131,8 @@ pub(crate) async fn may_lack_copies(
 }
 
 /// Cancels a notification as `nuncio cancel` does: one in doubt ends as `unconfirmed`, unless a request is in flight.
-/// Any gap must have been recorded. Returns whether it changed.
-pub async fn cancel(ledger: &Ledger, row: Row, by: &str, reason: &str) -> Result<bool, OpsError> {
+/// Any gap must have been recorded.
+pub async fn cancel(ledger: &Ledger, row: Row, by: &str, reason: &str) -> Result<(), OpsError> {
     let request = ResolveRequest {
         decision: Decision::Cancel,
         by: by.to_owned(),
@@ -141,6 +141,6 @@ pub async fn cancel(ledger: &Ledger, row: Row, by: &str, reason: &str) -> Result
         sends: None,
     };
     // Only a resend depends on the configuration.
-    let outcome = apply_verified(ledger, &ConfiguredNames::default(), &request, row).await?;
-    Ok(outcome.result.is_ok())
+    apply_verified(ledger, &ConfiguredNames::default(), &request, row).await?;
+    Ok(())
 }

@@ -18,8 +18,17 @@ const BATCH_SIZE: usize = 10_000;
 /// Unmatched lines listed in the warning.
 const MAX_LISTED_LINES: usize = 5;
 
-/// Finds the notifications whose keys or send keys are in a file. Also returns a warning about lines that match none,
-/// and about copies that are left out.
+/// What the keys of a file select.
+#[derive(Default)]
+pub(crate) struct KeyMatches {
+    pub ids: Vec<Uuid>,
+    /// The ids of the emails from SMTP that it names by key, and that can still get recipients.
+    pub envelopes: BTreeSet<Uuid>,
+    /// About lines that match nothing, and copies that are left out.
+    pub warning: Option<String>,
+}
+
+/// Finds the notifications whose keys or send keys are in a file.
 pub(crate) async fn find_ids(
     name: &str,
     file: KeyFile,
@@ -27,7 +36,7 @@ pub(crate) async fn find_ids(
     with_copies: bool,
     ledger: &Ledger,
     names: &ConfiguredNames,
-) -> Result<(Vec<Uuid>, Option<String>), OpsError> {
+) -> Result<KeyMatches, OpsError> {
     let channels = match channel {
         Some(channel) => vec![channel.to_owned()],
         None => {
@@ -43,11 +52,11 @@ pub(crate) async fn find_ids(
         channels,
         with_copies,
     };
-    let known = index.look_up(&file.sample()).await?;
+    let (known, _) = index.look_up(&file.sample()).await?;
     let keys = file
         .keys(&known)
         .map_err(|error| OpsError::Usage(format!("{name}: {error}")))?;
-    let known = index
+    let (known, envelopes) = index
         .look_up(&keys.iter().map(|(_, key)| key.clone()).collect())
         .await?;
     let mut found = BTreeSet::new();
@@ -70,7 +79,12 @@ pub(crate) async fn find_ids(
             ));
         }
     }
-    Ok((ids, (!warnings.is_empty()).then(|| warnings.join(". "))))
+    let warning = (!warnings.is_empty()).then(|| warnings.join(". "));
+    Ok(KeyMatches {
+        ids,
+        envelopes,
+        warning,
+    })
 }
 
 /// Keys nearly always contain a digit.
@@ -86,9 +100,13 @@ struct KeyLookup<'l> {
 }
 
 impl KeyLookup<'_> {
-    async fn look_up(&self, texts: &HashSet<String>) -> Result<KnownKeys, LedgerError> {
+    /// Also returns [`KeyMatches::envelopes`].
+    async fn look_up(
+        &self,
+        texts: &HashSet<String>,
+    ) -> Result<(KnownKeys, BTreeSet<Uuid>), LedgerError> {
         let texts: Vec<&String> = texts.iter().collect();
-        let mut known = KnownKeys::new();
+        let (mut known, mut envelopes) = (KnownKeys::new(), BTreeSet::new());
         for some in texts.chunks(BATCH_SIZE) {
             let ids = some.iter().flat_map(|text| self.candidates(text)).flatten();
             let mut ids: Vec<Uuid> = ids.collect();
@@ -110,6 +128,9 @@ impl KeyLookup<'_> {
                     // A send key names one copy.
                     let send_key = Uuid::try_parse(text.trim()).ok().map(notification_of);
                     if self.with_copies && ids.first().copied() != send_key {
+                        let is_envelope =
+                            |id: &&Uuid| copies.get(*id).is_some_and(|all| !all.contains(id));
+                        envelopes.extend(ids.iter().filter(is_envelope).copied());
                         let all = ids.iter().filter_map(|id| copies.get(id)).flatten();
                         ids = all.copied().collect();
                     }
@@ -121,7 +142,7 @@ impl KeyLookup<'_> {
                 }
             }
         }
-        Ok(known)
+        Ok((known, envelopes))
     }
 
     /// The ids that a cell may identify, most likely first. Whitespace may belong to the key or to the file.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{ResolveArgs, SharedArgs};
+use super::{ResolveArgs, SharedArgs, copies};
 use crate::cli::decisions;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
@@ -15,6 +15,7 @@ use crate::ledger::control::decisions::{Action, ItemResult};
 use crate::ops::bulk::{self, BulkAction, BulkPlan, BulkRequest, ProofReport};
 use crate::ops::cancel::Remaining;
 use crate::ops::decision::{FAILED_RESEND_WARNING, Remedy};
+use crate::ops::keys::KeyMatches;
 use crate::ops::resend::LIST_UNREAD;
 use crate::ops::status::queues::BrokerConfigLoader;
 use crate::ops::{OpsError, names};
@@ -29,6 +30,9 @@ struct BulkReport<'a> {
     decision: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     remaining: Option<Remaining>,
+    /// The emails from SMTP whose later recipients are now cancelled too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    closed_keys: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<&'a str>,
     /// About the file of keys.
@@ -61,7 +65,8 @@ pub(super) async fn run(
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
     let SharedArgs { json, dry_run, .. } = args.shared;
-    let (request, warnings) = request(ledger, names, args, terminal).await?;
+    let (request, keys) = request(ledger, names, args, terminal).await?;
+    let warnings = Vec::from_iter(keys.warning.clone());
     let (plan, filter) = (bulk::plan(ledger, names, &request).await?, &request.filter);
     let is_empty = plan.changes.is_empty() && plan.refused.is_empty();
     if is_empty {
@@ -93,8 +98,10 @@ pub(super) async fn run(
         ));
         decision = decisions::apply(ledger, names, id).await?;
     }
-    let mut remaining = None;
+    let (mut remaining, mut closed_keys) = (None, None);
     if args.action.cancel {
+        closed_keys =
+            Some(copies::cancel_later(ledger, args, &keys, decision.is_some(), terminal).await?);
         let planned = plan.changes.iter().filter(|_| dry_run);
         let planned = planned.map(|change| change.row.id).collect();
         let flags = args.shared.filter.take_flags();
@@ -119,6 +126,7 @@ pub(super) async fn run(
             refused: plan.refusals(Remedy::flag),
             decision: decision.map(|decision| decision.id),
             remaining,
+            closed_keys,
             warning: (plan.resends_failed().then_some(FAILED_RESEND_WARNING))
                 .or(plan.is_list_unread.then_some(LIST_UNREAD)),
             warnings,
@@ -153,7 +161,7 @@ async fn request(
     names: &ConfiguredNames,
     args: &ResolveArgs,
     terminal: &mut Terminal<'_>,
-) -> Result<(BulkRequest, Vec<String>), OpsError> {
+) -> Result<(BulkRequest, KeyMatches), OpsError> {
     if args.provider_id.is_some() || args.attempt.is_some() || args.sends.is_some() {
         return Err(OpsError::Usage(
             "--provider-id, --attempt and --sends apply to one notification: name its key"
@@ -161,8 +169,8 @@ async fn request(
         ));
     }
     // An exported key of a first copy must not resend or settle the other copies.
-    let filter = (args.shared.filter).filter(ledger, names, args.action.cancel, terminal);
-    let (filter, warnings) = filter.await?;
+    let filter = (args.shared.filter).select(ledger, names, args.action.cancel, terminal);
+    let (filter, keys) = filter.await?;
     let request = BulkRequest {
         filter,
         action: match &args.action.proof_file {
@@ -174,7 +182,7 @@ async fn request(
         by: args.operator.by.clone(),
         reason: args.reason.clone(),
     };
-    Ok((request, warnings))
+    Ok((request, keys))
 }
 
 /// The operator confirms the number of notifications, at the prompt or with `--expect`.

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{ResolveReport, SharedArgs, report};
+use super::{ResolveArgs, ResolveReport, SharedArgs, report};
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::config::ConfiguredNames;
@@ -12,9 +12,10 @@ use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::query::row::Row;
 use crate::ops::decision::decide;
+use crate::ops::keys::KeyMatches;
 use crate::ops::resolve::{self, ResolveRequest};
 use crate::ops::{OpsError, applications, lookup};
-use crate::output::format;
+use crate::output::{format, plural};
 
 /// The report of the first copy, with the message's phase and all copies.
 #[derive(Serialize)]
@@ -76,6 +77,58 @@ pub(super) async fn cancel(
         terminal.print(&format!("Note: {}.\n", applications::COPIES_MAY_BE_LOST))?;
     }
     Ok(if is_done { DONE } else { NOT_CHANGED })
+}
+
+/// After a bulk cancel, stops later recipients of the emails in its keys file. Returns the number of those emails.
+pub(super) async fn cancel_later(
+    ledger: &Ledger,
+    args: &ResolveArgs,
+    keys: &KeyMatches,
+    is_confirmed: bool,
+    terminal: &mut Terminal<'_>,
+) -> Result<usize, OpsError> {
+    let SharedArgs {
+        yes,
+        json,
+        expect,
+        dry_run,
+        ..
+    } = args.shared;
+    if keys.envelopes.is_empty() || !args.shared.filter.selects_whole_messages() {
+        return Ok(0);
+    }
+    let subject = format!(
+        "later recipients of {}",
+        plural(keys.envelopes.len() as u64, "email")
+    );
+    // An empty plan was not confirmed, and is no error without a terminal.
+    let may_confirm =
+        !dry_run && expect.unwrap_or(0) == 0 && (yes || terminal.is_interactive(json));
+    let question = &format!("Cancel {subject}?");
+    let confirmation = Confirmation {
+        yes,
+        json,
+        question,
+        remedy: "give --yes",
+    };
+    if !(is_confirmed || may_confirm && terminal.confirm(&confirmation)?) {
+        if !json {
+            terminal.print(&format!("Once confirmed, this also cancels {subject}.\n"))?;
+        }
+        return Ok(0);
+    }
+    for &id in &keys.envelopes {
+        let first = ledger.rows_with_copies(vec![id], 1).await?;
+        applications::cancel_later_copies(ledger, id, &first).await?;
+        // Some may have arrived since the plan.
+        for row in ledger.rows_with_copies(vec![id], usize::MAX).await? {
+            applications::cancel(ledger, row, &args.operator.by, &args.reason).await?;
+        }
+    }
+    if !json {
+        terminal.print(&format!("Cancelled any {subject}.\n"))?;
+    }
+    Ok(keys.envelopes.len())
 }
 
 /// Names the copies that the decision applies to. Proof for one copy is none for another, so the operator chooses.

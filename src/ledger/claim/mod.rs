@@ -48,6 +48,8 @@ pub enum Claim {
     Superseded,
     /// A committed row whose recipient is on the suppression list.
     Suppressed,
+    /// A committed copy of a message that had been cancelled. It is `unconfirmed` if a gap may have lost its row.
+    Cancelled,
     /// No row was inserted: the message is older than the retention, so it may have been sent and pruned.
     TooOldToKnow,
     /// The same notification already exists, in this phase.

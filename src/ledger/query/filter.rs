@@ -42,6 +42,8 @@ impl Moment {
 pub struct Filter {
     /// One of these notifications.
     pub ids: Option<Vec<Uuid>>,
+    /// Also rows that only cancel further copies of a message.
+    pub with_markers: bool,
     /// One of these keys. For messages, which have no id yet.
     pub keys: Option<HashSet<String>>,
     /// Parked, past its lease, or in doubt for five minutes. Sorts the oldest doubt first.

@@ -93,7 +93,10 @@ macro_rules! matching {
                     or not error.is_recorded and case when error.reason = delivery::text
                         then exists (select from history h where h.notification_id = n.id and h.event = 'receipt'
                             and substring(h.detail from ' reports: ' || error.reason || '(.*)') ~ $26)
-                        else error.reason <> 'expired' and last_text ~ $26 end)"#],
+                        else error.reason <> 'expired' and last_text ~ $26 end)
+                -- A message's copies stand for the marker that cancels further ones.
+                and (recipient <> no_recipient() or $27::bool or content <> '{}'
+                    or (select true from message_copy where message_id = n.id and recipients is null limit 1) is null)"#],
             "case when $1 is null and cardinality($23) = 1 and 'sent' <> all($23) then entry_phase end desc,
              -- Keeps Postgres from scanning the time index when ids are given.
              case when $1 is null then accepted_at else accepted_at + interval '0' end desc",
@@ -101,6 +104,7 @@ macro_rules! matching {
             &$filter.deliveries as &[Delivery],
             $filter.error,
             $filter.error.as_deref().map(failure::code_pattern),
+            $filter.with_markers,
         )
     };
 }
@@ -111,6 +115,7 @@ impl Ledger {
         let limit = u32::try_from(ids.len()).unwrap_or(u32::MAX);
         let filter = Filter {
             ids: Some(ids),
+            with_markers: true,
             ..Filter::default()
         };
         self.rows_in(&filter, limit).await

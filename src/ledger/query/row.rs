@@ -140,7 +140,9 @@ impl Row {
     /// Whether it may only stop what arrives under its key. An erased, cancelled notification looks the same.
     #[must_use]
     pub fn may_be_marker(&self) -> bool {
-        self.has_no_recipient() && self.phase == Phase::Cancelled && self.message_key.is_none()
+        let is_stopped =
+            self.phase == Phase::Cancelled || self.phase == Phase::Unconfirmed && self.attempt == 0;
+        self.has_no_recipient() && is_stopped && self.message_key.is_none()
     }
 
     /// Sent, and the provider reports that it did not arrive, so that it can be sent again.

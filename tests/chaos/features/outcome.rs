@@ -115,7 +115,10 @@ impl LedgerDump {
 
     fn state(&self, workload: &Workload, index: usize) -> Option<RowState> {
         let Some(row) = self.row(workload.id(index)) else {
-            let message = self.row(workload.message_id(index))?;
+            // Every recipient from SMTP gets a row, even after a cancellation.
+            let message = self
+                .row(workload.message_id(index))
+                .filter(|_| !workload.case.has("smtp"))?;
             return is_cancelled_ahead(message.phase, message.is_forgotten).then(|| RowState {
                 phase: Some(message.phase),
                 is_cancelled_ahead: true,

@@ -383,9 +383,10 @@ const BENCHMARK: &str = "docs/operations/benchmark.md";
 
 /// The arguments of the `nuncio list` statement: defaults, with `overrides` by parameter number.
 fn list_arguments(overrides: &[(usize, &str)]) -> String {
-    let mut all = ["null"; 26];
+    let mut all = ["null"; 27];
     for (position, unset) in [
         (2, "false"),
+        (27, "false"),
         (23, "'{}'"),
         (22, "51"),
         (24, "'{}'"),

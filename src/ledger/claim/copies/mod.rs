@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use chrono::{DateTime, Utc};
-use sqlx::Connection as _;
+use sqlx::{Connection as _, PgConnection};
 use uuid::Uuid;
 
 use self::plan::{StoredCopy, StoredRow};
@@ -52,6 +52,8 @@ struct NewCopies {
     shown: Vec<Option<String>>,
     /// The messages whose own id had no row, and which can therefore still be cancelled ahead.
     cancellable: Vec<Uuid>,
+    /// The copies of cancelled messages, and whether a gap may have lost a row of each that was sent.
+    cancelled: Vec<(Uuid, bool)>,
 }
 
 impl NewCopies {
@@ -92,10 +94,18 @@ impl Ledger {
             for message in messages {
                 let stored = stored.get(&message.id).map_or(&[][..], Vec::as_slice);
                 let mut claims = plan::decide(message, stored, key, horizon);
+                let marker = plan::marker_phase(message, stored);
+                let may_be_lost = match marker {
+                    Some(phase) => phase != Phase::Cancelled || self.may_lack_rows().await?,
+                    None => false,
+                };
                 for (position, copy) in claims.iter_mut().enumerate() {
                     if copy.claim == Claim::Queued {
                         new.push(message, position, key);
-                        if self.may_have_lost(&message.copies[position]) {
+                        if marker.is_some() {
+                            new.cancelled.push((copy.id, may_be_lost));
+                            copy.claim = Claim::Cancelled;
+                        } else if self.may_have_lost(&message.copies[position]) {
                             copy.claim = Claim::InDoubt;
                         }
                     }
@@ -234,6 +244,9 @@ impl Ledger {
             lock.fetch_one(&mut *transaction).await?;
             let is_whole = insert.fetch_rows(&mut transaction).await?.len() == expected
                 && !record.fetch_one(&mut *transaction).await?;
+            if is_whole && !new.cancelled.is_empty() {
+                cancel_inserted(&mut transaction, &new.cancelled).await?;
+            }
             may_have_committed.fetch_or(is_whole, Ordering::Relaxed);
             match is_whole {
                 true => transaction.commit().await?,
@@ -245,4 +258,30 @@ impl Ledger {
         })
         .await
     }
+}
+
+/// Ends [`NewCopies::cancelled`] in the transaction that inserts them, so that no worker sees them open.
+async fn cancel_inserted(
+    connection: &mut PgConnection,
+    copies: &[(Uuid, bool)],
+) -> Result<(), sqlx::Error> {
+    let (ids, may_be_lost): (Vec<Uuid>, Vec<bool>) = copies.iter().copied().unzip();
+    let query = sqlx::query!(
+        "with cancelled as (
+            update entry e set due_at = null, settled_at = now(),
+                phase = case when may_be_lost or doubt_since is not null then 'unconfirmed' else 'cancelled' end::phase,
+                doubt_since = case when may_be_lost then now() else doubt_since end,
+                doubt_cause = case when may_be_lost then 'ledger_restored' else doubt_cause end,
+                doubt_generation = case when may_be_lost then gap_generation() else doubt_generation end
+            from unnest($1::uuid[], $2::bool[]) as u(id, may_be_lost)
+            where e.id = any($1) and e.id = u.id
+            returning e.id, attempt
+         )
+         insert into history (notification_id, attempt, actor, event, detail)
+         select id, attempt, 'ledger', 'decision', 'its message was cancelled before this recipient arrived'
+         from cancelled",
+        &ids,
+        &may_be_lost,
+    );
+    query.execute(connection).await.map(drop)
 }

@@ -30,8 +30,18 @@ pub(super) struct StoredRow {
     pub(super) phase: Phase,
 }
 
-/// One claim for each copy, in which [`Claim::Queued`] means that it is to be inserted. A message that is rejected, or
-/// was cancelled ahead, gets a single claim under its own id. Messages up to `horizon` may have been pruned.
+/// The phase of the row that cancels whatever arrives under the message's key, if there is one.
+pub(super) fn marker_phase(message: &NewMessage, stored: &[StoredCopy]) -> Option<Phase> {
+    let row = stored
+        .iter()
+        .find(|one| one.id == message.id)?
+        .row
+        .as_ref()?;
+    (row.recipient == NO_RECIPIENT && Tombstone::read(&row.content).is_none()).then_some(row.phase)
+}
+
+/// One claim for each copy, in which [`Claim::Queued`] means that it is to be inserted. A message that is rejected, or a
+/// list that was cancelled ahead, gets a single claim under its own id. Messages up to `horizon` may have been pruned.
 pub(super) fn decide(
     message: &NewMessage,
     stored: &[StoredCopy],
@@ -68,12 +78,9 @@ fn decide_each(
             false => Ok(copies().map(|copy| own(copy, Claim::Queued)).collect()),
         };
     }
-    let first = stored.iter().find(|one| one.id == message.id);
-    if let Some(row) = first.and_then(|first| first.row.as_ref())
-        && row.recipient == NO_RECIPIENT
-        && Tombstone::read(&row.content).is_none()
-    {
-        return Err(Claim::Duplicate(row.phase));
+    // The marker has the id of a list's first copy.
+    if let Some(phase) = marker_phase(message, stored).filter(|_| is_list) {
+        return Err(Claim::Duplicate(phase));
     }
     let has_same_list = |one: &StoredCopy| {
         one.recipients_hash == message.recipients_hash

@@ -120,7 +120,7 @@ async fn responses_list_the_copies_and_a_cancel_reports_those_it_cannot_stop() {
     assert_eq!(intake.result(&relayed, &recipients[..1]).await, "new");
     let cancelled = send(shop.request(Method::DELETE, "?key=relayed")).await;
     assert_eq!(cancelled.status, 200);
-    assert_eq!(intake.result(&relayed, &recipients[1..]).await, "duplicate");
+    assert_eq!(intake.result(&relayed, &recipients[1..]).await, "cancelled");
     // Also if an earlier one cannot be cancelled.
     let by_id = format!("/{}", World::reference("mail", "by-id"));
     for (key, target) in [("by-key", "?key=by-key"), ("by-id", &*by_id)] {
@@ -129,13 +129,13 @@ async fn responses_list_the_copies_and_a_cancel_reports_those_it_cannot_stop() {
         assert_eq!(send(shop.request(Method::DELETE, target)).await.status, 409);
         assert_eq!(
             intake.result(&later(key), &recipients[1..]).await,
-            "duplicate"
+            "cancelled"
         );
         // The row that stops them is no copy.
         let status = send(shop.request(Method::GET, target)).await.json;
         assert_eq!(
-            json!([status["phase"], status["copies"]]),
-            json!(["failed", null])
+            json!([status["phase"], each(&status, "phase")]),
+            json!(["failed", ["failed", "cancelled", "cancelled"]])
         );
     }
 

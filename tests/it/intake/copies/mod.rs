@@ -1,5 +1,6 @@
 //! Messages with several recipients. `api/copies.rs` covers HTTP.
 
+mod cancel;
 mod operations;
 mod repeats;
 
@@ -102,10 +103,17 @@ impl Intake {
         }
     }
 
-    /// `new`, `duplicate`, or the reason of the rejection. With `recipients`, the message comes from SMTP.
+    /// `new`, `duplicate`, `cancelled`, or why it was rejected. With `recipients`, the message comes from SMTP.
     pub(super) async fn result(&self, message: &Value, recipients: &[&str]) -> &'static str {
         match self.submit(message, smtp(recipients)).await {
             Ok(ingested) if ingested.is_duplicate() => "duplicate",
+            Ok(ingested)
+                if ingested
+                    .copies()
+                    .any(|copy| copy.claim == nuncio::ledger::claim::Claim::Cancelled) =>
+            {
+                "cancelled"
+            }
             Ok(_) => "new",
             Err(reason) => reason,
         }

@@ -44,11 +44,14 @@ async fn a_message_is_rescheduled_and_cancelled_by_its_key() {
             office.execute(FAIL).await;
         }
         assert_eq!(office.run(&cancel(key), code).await["phase"], phase);
-        assert_eq!(intake.result(&message, &[BOB]).await, "duplicate");
+        assert_eq!(intake.result(&message, &[BOB]).await, "cancelled");
     }
     // The row that stops them causes no event, which would say that the message was not sent.
     let events = "select phase::text from event order by 1";
-    assert_eq!(office.texts(events).await, ["cancelled", "failed"]);
+    assert_eq!(
+        office.texts(events).await,
+        ["cancelled", "cancelled", "cancelled", "failed"]
+    );
     let explain = format!("explain {}", World::reference("mail", "ended"));
     let marker = office.print(&explain, 0).await;
     assert!(
@@ -134,7 +137,7 @@ async fn a_bulk_cancel_by_keys_includes_the_copies() {
         let warnings = office.run(&line, 0).await["warnings"].to_string();
         assert_eq!(warnings.contains("line 2 matches no"), warns, "{warnings}");
     }
-    assert_eq!(office.texts(CANCELLED).await, [ANN, ANN, BOB, BOB, EVE]);
+    assert_eq!(office.texts(CANCELLED).await, ["", ANN, ANN, BOB, BOB, EVE]);
 }
 
 #[tokio::test]

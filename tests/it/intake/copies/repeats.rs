@@ -54,7 +54,7 @@ async fn a_reordered_list_keeps_its_keys_when_its_rows_are_lost() {
 }
 
 #[tokio::test]
-async fn a_message_that_was_cancelled_ahead_gets_no_copy() {
+async fn a_message_that_was_cancelled_ahead_gets_no_open_copy() {
     let office = Office::new("").await;
     let intake = office.intake().await;
     let ledger = Ledger::open(office.world.database.url.as_str()).unwrap();
@@ -62,8 +62,12 @@ async fn a_message_that_was_cancelled_ahead_gets_no_copy() {
     assert!(cancelled.await.unwrap());
     let message = invoice(json!({}));
     assert_eq!(intake.result(&message, &[]).await, "duplicate");
-    assert_eq!(intake.result(&message, &[ANN, BOB]).await, "duplicate");
-    assert_eq!(office.recipients().await, [""]);
+    assert_eq!(intake.result(&message, &[ANN, BOB]).await, "cancelled");
+    assert_eq!(office.recipients().await, ["", ANN, BOB]);
+    assert_eq!(
+        office.texts("select phase::text from entry").await,
+        ["cancelled"; 3]
+    );
 }
 
 #[tokio::test]
@@ -114,8 +118,11 @@ async fn a_cancellation_that_overtakes_an_envelope_stops_its_copies() {
     };
     let message = only(ANN, "invoice/1");
     let (result, ()) = tokio::join!(intake.result(&message, &[ANN]), commit);
-    assert_eq!(result, "duplicate");
-    assert_eq!(office.recipients().await, [""]);
+    assert_eq!(result, "cancelled");
+    assert_eq!(
+        office.texts("select phase::text from entry").await,
+        ["cancelled"; 2]
+    );
 }
 
 #[tokio::test]

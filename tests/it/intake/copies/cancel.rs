@@ -1,0 +1,65 @@
+//! A cancellation accounts for every copy of its message.
+
+use serde_json::json;
+
+use super::{ANN, BOB, EVE, Office, invoice};
+
+async fn listed_phases(office: &Office) -> Vec<String> {
+    let list = office.run("list", 0).await;
+    let rows = list["notifications"].as_array().unwrap().iter();
+    rows.map(|row| row["phase"].as_str().unwrap().to_owned())
+        .collect()
+}
+
+#[tokio::test]
+async fn recipients_that_arrive_after_a_late_cancel_by_keys_are_recorded() {
+    for phase in ["cancelled", "unconfirmed"] {
+        let office = Office::new("").await;
+        let (intake, message) = (office.intake().await, invoice(json!({})));
+        assert_eq!(intake.result(&message, &[ANN]).await, "new");
+        let send = "update entry set phase = 'sent', settled_by = 'answer', due_at = null, settled_at = now()";
+        office.execute(send).await;
+        let file = office.world.file(&office.config).with_extension("txt");
+        std::fs::write(&file, "invoice/1\n").unwrap();
+        for (flags, code, closed) in [
+            (" --yes --dry-run", 0, 0),
+            ("", 3, 0),
+            (" --yes --expect 1", 3, 0),
+            (" --yes --expect 0 --domain example.net", 3, 0),
+            (" --yes --expect 0", 3, 1),
+        ] {
+            let line = format!("cancel --keys {} --by joe{flags}", file.display());
+            assert_eq!(
+                office.run(&line, code).await["closed_keys"],
+                closed,
+                "{flags}"
+            );
+        }
+        if phase == "unconfirmed" {
+            office.run("restored --since 2d --yes --by joe", 0).await;
+        }
+
+        let intake = office.intake().await;
+        for expected in ["cancelled", "duplicate"] {
+            assert_eq!(intake.result(&message, &[ANN, BOB, EVE]).await, expected);
+        }
+        assert_eq!(listed_phases(&office).await, [phase, phase, "sent"]);
+    }
+}
+
+#[tokio::test]
+async fn a_marker_is_listed_until_its_message_has_copies() {
+    for (in_doubt, phase) in [(false, "cancelled"), (true, "unconfirmed")] {
+        let office = Office::new("").await;
+        let (intake, ledger) = (office.intake().await, crate::ledger::open(&office.world, 1));
+        ledger
+            .cancel_ahead("mail", "invoice/1", "relay", in_doubt)
+            .await
+            .unwrap();
+        assert_eq!(listed_phases(&office).await, [phase]);
+        intake.result(&invoice(json!({})), &[ANN, BOB]).await;
+        assert_eq!(listed_phases(&office).await, [phase; 2]);
+        let summary = office.print("explain invoice/1", 0).await;
+        assert!(summary.contains("with 2 copies"), "{summary}");
+    }
+}
