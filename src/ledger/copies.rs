@@ -81,6 +81,15 @@ impl Ledger {
         Ok(self.fetch_optional(query).await?.unwrap_or(id))
     }
 
+    /// The id of the message that a notification is a copy of.
+    pub(crate) async fn message_of(&self, copy: Uuid) -> Result<Option<Uuid>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select message_id from message_copy where notification_id = $1 limit 1",
+            copy,
+        );
+        self.fetch_optional(query).await
+    }
+
     /// For a copy from SMTP, a copy whose id [names](Self::message_named_by) its message. Prefers `copy` itself.
     pub async fn copy_naming_message(&self, copy: Uuid) -> Result<Uuid, LedgerError> {
         let query = sqlx::query_scalar!(

@@ -1,4 +1,4 @@
-//! What a bulk cancel does not stop, and the commands that stop it.
+//! What a cancel does not stop, and the commands that stop it.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -6,16 +6,63 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::config::ConfiguredNames;
+use crate::domain::identity::notification_id;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::query::filter::Filter;
+use crate::ledger::query::row::Row;
 use crate::ops::status::queues::{self, BrokerConfigLoader};
-use crate::ops::{OpsError, bulk};
+use crate::ops::{OpsError, bulk, lookup};
 use crate::output::format;
 use crate::output::terminal::shell_quote;
 
-/// What may still be sent.
+/// The open copies that remain after one copy of a message was cancelled.
+#[derive(Serialize)]
+pub(crate) struct OtherCopies {
+    ids: Vec<Uuid>,
+    commands: Vec<String>,
+    #[serde(skip)]
+    lines: Vec<String>,
+}
+
+impl OtherCopies {
+    pub async fn find(ledger: &Ledger, copy: &Row) -> Result<Option<Self>, OpsError> {
+        let (Some(key), Some(message)) = (&copy.message_key, ledger.message_of(copy.id).await?)
+        else {
+            return Ok(None);
+        };
+        let mut rows = ledger.rows_with_copies(vec![message], usize::MAX).await?;
+        rows.retain(|row| row.id != copy.id && !row.phase.is_final());
+        let channel = shell_quote(&copy.channel);
+        let command = |handle| format!("nuncio cancel {handle} --channel {channel}");
+        let describe = |row: &Row| {
+            let to = format::mask(&row.recipient);
+            format!("{}  {to}, {}", lookup::handle(row), row.phase)
+        };
+        // A key that was redacted or cannot be typed does not name the message.
+        let handle = format::handle(key, message);
+        let names_all =
+            notification_id(&copy.channel, key) == message && handle != message.to_string();
+        Ok((!rows.is_empty()).then(|| Self {
+            ids: rows.iter().map(|row| row.id).collect(),
+            commands: match names_all {
+                true => vec![command(handle)],
+                false => rows.iter().map(lookup::handle).map(command).collect(),
+            },
+            lines: rows.iter().map(describe).collect(),
+        }))
+    }
+
+    pub fn render(&self) -> String {
+        let (copies, commands) = (self.lines.join("\n  "), self.commands.join("\n  "));
+        format!(
+            "Not stopped: other copies of this message.\n  {copies}\nTo stop them:\n  {commands}\n"
+        )
+    }
+}
+
+/// What may still be sent after a bulk cancel.
 #[derive(Default, Serialize)]
 pub(crate) struct Remaining {
     /// Matching notifications that are open, by channel.
@@ -27,8 +74,12 @@ pub(crate) struct Remaining {
     /// There is no broker, so there are no queues or prefetched deliveries.
     #[serde(skip)]
     is_without_broker: bool,
-    /// Outboxes that may hold more. Their rows are not counted.
+    /// Outboxes that may hold more.
     outboxes: Vec<String>,
+    /// Their waiting rows for the selected channels, matching or not, by outbox.
+    in_outbox: BTreeMap<String, u64>,
+    /// Why an outbox's count is unknown.
+    outbox_errors: BTreeMap<String, String>,
     /// Channels whose workers may hold unacknowledged deliveries, which neither count includes.
     unpaused: Vec<String>,
     /// Paused channels whose queue still has a consumer, which may hold such deliveries too.
@@ -40,11 +91,13 @@ pub(crate) struct Remaining {
 }
 
 impl Remaining {
-    /// Reads the queues first, since messages move from there to the ledger. `planned`: what a dry run would cancel.
+    /// Reads outboxes and queues first, since messages move from there to the ledger.
+    /// `planned`: what a dry run would cancel.
     pub async fn find(
         ledger: &Ledger,
         names: &ConfiguredNames,
         broker: BrokerConfigLoader<'_>,
+        count_outbox: impl AsyncFn(&str, &[&str]) -> Result<u64, String>,
         filter: &Filter,
         take_flags: &str,
         planned: &HashSet<Uuid>,
@@ -59,6 +112,13 @@ impl Remaining {
             && filter.until.is_none()
         {
             remaining.outboxes.clone_from(&names.outboxes);
+            for outbox in &names.outboxes {
+                match count_outbox(outbox, &channels).await {
+                    Ok(0) => {}
+                    Ok(count) => _ = remaining.in_outbox.insert(outbox.clone(), count),
+                    Err(error) => _ = remaining.outbox_errors.insert(outbox.clone(), error),
+                }
+            }
             match queues::fetch(broker, &channels).await {
                 Ok(queues) => {
                     remaining.is_without_broker = queues.is_empty() && !channels.is_empty();
@@ -137,6 +197,17 @@ impl Remaining {
                 "Not stopped: messages that are still in RabbitMQ. They cannot be counted: {error}\n"
             );
         }
+        for (outbox, count) in &self.in_outbox {
+            text += &format!(
+                "Not stopped: {count} are still in the outbox {outbox}, and any of them may match. Let a relay move \
+                 them to the ledger while the channel is paused.\n"
+            );
+        }
+        for (outbox, error) in &self.outbox_errors {
+            text += &format!(
+                "Not stopped: rows that are still in the outbox {outbox}. They cannot be counted: {error}\n"
+            );
+        }
         if !text.is_empty() {
             // Two blocks: pasted as one, the channel would resume before the cancel is repeated.
             for (heading, commands) in [
@@ -161,12 +232,6 @@ impl Remaining {
         } else if !self.unpaused.is_empty() {
             text += "Messages that workers have fetched but not yet stored are not counted. If the campaign was still \
                      arriving, run `nuncio pause --channel NAME` and repeat this cancel.\n";
-        }
-        for outbox in &self.outboxes {
-            text += &format!(
-                "Not counted or stopped: rows that are still in the outbox {outbox}. While the channel is paused, \
-                 delete them in the application's database and repeat this cancel.\n"
-            );
         }
         text
     }

@@ -30,6 +30,13 @@ pub(crate) struct ResolveRequest {
     pub sends: Option<u32>,
 }
 
+impl ResolveRequest {
+    /// Whether it names the state that the operator saw.
+    pub(crate) const fn is_fenced(&self) -> bool {
+        self.attempt.is_some() || self.sends.is_some()
+    }
+}
+
 pub(crate) struct ResolveOutcome {
     /// The row before the change or, if nothing changed, as it is now.
     pub row: Row,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use sqlx::{AssertSqlSafe, FromRow};
 
 use super::table::{IS_PENDING, OutboxTable, quote_if_needed};
+use crate::config::outbox::Outbox;
 use crate::domain::health::outbox::WaitingRows;
 
 /// Waiting rows are counted up to this number, because the count runs continuously.
@@ -44,6 +45,17 @@ impl Inspection {
             "row-level security on {schema}.outbox {effect} from the user {user}: as the table's owner, run \
              `create policy nuncio_relay on {schema}.outbox to {user} using (true)`"
         )
+    }
+}
+
+/// Counts the waiting rows of these channels. Fails if the user may not see them all.
+pub async fn count_waiting(config: &Outbox, channels: &[&str]) -> Result<u64, String> {
+    let table = OutboxTable::new(config).map_err(|error| error.to_string())?;
+    let found = table.inspect(channels).await;
+    let found = found.map_err(|error| table.describe_error(&error))?;
+    match found.is_restricted {
+        true => Err(found.describe_row_security(&config.schema)),
+        false => Ok(found.waiting().count),
     }
 }
 

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::backlog::OutboxBacklog;
+pub use self::inspect::count_waiting;
 pub use self::monitor::OutboxMonitor;
 use self::monitor::RelayMode;
 use self::table::OutboxRow;

@@ -19,6 +19,7 @@ use crate::ops::keys::KeyMatches;
 use crate::ops::resend::LIST_UNREAD;
 use crate::ops::status::queues::BrokerConfigLoader;
 use crate::ops::{OpsError, names};
+use crate::outbox::count_waiting;
 use crate::output::terminal::print_stderr;
 
 #[derive(Serialize)]
@@ -105,7 +106,21 @@ pub(super) async fn run(
         let planned = plan.changes.iter().filter(|_| dry_run);
         let planned = planned.map(|change| change.row.id).collect();
         let flags = args.shared.filter.take_flags();
-        remaining = Some(Remaining::find(ledger, names, broker, filter, &flags, &planned).await?);
+        let count_outbox = async |name: &str, channels: &[&str]| {
+            let config = broker().map_err(|errors| errors.to_string())?;
+            let outbox = config.outboxes.iter().find(|outbox| *outbox.name == *name);
+            count_waiting(outbox.ok_or("its URL is not available here")?, channels).await
+        };
+        let found = Remaining::find(
+            ledger,
+            names,
+            broker,
+            count_outbox,
+            filter,
+            &flags,
+            &planned,
+        );
+        remaining = Some(found.await?);
     }
     let decision = decision.as_ref();
     if json {

@@ -53,7 +53,7 @@ pub(super) async fn cancel(
     {
         let outcome = resolve::apply(ledger, names, request, row).await?;
         if !args.json {
-            report(&outcome, false, terminal)?;
+            report(&outcome, None, args, terminal)?;
         }
         outcomes.push(outcome);
     }
@@ -99,7 +99,7 @@ pub(super) async fn cancel_later(
     }
     let subject = format!(
         "later recipients of {}",
-        plural(keys.envelopes.len() as u64, "email")
+        plural(keys.envelopes.len(), "email")
     );
     // An empty plan was not confirmed, and is no error without a terminal.
     let may_confirm =

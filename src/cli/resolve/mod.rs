@@ -21,6 +21,8 @@ use crate::config::ConfiguredNames;
 use crate::domain::identity::{notification_id, notification_of};
 use crate::ledger::Ledger;
 use crate::ledger::control::decisions::Action;
+use crate::ledger::query::row::Row;
+use crate::ops::cancel::OtherCopies;
 use crate::ops::decision::{Decision, Declined, Remedy};
 use crate::ops::resolve::{self, ResolveOutcome, ResolveRequest};
 use crate::ops::status::queues::BrokerConfigLoader;
@@ -212,22 +214,38 @@ pub async fn run(
         attempt: args.attempt,
         sends: args.sends,
     };
-    let json = args.shared.json;
-    let is_fenced = args.attempt.is_some() || args.sends.is_some();
     let id = notification_id(channel, key);
     let is_send_key = Uuid::try_parse(key).ok().map(notification_of) == Some(row.id);
     if !is_send_key && (rows.len() > 1 || row.id != id) {
-        if args.action.cancel && !is_fenced {
+        if args.action.cancel && !request.is_fenced() {
             return copies::cancel(ledger, names, &request, id, rows, &args.shared, terminal).await;
         }
         if rows.len() > 1 {
             return Err(copies::ambiguous(&request, &rows));
         }
     }
-    if !is_fenced && !args.shared.yes {
-        let (change, warnings) = match resolve::plan(ledger, names, &request, &row).await? {
+    let outcome = decide_one(ledger, names, &request, row, &args.shared, terminal).await?;
+    let others = match args.action.cancel {
+        true => OtherCopies::find(ledger, &outcome.row).await?,
+        false => None,
+    };
+    report(&outcome, others, &args.shared, terminal)
+}
+
+/// Has the decision confirmed, and applies it.
+async fn decide_one(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    request: &ResolveRequest,
+    row: Row,
+    args: &SharedArgs,
+    terminal: &mut Terminal<'_>,
+) -> Result<ResolveOutcome, OpsError> {
+    let SharedArgs { yes, json, .. } = *args;
+    if !(yes || request.is_fenced()) {
+        let (change, warnings) = match resolve::plan(ledger, names, request, &row).await? {
             Ok(planned) => planned,
-            Err(why) => return report(&ResolveOutcome::unchanged(row, why), json, terminal),
+            Err(why) => return Ok(ResolveOutcome::unchanged(row, why)),
         };
         if terminal.is_interactive(json) {
             terminal.print(&render_details(&row, &ledger.history(row.id).await?, None))?;
@@ -236,7 +254,7 @@ pub async fn run(
             }
         }
         if !terminal.confirm(&Confirmation {
-            yes: false,
+            yes,
             json,
             question: &format!(
                 "\nChange attempt {} from {} to {}?",
@@ -247,11 +265,10 @@ pub async fn run(
             remedy: "give --attempt N or --sends N as `nuncio explain` shows it, or --yes",
         })? {
             let why = Declined::new("Not confirmed.", &[]);
-            return report(&ResolveOutcome::unchanged(row, why), json, terminal);
+            return Ok(ResolveOutcome::unchanged(row, why));
         }
     }
-    let outcome = resolve::apply(ledger, names, &request, row).await?;
-    report(&outcome, json, terminal)
+    resolve::apply(ledger, names, request, row).await
 }
 
 #[derive(Serialize)]
@@ -264,6 +281,8 @@ struct ResolveReport<'a> {
     phase: &'a str,
     changed: bool,
     message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    other_copies: Option<OtherCopies>,
 }
 
 impl<'a> ResolveReport<'a> {
@@ -278,22 +297,28 @@ impl<'a> ResolveReport<'a> {
             phase: outcome.phase.as_str(),
             changed: outcome.result.is_ok(),
             message: outcome.message(Remedy::flag),
+            other_copies: None,
         }
     }
 }
 
 fn report(
     outcome: &ResolveOutcome,
-    json: bool,
+    other_copies: Option<OtherCopies>,
+    args: &SharedArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
     let (row, changed) = (&outcome.row, outcome.result.is_ok());
-    if json {
-        terminal.print_json(&ResolveReport::of(outcome))?;
+    if args.json {
+        terminal.print_json(&ResolveReport {
+            other_copies,
+            ..ResolveReport::of(outcome)
+        })?;
     } else {
         let (key, channel) = (format::key(&row.key), format::name(&row.channel));
         let message = outcome.message(Remedy::flag);
-        terminal.print(&format!("{key} on {channel}: {message}\n"))?;
+        let others = other_copies.map(|it| it.render()).unwrap_or_default();
+        terminal.print(&format!("{key} on {channel}: {message}\n{others}"))?;
     }
     Ok(if changed { DONE } else { NOT_CHANGED })
 }

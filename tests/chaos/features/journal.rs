@@ -49,7 +49,7 @@ pub enum Fact {
     /// A command reported it as stopped.
     Stopped,
     /// A bulk cancel that matches it reported that nothing was left.
-    CampaignStopped { began: Millis },
+    CampaignStopped,
     /// Its recipient's opt-out was acknowledged.
     OptedOut,
     /// Its recipient is about to opt in again.

@@ -135,12 +135,9 @@ impl<'a> Judge<'a> {
                     .any(|request| (at + 1..lost.min(reopening)).contains(request)),
                 "request after cancel",
             ),
-            Fact::CampaignStopped { began } => {
+            Fact::CampaignStopped => {
                 // A cancel cannot find a message that a restore has lost.
                 let is_known = timeline.first(&Fact::RowLost).is_none_or(|lost| lost > at);
-                // Nor does it stop what is still in an outbox.
-                let is_known = is_known
-                    && (!self.case.has("outbox") || timeline.first(&Fact::Stored)? <= *began);
                 (
                     is_known && self.has_late_request(None, at, lost.min(reopening)),
                     "request after bulk cancel",

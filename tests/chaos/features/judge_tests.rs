@@ -92,10 +92,7 @@ fn a_stop_holds_unless_a_restore_lost_it() {
         (Fact::OptedOut, "request after opt-out"),
         (PAUSED, "request during pause"),
         (Fact::Stopped, "request after cancel"),
-        (
-            Fact::CampaignStopped { began: 5 },
-            "request after bulk cancel",
-        ),
+        (Fact::CampaignStopped, "request after bulk cancel"),
         (Fact::Reported(Cancelled), "event or response says not sent"),
     ] {
         for (backup, expected) in [(5, ""), (15, rule)] {
@@ -162,16 +159,17 @@ fn a_reschedule_holds_from_when_the_ledger_has_it() {
 }
 
 #[test]
-fn a_bulk_cancel_stops_only_the_outbox_rows_that_the_ledger_had() {
-    for (stored, expected) in [(4900, "request after bulk cancel"), (5100, "")] {
-        let facts = [
-            (0, Fact::Submitted),
-            (stored, Fact::Stored),
-            (5200, Fact::CampaignStopped { began: 5000 }),
-            (8900, COPY),
-        ];
-        assert_eq!(judge(&["outbox"], &[(Sent, &facts)]), expected);
-    }
+fn a_bulk_cancel_that_reports_nothing_left_covers_the_outbox() {
+    let facts = [
+        (0, Fact::Submitted),
+        (5200, Fact::CampaignStopped),
+        (5300, Fact::Stored),
+        (8900, COPY),
+    ];
+    assert_eq!(
+        judge(&["outbox"], &[(Sent, &facts)]),
+        "request after bulk cancel"
+    );
 }
 
 #[test]

@@ -148,7 +148,6 @@ impl Operator<'_> {
             (format!("--metadata campaign={}", sample.campaign), members)
         };
         journal.record_each(&members, &Fact::MayEnd(Cancelled));
-        let began = journal.now();
         members.retain(|index| journal.timeline(*index).first(&Fact::Submitted).is_some());
         let command = format!("cancel --channel {channel} {filter}");
         let Some(result) = self.change_many(&command).await else {
@@ -159,6 +158,8 @@ impl Operator<'_> {
             &result["moved_meanwhile"],
             &remaining["in_ledger"],
             &remaining["in_queue"],
+            &remaining["in_outbox"],
+            &remaining["outbox_errors"],
         ];
         if self.workload.case.has("queue") {
             left.extend([&remaining["unpaused"], &remaining["still_consumed"]]);
@@ -167,7 +168,7 @@ impl Operator<'_> {
             .into_iter()
             .all(|list| [json!(null), json!([]), json!({})].contains(list))
         {
-            journal.record_each(&members, &Fact::CampaignStopped { began });
+            journal.record_each(&members, &Fact::CampaignStopped);
         }
     }
 

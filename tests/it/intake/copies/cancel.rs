@@ -63,3 +63,25 @@ async fn a_marker_is_listed_until_its_message_has_copies() {
         assert!(summary.contains("with 2 copies"), "{summary}");
     }
 }
+
+#[tokio::test]
+async fn cancelling_one_copy_names_the_others_and_the_command_that_stops_them() {
+    let office = Office::new("").await;
+    let intake = office.intake().await;
+    intake.result(&invoice(json!({})), &[ANN, BOB, EVE]).await;
+    let ids = office
+        .texts("select id::text from entry order by recipient")
+        .await;
+    let cancel = format!("cancel {} --channel mail --yes --by joe", ids[0]);
+    let text = office.print(&cancel, 0).await;
+    assert_eq!(text.matches("***@example.org, queued").count(), 2, "{text}");
+    assert_eq!(
+        office.run(&cancel, 3).await["other_copies"]["ids"],
+        json!(ids[1..])
+    );
+
+    let (_, command) = text.trim().split_once("\n  nuncio ").unwrap();
+    office.run(&format!("{command} --yes --by joe"), 0).await;
+    assert_eq!(listed_phases(&office).await, ["cancelled"; 3]);
+    assert!(office.run(&cancel, 3).await["other_copies"].is_null());
+}

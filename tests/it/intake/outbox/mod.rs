@@ -199,18 +199,27 @@ async fn an_application_needs_only_the_privilege_to_call_send() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bulk_cancel_warns_that_it_does_not_cover_the_outbox() {
+async fn a_bulk_cancel_reports_waiting_outbox_rows_or_why_it_cannot_count_them() {
     let world = World::new().await;
-    let config = set_up(&world).await;
-    let cancel = [
-        "cancel",
-        "--channel=sms",
-        "--by=ann",
-        "--reason=test",
-        "--dry-run",
-    ];
-    let ended = world.nuncio(&config, &cancel).await;
-    insta::assert_snapshot!(lines_with(&ended.stdout, "shop"), @"Not counted or stopped: rows that are still in the outbox shop. While the channel is paused, delete them in the application's database and repeat this cancel.");
+    let mut config = set_up(&world).await;
+    let mut session = world.database.session().await;
+    let cancel = async |config: &Config| {
+        let line = ["cancel", "--channel=sms", "--by=ann", "--dry-run"];
+        world.nuncio(config, &line).await.stdout
+    };
+    assert!(!cancel(&config).await.contains("shop"));
+    for (channel, key) in [("sms", "a"), ("sms", "b"), ("other", "c")] {
+        let message = body(channel, key).to_string();
+        send(&mut session, channel, key, &message)
+            .await
+            .expect("stored");
+    }
+    let report = cancel(&config).await;
+    insta::assert_snapshot!(lines_with(&report, "shop"), @"Not stopped: 2 are still in the outbox shop, and any of them may match. Let a relay move them to the ledger while the channel is paused.");
+    assert!(report.contains("nuncio pause --channel sms"), "{report}");
+
+    config.end = "[outbox.shop]\nurl = \"env:UNSET_SHOP_URL\"\n".to_owned();
+    insta::assert_snapshot!(lines_with(&cancel(&config).await, "shop"), @"Not stopped: rows that are still in the outbox shop. They cannot be counted: its URL is not available here");
 }
 
 #[tokio::test(flavor = "multi_thread")]
