@@ -26,7 +26,8 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Block a range of phone numbers, such as one used for SMS pumping.
 ///
-/// A block applies to every channel within 2 seconds, even with `ignores_suppression`. Notifications to the range end
+/// A block applies to every channel within 2 seconds, or one database statement if that takes longer, even with
+/// `ignores_suppression`. Notifications to the range end
 /// as suppressed when they are due, including those that are already waiting. For one number, use `nuncio suppress`.
 #[derive(Clone, Debug, Args)]
 pub struct BlockArgs {
@@ -94,7 +95,9 @@ pub(super) async fn run(
                 let process = format::name(process);
                 format!("An older version of nuncio is running and ignores blocks: upgrade or stop {process}.")
             }));
-            let message = format!("Workers stop sending to {prefix} within 2 seconds.\n");
+            let message = format!(
+                "Workers stop sending to {prefix} within 2 seconds, or one database statement if that takes longer.\n"
+            );
             (DONE, message)
         }
         BlockCommand::Remove(range) => {

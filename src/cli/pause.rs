@@ -25,7 +25,7 @@ use crate::output::{format, json};
 ///
 /// A paused channel sends nothing and stops consuming its queue. Notifications from HTTP or an outbox are accepted and
 /// wait. A paused provider receives no requests; channels fail over to their other providers. Requests in flight are
-/// completed. The pause takes effect within 2 seconds.
+/// completed. The pause takes effect within 2 seconds, or one database statement if that takes longer.
 #[derive(Clone, Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true))]
 pub struct PauseArgs {
@@ -169,7 +169,7 @@ pub(super) async fn pause(
     }
     if !args.dry_run {
         terminal.print(&format!(
-            "Paused by {}. Workers stop within 2 seconds and complete requests in flight.\nTo resume: nuncio resume --{target}\n",
+            "Paused by {}. Workers stop within 2 seconds, or one database statement if that takes longer, and complete requests in flight.\nTo resume: nuncio resume --{target}\n",
             format::name(&args.operator.by),
         ))?;
     }
@@ -290,7 +290,7 @@ pub(super) async fn resume(
         if (ledger.resume(part, name, &args.operator.by, args.reason.as_deref())).await? {
             let part = part.as_str();
             resumed = Some(ResumedTarget { part, name });
-            message = format!("{subject} resumes within 2 seconds.\n");
+            message = format!("{subject} resumes within 2 seconds, unless the database is slow.\n");
         } else {
             check_exists(ledger, names, part, name).await?;
             message = format!("{subject} is not paused.\n");

@@ -101,13 +101,13 @@ pub(super) async fn start(
     Query(PeriodQuery { period }): Query<PeriodQuery>,
 ) -> Result<ConsolePage, ConsoleError> {
     let notice = match query.done.as_deref() {
-        Some("paused") => {
-            Some("Paused. Workers stop within 2 seconds and complete requests in flight.")
-        }
+        Some("paused") => Some(
+            "Paused. Workers stop within 2 seconds, or one database statement if that takes longer, and complete requests in flight.",
+        ),
         Some("paused-not-everywhere") => Some(
             "Paused, but a worker of an earlier version serves this channel. It ignores pauses and keeps sending: stop it.",
         ),
-        Some("resumed") => Some("Sending resumes within 2 seconds."),
+        Some("resumed") => Some("Sending resumes within 2 seconds, unless the database is slow."),
         Some("not-paused") => Some("The pause had already ended."),
         _ => None,
     };

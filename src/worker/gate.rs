@@ -23,7 +23,8 @@ use crate::ledger::{Ledger, LedgerError};
 use crate::provider::Provider;
 use crate::telemetry::metrics::Metrics;
 
-/// Bounds how long after an opt-out a request can start.
+/// Bounds how long after an opt-out a request can start, unless the statement that refreshes the snapshot takes longer.
+/// Its result is used however old it is: otherwise a slow database would stop all sending.
 const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(1);
 
 /// Bounds how long after a pause a request can start. Pauses are polled every second, so this is exceeded only after

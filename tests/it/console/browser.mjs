@@ -133,7 +133,7 @@ const scenarios = {
     await form.getByRole("button", { name: "Pause sms" }).click();
     const paused = page.getByRole("listitem").filter({ hasText: "by ann: wrong texts" });
     await paused.getByRole("button", { name: "Resume" }).click();
-    await page.getByText("Sending resumes within 2 seconds.").waitFor();
+    await page.getByText("Sending resumes within 2 seconds").waitFor();
     assert.equal(await paused.count(), 0);
   },
 

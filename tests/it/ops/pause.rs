@@ -135,7 +135,7 @@ async fn a_paused_provider_fails_over_until_it_is_resumed() {
     let output = pause(&world, &config, &["--provider", "sms"]).await;
     insta::assert_snapshot!(normalize(&output.stdout), @r"
     Provider sms will receive no requests until it is resumed. No channel stops: none depends on it alone.
-    Paused by ann. Workers stop within 2 seconds and complete requests in flight.
+    Paused by ann. Workers stop within 2 seconds, or one database statement if that takes longer, and complete requests in flight.
     To resume: nuncio resume --provider sms
     ");
     wait_for_pause(&mut worker, "nuncio_provider_paused_by_hand").await;

@@ -191,3 +191,26 @@ async fn forget_erases_the_stream_name_of_a_cancelled_message_that_is_waiting() 
     let left: Vec<String> = left.fetch_all(&world.database.pool).await.expect("rows");
     assert!(left.is_empty(), "{left:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_is_sent_although_every_snapshot_is_stale_when_it_arrives() {
+    let world = World::new().await;
+    let channel =
+        Channel::new("sms", AtLeastOnce, Supports::Nothing).setting("category = \"news\"");
+    let config = world.config().channel(channel);
+    let worker = world.start_with_roles(&config, "worker").await;
+    let slow_down = sqlx::raw_sql(
+        "alter table pause rename to fast_pause;
+         create function slow_pause() returns setof fast_pause language plpgsql as
+            'begin perform pg_sleep_until(now() + interval ''1.1 s''); end';
+         create view pause as select * from slow_pause()",
+    );
+    slow_down
+        .execute(&world.database.pool)
+        .await
+        .expect("replaced");
+    world.publisher(&config).await.send("sms", "k").await;
+    world.wait_until_terminal(1).await;
+    assert_eq!(delivered(&world).await, 1);
+    worker.stop().await;
+}
