@@ -13,6 +13,8 @@ use crate::ledger::{Ledger, LedgerError};
 /// How soon `keep_content = "0s"` takes effect.
 const CONTENT_INTERVAL: Duration = Duration::from_secs(1);
 const BACKLOG_INTERVAL: Duration = Duration::from_secs(5);
+/// Each pass reads all parked rows.
+const PARKED_INTERVAL: Duration = Duration::from_secs(10);
 const QUOTA_INTERVAL: Duration = Duration::from_secs(10);
 const QUARANTINE_INTERVAL: Duration = Duration::from_secs(60);
 const QUARANTINE_BATCH: u32 = 1000;
@@ -46,6 +48,10 @@ impl RunningProcess {
             });
         }
         if !expiring.is_empty() {
+            let channels = Vec::from_iter(expiring.iter().map(|it| it.channel.to_string()));
+            self.spawn_periodic((self.ledger.clone(), channels), |(ledger, channels)| {
+                close_expired_parked(ledger, channels).boxed()
+            });
             self.spawn_periodic((self.ledger.clone(), expiring), |(ledger, expiring)| {
                 find_expired_content(ledger, expiring).boxed()
             });
@@ -86,6 +92,15 @@ async fn erase_content(ledger: &Ledger, content: &ExpiringContent) -> Duration {
         result = ledger.erase_expired_content(channel, content.keep).await;
     }
     pause_after("erase expired content", result, Duration::ZERO)
+}
+
+async fn close_expired_parked(ledger: &Ledger, channels: &[String]) -> Duration {
+    let result = ledger.close_expired_parked(channels).await;
+    pause_after(
+        "close expired parked notifications",
+        result,
+        PARKED_INTERVAL,
+    )
 }
 
 async fn scrub(ledger: &Ledger) -> Duration {

@@ -91,6 +91,7 @@ fn decide(steps: &mut Steps<'_>, attempt: u8, from: Phase) {
         };
         write(steps, "marks the row as sent", attempt, from, sent, |_| {});
     }
+    // A DELETE, and `keep_content` for an expired parked row, make the same fenced write.
     write(
         steps,
         "closes the row",

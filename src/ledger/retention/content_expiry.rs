@@ -8,8 +8,10 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::tombstone::ErasedContent;
+use crate::domain::phase::Phase;
 use crate::ledger::claim::content::{hash, read_content};
-use crate::ledger::{Ledger, LedgerError, seconds};
+use crate::ledger::transition::{DoubtAfter, Move};
+use crate::ledger::{Ledger, LedgerError, count, seconds};
 
 /// Rows of all channels that one scan passes.
 pub(super) const SCAN: i64 = 5000;
@@ -24,6 +26,34 @@ const SCAN_LAG: Duration = Duration::from_secs(1);
 const SWEEP_LAG: Duration = Duration::from_secs(300);
 
 impl Ledger {
+    /// Closes a page of these channels' parked notifications that have expired. They can no longer be resent, and would
+    /// keep their content for ever. Returns whether there may be more.
+    pub async fn close_expired_parked(&self, channels: &[String]) -> Result<bool, LedgerError> {
+        let query = sqlx::query!(
+            "select id, attempt from entry
+             -- One with a receipt is about to be marked as sent.
+             where parked_at is not null and channel = any($1) and expires_at <= now() and delivery is null
+             order by parked_at limit $2",
+            channels,
+            PAGE,
+        );
+        let rows = self.fetch_all(query).await?.into_iter();
+        let detail = "expired while parked, closed so that keep_content can erase it";
+        let moves: Vec<Move> = rows
+            .flat_map(|row| {
+                Move::new(
+                    row.id,
+                    count(row.attempt),
+                    Phase::Parked,
+                    Phase::Unconfirmed,
+                )
+            })
+            .map(|close| close.doubt(DoubtAfter::Kept))
+            .map(|close| close.note("worker", "decision", detail.to_owned()))
+            .collect();
+        Ok(!self.apply(&moves).await?.is_empty())
+    }
+
     /// Whether [`Ledger::erase_expired_content`] has anything to do for each channel, in the given order.
     pub async fn has_expired_content(
         &self,

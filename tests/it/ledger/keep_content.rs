@@ -1,7 +1,7 @@
 //! `keep_content` and the quarantine's retention.
 
 use chrono::{TimeDelta, Utc};
-use nuncio::domain::phase::Phase::{Failed, Queued, Sent};
+use nuncio::domain::phase::Phase::{Failed, Parked, Queued, Sent, Unconfirmed};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::simulation::sandbox::Settings;
 use serde_json::{Value, json};
@@ -220,4 +220,27 @@ async fn a_step_that_erases_only_new_rows_does_not_ask_for_another() {
         .erase_expired_content("sms", std::time::Duration::ZERO)
         .await;
     assert_eq!((has_more.unwrap(), readable(&world).await), (false, vec![]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_parked_row_is_closed_and_erased_once_it_has_expired() {
+    let world = World::new().await;
+    let park = r#"
+        insert into entry (id, channel, key, recipient, content, provider, phase, attempt, sends, owner, parked_at,
+            doubt_since, doubt_cause, doubt_generation, expires_at)
+        select gen_random_uuid(), channel, key, '+442079460018', '{"text":"secret code"}', channel, 'parked', 1, 1,
+            gen_random_uuid(), now(), now(), 'timeout', 1, now() + days * interval '1 day'
+        from (values ('login', 'expired', -1), ('login', 'valid', 1), ('other', 'kept', -1)) v(channel, key, days)"#;
+    execute(&world, park).await.unwrap();
+    let worker = world.start(&config(&world, "0s")).await;
+    wait_for_readable(&world, &["kept", "valid"]).await;
+    for row in world.rows().await {
+        let expected = if row.key == "expired" {
+            Unconfirmed
+        } else {
+            Parked
+        };
+        assert_eq!(row.phase, expected, "{row:?}");
+    }
+    worker.stop().await;
 }
