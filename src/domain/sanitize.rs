@@ -4,6 +4,7 @@
 //! kept, since pages escape their output.
 
 use std::borrow::Cow;
+use std::cmp::Reverse;
 
 use super::notification::Content;
 
@@ -91,7 +92,7 @@ pub fn redact<'t>(text: &'t str, recipient: &str) -> Cow<'t, str> {
 /// Removes recipient and content from a provider's sanitized text. Providers often echo them in errors.
 #[must_use]
 pub fn redact_message(message: &str, recipient: &str, content: &Content) -> String {
-    let mut redacted = redact(message, recipient).into_owned();
+    let mut redacted = message.to_owned();
     if redacted.is_empty() {
         return redacted;
     }
@@ -100,13 +101,33 @@ pub fn redact_message(message: &str, recipient: &str, content: &Content) -> Stri
     let parts = parts.into_iter().flatten().chain(extended.iter().flatten());
     let filenames = content.attachments.iter().map(|one| &one.filename);
     // An unsubscribe link identifies the recipient.
-    for part in parts.chain(content.headers.values()).chain(filenames) {
-        for form in [part.clone(), in_json(part, false), in_json(part, true)] {
-            // Sanitized like the text, or it would not match.
-            redacted = without(redacted, &sanitize(&form, form.len()));
+    let parts = parts.chain(content.headers.values()).chain(filenames);
+    // Sanitized like the text, or they would not match.
+    let mut parts: Vec<String> = parts.map(|part| sanitize(part, part.len())).collect();
+    parts.extend(Vec::from_iter(parts.iter().flat_map(|part| links(part))));
+    // A part no longer matches once a shorter one, or the recipient, was removed from it.
+    parts.sort_by_key(|part| Reverse(part.len()));
+    for part in parts.iter().filter(|part| *part != recipient) {
+        redacted = without(redacted, part);
+        if redacted.contains('\\') {
+            let plain = sanitize(unescape_json(&redacted), redacted.len());
+            let cleaned = without(plain.clone(), part);
+            if cleaned != plain {
+                redacted = cleaned;
+            }
         }
     }
-    redacted
+    redact(&redacted, recipient).into_owned()
+}
+
+/// The URLs in a text or in HTML. A provider may quote only the link that it objects to.
+fn links(text: &str) -> impl Iterator<Item = String> {
+    let words = text.split([' ', '"', '\'', '<', '>']);
+    let links =
+        words.filter_map(|word| Some(&word[word.find("https://").or(word.find("http://"))?..]));
+    links
+        .map(|link| link.trim_end_matches(['.', ',', ';', '!', '?', ')', ']']))
+        .flat_map(|link| [link.to_owned(), link.replace("&amp;", "&")])
 }
 
 /// Removes `part` from a text, even if the text is truncated in the middle of it.
@@ -126,25 +147,27 @@ fn without(message: String, part: &str) -> String {
     }
 }
 
-/// A text as escaped in JSON, optionally with `\u` escapes for everything but ASCII.
-fn in_json(text: &str, ascii: bool) -> String {
-    let quoted = serde_json::Value::from(text).to_string();
-    let inner = quoted.get(1..quoted.len() - 1).unwrap_or_default();
-    if !ascii {
-        return inner.to_owned();
+/// Decodes JSON's escapes, because encoders differ in what they escape: PHP writes `\/`, and Go `\u0026`.
+fn unescape_json(mut text: &str) -> String {
+    let mut plain = String::new();
+    while let Some(start) = text.find('\\') {
+        plain += &text[..start];
+        text = &text[start..];
+        // `\n`, `\u00fc`, or a surrogate pair.
+        let decoded = [2, 6, 12].into_iter().find_map(|length| {
+            let quoted = format!("\"{}\"", text.get(..length)?);
+            Some((serde_json::from_str::<String>(&quoted).ok()?, length))
+        });
+        let (character, length) = match decoded {
+            Some(decoded) => decoded,
+            // Truncated in the middle of an escape.
+            None if text.trim_end_matches('…').len() < 12 => return plain + "…",
+            None => ("\\".to_owned(), 1),
+        };
+        plain += &character;
+        text = &text[length..];
     }
-    let mut escaped = String::new();
-    for c in inner.chars() {
-        match c.is_ascii() {
-            true => escaped.push(c),
-            false => {
-                let mut units = [0; 2];
-                let units = c.encode_utf16(&mut units).iter();
-                escaped.extend(units.map(|unit| format!("\\u{unit:04x}")));
-            }
-        }
-    }
-    escaped
+    plain + text
 }
 
 /// Replaces characters that are unsafe in a terminal: control characters and bidi marks.
@@ -227,6 +250,38 @@ mod tests {
             "no such box [recipient]"
         );
     }
+
+    #[test]
+    fn a_link_is_redacted_however_it_is_escaped_or_truncated() {
+        let link = "https://a.example/reset/SECRET?to=ann@example.org&x=1";
+        let text = format!("Grüße 🔑 from https://a.example\nSECRET, or open {link}.");
+        let content = Content {
+            text: Some(text.clone()),
+            ..Content::default()
+        };
+        let redacted = |message: &str| redact_message(message, "ann@example.org", &content);
+        let mut rng = fastrand::Rng::with_seed(1);
+        for quoted in [link, &text].repeat(200) {
+            let mut message = "bad: ".to_owned();
+            for c in quoted.chars() {
+                match (c, rng.u8(..8)) {
+                    (_, 0) => message.extend(
+                        c.encode_utf16(&mut [0; 2])
+                            .iter()
+                            .map(|unit| format!("\\u{unit:04X}")),
+                    ),
+                    ('/', 1..6) => message += "\\/",
+                    ('\n', _) => message += "\\n",
+                    _ => message.push(c),
+                }
+            }
+            assert_eq!(redacted(&message), "bad: [content]", "{message}");
+            let cut = redacted(&sanitize(&message, rng.usize(..message.len())));
+            assert!(!cut.contains("SEC"), "{message}: {cut}");
+        }
+        assert_eq!(redacted(r"see \/docs in C:\x"), r"see \/docs in C:\x");
+    }
+
     #[test]
     fn recipient_and_content_are_redacted_from_a_providers_text() {
         let content = Content {
