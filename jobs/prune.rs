@@ -18,7 +18,7 @@ use crate::{duration, telemetry};
 /// quarantined messages only with --quarantine-older-than. If a deleted message arrives again with its original
 /// timestamp, it is quarantined and not sent again.
 ///
-/// Exit codes: 0 done; 2 the work could not be done; 64 the configuration or the arguments are invalid.
+/// Exit codes: 0 done; 2 the work could not be done, or an option is invalid; 64 the configuration is invalid.
 #[derive(clap::Args)]
 pub struct PruneArgs {
     /// Keep running, and repeat after this time, such as 24h. Without it, run once.

@@ -56,6 +56,9 @@ struct RangeArgs {
     /// The first digits of the numbers, such as +4917112.
     #[arg(value_parser = destination::parse_prefix)]
     prefix: String,
+    /// Show what the range covers, without changing anything.
+    #[arg(long)]
+    dry_run: bool,
     /// The reason, for the audit log.
     #[arg(long, value_name = "TEXT", value_parser = operator::text)]
     reason: String,
@@ -71,6 +74,13 @@ pub(super) async fn run(
 ) -> Result<u8, OpsError> {
     let (mut warnings, mut covers) = (Vec::new(), None);
     let (code, message) = match &args.command {
+        BlockCommand::Add(range) | BlockCommand::Remove(range) if range.dry_run => {
+            let preview = covers.insert(RangePreview::read(ledger, &range.prefix).await?);
+            (
+                DONE,
+                preview.render(&range.prefix) + "Nothing was changed.\n",
+            )
+        }
         BlockCommand::Add(range) => {
             let (prefix, by) = (&range.prefix, &range.operator.by);
             let preview = covers.insert(RangePreview::read(ledger, prefix).await?);

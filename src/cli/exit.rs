@@ -12,7 +12,7 @@ pub const CONTRADICTED: u8 = 1;
 pub const COULD_NOT_RUN: u8 = 2;
 /// Nothing was changed: the row is not in the state that the decision expects.
 pub const NOT_CHANGED: u8 = 3;
-/// The arguments or the configuration are invalid (EX_USAGE of sysexits.h).
+/// The configuration or parsed arguments are invalid (EX_USAGE of sysexits.h). For a syntax error, clap exits with 2.
 pub const USAGE: u8 = 64;
 /// A task of the process panicked (EX_SOFTWARE).
 pub const SOFTWARE: u8 = 70;
@@ -20,11 +20,11 @@ pub const SOFTWARE: u8 = 70;
 /// The summary in `nuncio --help`. Each command's help has the details.
 pub(super) const HELP: &str = "\
 Exit codes:
-  0   Success.
-  1   Something needs attention or was not found, or the process could not start.
-  2   The command failed, for example because the database is unreachable, or an option is invalid.
-  3   Some or all changes were not made. The output says why.
-  64  The configuration or the arguments are invalid.
+  0   Success. `list` also exits with 0 if it shows problems.
+  1   Something was not found or needs attention, or run, publish, preview, outbox or sandbox failed.
+  2   The command line cannot be parsed, or another command failed, as when the database is down.
+  3   Some or all changes were not made, or there was nothing to change. The output says why.
+  64  The configuration is invalid (outbox: 1), a name or an input file is wrong, or --yes is needed.
   70  The process stopped because a task panicked.";
 
 /// The exit code for a failed operation.

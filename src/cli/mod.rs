@@ -167,10 +167,38 @@ struct OperatorArg {
     by: String,
 }
 
+/// Commands that change something without asking. They accept `--yes` like the others.
+const WITHOUT_PROMPT: [&str; 10] = [
+    "init",
+    "migrate",
+    "outbox",
+    "reconcile",
+    "prune",
+    "publish",
+    "decisions",
+    "redrive",
+    "providers",
+    "resume",
+];
+
+fn program() -> clap::Command {
+    let yes = clap::Arg::new("yes")
+        .long("yes")
+        .action(clap::ArgAction::SetTrue)
+        .global(true)
+        .help("Has no effect: this command never asks for confirmation");
+    Cli::command().mut_subcommands(
+        |command| match WITHOUT_PROMPT.contains(&command.get_name()) {
+            true => command.arg(&yes),
+            false => command,
+        },
+    )
+}
+
 /// Runs the command in the process's arguments.
 #[must_use]
 pub fn main() -> ExitCode {
-    let input = help::in_groups(Cli::command()).try_get_matches();
+    let input = help::in_groups(program()).try_get_matches();
     let cli = match input.and_then(|input| Cli::from_arg_matches(&input)) {
         Ok(cli) => cli,
         Err(error) => return report_parse_error(&error),
@@ -224,7 +252,7 @@ async fn command(cli: Cli) -> ExitCode {
         }
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Cli::command(), "nuncio", &mut script);
+            clap_complete::generate(shell, &mut program(), "nuncio", &mut script);
             print(&String::from_utf8_lossy(&script))
         }
         Command::Preview(args) => {
@@ -348,7 +376,7 @@ fn report_parse_error(error: &clap::Error) -> ExitCode {
     if harmless == input {
         error.exit();
     }
-    if let Err(error) = help::in_groups(Cli::command()).try_get_matches_from(harmless) {
+    if let Err(error) = help::in_groups(program()).try_get_matches_from(harmless) {
         error.exit();
     }
     fail(&error.kind(), USAGE)
@@ -427,8 +455,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn every_command_accepts_yes_unless_it_changes_nothing_or_is_a_server() {
+        let exempt = "run sandbox demo completions preview plan token list show explain find stats workers help";
+        let mut program = program();
+        program.build();
+        let mut commands: Vec<_> = program.get_subcommands().collect();
+        while let Some(command) = commands.pop() {
+            let name = command.get_name();
+            if exempt.split(' ').all(|exempt| exempt != name) {
+                commands.extend(command.get_subcommands());
+                let has_yes = command.get_arguments().any(|it| it.get_id() == "yes");
+                assert!(has_yes || command.has_subcommands(), "{name}");
+            }
+        }
+    }
+
+    #[test]
     fn the_help_has_each_command_in_one_of_its_groups() {
-        let cli = Cli::command();
+        let cli = program();
         cli.clone().debug_assert();
         let strays = help::without_group(&cli).map(clap::Command::get_name);
         let strays: Vec<&str> = strays.collect();

@@ -16,6 +16,7 @@ use crate::intake::prepare::render;
 use crate::intake::raw::RawMessage;
 use crate::ledger::claim::Claim;
 use crate::ledger::{Ledger, LedgerSettings};
+use crate::output::json;
 use crate::output::terminal::shell_quote;
 use crate::provider::client::Client;
 
@@ -28,6 +29,9 @@ use crate::provider::client::Client;
 pub struct PublishArgs {
     #[command(flatten)]
     message: MessageArgs,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 /// Validates the message as a worker would, publishes it, and returns the text to print.
@@ -53,14 +57,32 @@ pub async fn run(config: &Config, args: &PublishArgs) -> anyhow::Result<String> 
     // The time gives workers the message's age, including its time in the queue. A reschedule gets none: the latest one
     // wins, so a slow clock would get it ignored.
     let time = (!arrived.reschedule).then_some(now);
-    let destination = match config.broker.is_enabled() {
-        true => to_queue(config, channel, &body, time).await?,
-        false => to_ledger(config, channel, &body, time).await?,
+    let queue = config.broker.is_enabled().then_some(&*channel.queue);
+    let mut is_duplicate = None;
+    match queue {
+        Some(_) => to_queue(config, channel, &body, time).await?,
+        None => is_duplicate = Some(to_ledger(config, channel, &body, time).await?),
+    }
+    let expired = notification.expires_at.filter(|end| *end <= now);
+    if args.json {
+        let report = serde_json::json!({
+            "id": notification.id,
+            "channel": &*channel.name,
+            "key": notification.key,
+            "queue": queue,
+            "duplicate": is_duplicate,
+            "expired": expired.is_some(),
+        });
+        return Ok(json::print(&report).trim_end().to_owned());
+    }
+    let destination = match (queue, is_duplicate) {
+        (Some(queue), _) => &format!("queue {queue}"),
+        (None, Some(true)) => "the ledger, which already had it",
+        (None, _) => "the ledger",
     };
     let (name, key) = (shell_quote(&channel.name), shell_quote(&notification.key));
     // Keeps the key from being parsed as an option.
     let dashes = if key.starts_with('-') { "-- " } else { "" };
-    let expired = notification.expires_at.filter(|end| *end <= now);
     let expired = expired
         .map(|end| format!(" It expired at {end}: it will not be sent, unless it already was."));
     Ok(format!(
@@ -70,13 +92,12 @@ pub async fn run(config: &Config, args: &PublishArgs) -> anyhow::Result<String> 
     ))
 }
 
-/// Returns where the message is, for the report.
 async fn to_queue(
     config: &Config,
     channel: &Channel,
     body: &[u8],
     time: Option<DateTime<Utc>>,
-) -> anyhow::Result<String> {
+) -> anyhow::Result<()> {
     let connection = connect(&config.broker, "nuncio publish").await?;
     // Allows publishing before the first worker has started.
     topology::declare(&connection, &config.broker, channel).await?;
@@ -89,16 +110,16 @@ async fn to_queue(
         .publish_with(&channel.name, body, properties)
         .await?;
     close_connection(&connection).await;
-    Ok(format!("queue {}", channel.queue))
+    Ok(())
 }
 
-/// Like [`to_queue`]. A rejection is reported instead of quarantined, as it is over HTTP.
+/// Returns whether it is a duplicate. A rejection is reported instead of quarantined, as it is over HTTP.
 async fn to_ledger(
     config: &Config,
     channel: &Channel,
     body: &[u8],
     time: Option<DateTime<Utc>>,
-) -> anyhow::Result<String> {
+) -> anyhow::Result<bool> {
     let ledger = Ledger::open(LedgerSettings::with_pool(config, 1))?;
     ledger.check_reachable().await.map_err(anyhow::Error::msg)?;
     let intake = DirectIntake::new(config, ledger, Client::new()?);
@@ -114,8 +135,7 @@ async fn to_ledger(
         None => Ok(stored.claim),
     });
     match result {
-        Ok(Claim::Duplicate(_)) => Ok("the ledger, which already had it".to_owned()),
-        Ok(_) => Ok("the ledger".to_owned()),
+        Ok(claim) => Ok(matches!(claim, Claim::Duplicate(_))),
         Err(rejection) => bail!("not published ({}): {}", rejection.reason, rejection.detail),
     }
 }

@@ -94,6 +94,21 @@ pub(crate) async fn plan(
     Ok(change.map(|change| (change, warnings)))
 }
 
+/// Describes what [`apply`] would do. The outcome has the current phase.
+pub(crate) async fn preview(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    request: &ResolveRequest,
+    row: Row,
+) -> Result<ResolveOutcome, OpsError> {
+    let (planned, phase) = (plan(ledger, names, request, &row).await?, row.phase);
+    let result = planned.map(|(change, warnings)| {
+        let summary = format!("would change from {phase} to {}.", change.to());
+        warnings.iter().fold(summary, |text, one| text + " " + one)
+    });
+    Ok(ResolveOutcome { row, phase, result })
+}
+
 /// Applies the request, unless the notification has changed since `row` was read.
 pub(crate) async fn apply(
     ledger: &Ledger,

@@ -36,7 +36,7 @@ pub(super) async fn cancel(
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
     if !terminal.confirm(&Confirmation {
-        yes: args.yes,
+        yes: args.yes || args.dry_run,
         json: args.json,
         question: &format!("Cancel all copies of the message ({})?", rows.len()),
         remedy: "give --yes, or name one copy by its id",
@@ -44,14 +44,19 @@ pub(super) async fn cancel(
         terminal.print("Nothing was changed.\n")?;
         return Ok(NOT_CHANGED);
     }
-    applications::cancel_later_copies(ledger, message_id, &rows).await?;
+    if !args.dry_run {
+        applications::cancel_later_copies(ledger, message_id, &rows).await?;
+    }
     let mut outcomes = Vec::with_capacity(rows.len());
     // Read again, to include the copies that arrived before the mark.
     for row in ledger
         .rows_with_copies(vec![message_id], usize::MAX)
         .await?
     {
-        let outcome = resolve::apply(ledger, names, request, row).await?;
+        let outcome = match args.dry_run {
+            true => resolve::preview(ledger, names, request, row).await?,
+            false => resolve::apply(ledger, names, request, row).await?,
+        };
         if !args.json {
             report(&outcome, None, args, terminal)?;
         }
@@ -67,11 +72,14 @@ pub(super) async fn cancel(
         let phase = may_be_sent.then_some(Phase::Unconfirmed).or(phase);
         terminal.print_json(&CopiesReport {
             first: outcomes.first().map(|first| ResolveReport {
-                changed: is_done,
+                changed: is_done && !args.dry_run,
                 phase: phase.unwrap_or(first.phase).as_str(),
-                ..ResolveReport::of(first)
+                ..ResolveReport::of(first, args)
             }),
-            copies: outcomes.iter().map(ResolveReport::of).collect(),
+            copies: outcomes
+                .iter()
+                .map(|one| ResolveReport::of(one, args))
+                .collect(),
         })?;
     } else if may_be_sent {
         terminal.print(&format!("Note: {}.\n", applications::COPIES_MAY_BE_LOST))?;

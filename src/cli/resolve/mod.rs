@@ -4,6 +4,7 @@ mod bulk;
 mod copies;
 mod proof_file;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -26,7 +27,7 @@ use crate::ops::cancel::OtherCopies;
 use crate::ops::decision::{Decision, Declined, Remedy};
 use crate::ops::resolve::{self, ResolveOutcome, ResolveRequest};
 use crate::ops::status::queues::BrokerConfigLoader;
-use crate::ops::{OpsError, lookup, names, operator, resend};
+use crate::ops::{OpsError, explain, names, operator, resend};
 use crate::output::format;
 
 /// Mark notifications as sent, send them again, close or cancel them.
@@ -75,7 +76,7 @@ pub struct ResolveArgs {
 pub struct CancelArgs {
     /// The notification's key, or one of its send keys. Without it, all that match the filters are cancelled, after you
     /// confirm their number.
-    #[arg(conflicts_with_all = flags_instead_of_key(), requires = "channel")]
+    #[arg(conflicts_with_all = flags_instead_of_key())]
     key: Option<String>,
     /// The reason, which is stored with each notification.
     #[arg(long, value_name = "TEXT", value_parser = operator::text, default_value = "none given")]
@@ -103,7 +104,7 @@ struct SharedArgs {
     )]
     expect: Option<usize>,
     /// Show the plan without changing anything.
-    #[arg(long, conflicts_with = "key", help_heading = "Without a key")]
+    #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     filter: NotificationFilterArgs,
@@ -134,7 +135,7 @@ struct ActionArgs {
     proof_file: Option<PathBuf>,
 }
 
-/// A key still needs its channel.
+/// A key may still need its channel.
 fn flags_instead_of_key() -> impl Iterator<Item = &'static str> {
     NotificationFilterArgs::ids().filter(|id| *id != "channel")
 }
@@ -197,14 +198,21 @@ pub async fn run(
         return bulk::run(ledger, names, broker, args, terminal).await;
     };
     let channel = args.shared.filter.channel.as_deref();
-    let channel =
-        channel.ok_or_else(|| OpsError::Usage("a key needs --channel NAME".to_owned()))?;
-    let mut rows = lookup::find(ledger, key, &[channel]).await?;
-    rows.retain(|row| row.channel == channel);
+    let rows = explain::rows(ledger, names, key, channel).await?;
+    let found = BTreeSet::from_iter(rows.iter().map(|row| format::name(&row.channel)));
+    if found.len() > 1 {
+        let found = Vec::from_iter(found).join(", ");
+        return Err(OpsError::Usage(format!(
+            "nothing was changed: several channels have this key ({found}). Add --channel NAME"
+        )));
+    }
     let Some(row) = rows.first().cloned() else {
-        names::require_exist(ledger, names, Some(channel), None).await?;
-        let message = not_found(key, &[channel])
-            + "It may not have been consumed yet: `nuncio explain` shows where it can be.\n";
+        names::require_exist(ledger, names, channel, None).await?;
+        let configured = names.channels.iter().map(String::as_str);
+        let message = not_found(
+            key,
+            &channel.map_or(configured.collect(), |name| vec![name]),
+        ) + "It may not have been consumed yet: `nuncio explain` shows where it can be.\n";
         return terminal.not_found(args.shared.json, &message);
     };
     let request = ResolveRequest {
@@ -214,7 +222,7 @@ pub async fn run(
         attempt: args.attempt,
         sends: args.sends,
     };
-    let id = notification_id(channel, key);
+    let id = notification_id(&row.channel, key);
     let is_send_key = Uuid::try_parse(key).ok().map(notification_of) == Some(row.id);
     if !is_send_key && (rows.len() > 1 || row.id != id) {
         if args.action.cancel && !request.is_fenced() {
@@ -242,6 +250,9 @@ async fn decide_one(
     terminal: &mut Terminal<'_>,
 ) -> Result<ResolveOutcome, OpsError> {
     let SharedArgs { yes, json, .. } = *args;
+    if args.dry_run {
+        return resolve::preview(ledger, names, request, row).await;
+    }
     if !(yes || request.is_fenced()) {
         let (change, warnings) = match resolve::plan(ledger, names, request, &row).await? {
             Ok(planned) => planned,
@@ -286,7 +297,7 @@ struct ResolveReport<'a> {
 }
 
 impl<'a> ResolveReport<'a> {
-    fn of(outcome: &'a ResolveOutcome) -> Self {
+    fn of(outcome: &'a ResolveOutcome, args: &SharedArgs) -> Self {
         let row = &outcome.row;
         Self {
             id: row.id,
@@ -295,7 +306,7 @@ impl<'a> ResolveReport<'a> {
             attempt: row.attempt,
             sends: row.sends,
             phase: outcome.phase.as_str(),
-            changed: outcome.result.is_ok(),
+            changed: outcome.result.is_ok() && !args.dry_run,
             message: outcome.message(Remedy::flag),
             other_copies: None,
         }
@@ -312,7 +323,7 @@ fn report(
     if args.json {
         terminal.print_json(&ResolveReport {
             other_copies,
-            ..ResolveReport::of(outcome)
+            ..ResolveReport::of(outcome, args)
         })?;
     } else {
         let (key, channel) = (format::key(&row.key), format::name(&row.channel));

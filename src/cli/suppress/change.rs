@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::in_category;
 use crate::cli::OperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
-use crate::cli::terminal::Terminal;
+use crate::cli::terminal::{Confirmation, Terminal};
 use crate::config::ConfiguredNames;
 use crate::import::recipients::consent::RowSelection;
 use crate::import::recipients::reader::RecipientFile;
@@ -51,6 +51,9 @@ pub(super) struct ChangeArgs {
     /// Show what would be done, without changing anything.
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask for confirmation. Only `remove --file` asks, and only on a terminal.
+    #[arg(long)]
+    yes: bool,
     /// Region of phone numbers without a country code, such as GB. [default: the channels' default_region, if they agree]
     #[arg(long, value_name = "REGION", value_parser = region)]
     region: Option<Region>,
@@ -99,6 +102,39 @@ struct ColumnReport {
 }
 
 pub(super) async fn change(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    change: ListChange,
+    args: &ChangeArgs,
+    terminal: &mut Terminal<'_>,
+) -> Result<u8, OpsError> {
+    let asks = change == ListChange::Remove
+        && !args.yes
+        && !args.dry_run
+        && terminal.is_interactive(args.json);
+    if let Some(path) = args.file.as_ref().filter(|_| asks) {
+        // A pipe can be read only once.
+        if path.is_file() {
+            let preview = ChangeArgs {
+                dry_run: true,
+                ..args.clone()
+            };
+            apply(ledger, names, change, &preview, terminal).await?;
+        }
+        if !terminal.confirm(&Confirmation {
+            yes: false,
+            json: false,
+            question: "Remove the file's recipients from the list, so that they get messages again?",
+            remedy: "use --yes",
+        })? {
+            terminal.print("Nothing was changed.\n")?;
+            return Ok(NOT_CHANGED);
+        }
+    }
+    apply(ledger, names, change, args, terminal).await
+}
+
+async fn apply(
     ledger: &Ledger,
     names: &ConfiguredNames,
     change: ListChange,

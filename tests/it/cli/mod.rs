@@ -2,5 +2,6 @@
 
 mod check_account;
 mod json;
+mod scripts;
 mod time_zones;
 mod usage;

@@ -271,3 +271,24 @@ fn an_empty_or_malformed_filter_is_rejected() {
     let key = ["k", "--channel", "sms", "--metadata", "a=b"];
     assert!(try_args::<resolve::CancelArgs>(&key).is_err());
 }
+
+#[test]
+fn cancel_finds_the_channel_of_a_key_unless_several_have_it() {
+    on_a_fresh_ledger(async |h| {
+        let only = h.accept(campaign_message("only", "spring")).await;
+        let (code, text) = cancel(&h, &["only", "--dry-run", "--yes"]).await;
+        assert_eq!(
+            (code.unwrap(), &*text),
+            (0, "only on sms: would change from queued to cancelled.\n")
+        );
+        assert_eq!(cancel(&h, &["only", "--yes"]).await.0.unwrap(), 0);
+        assert!(h.row(only).await.phase.is_final());
+        assert_eq!(cancel(&h, &["unknown", "--yes"]).await.0.unwrap(), 1);
+
+        let both = h.accept(campaign_message("both", "spring")).await;
+        h.accept(notification("mail", "both")).await;
+        let error = cancel(&h, &["both", "--yes"]).await.0.unwrap_err();
+        assert!(error.to_string().contains("(mail, sms)"), "{error}");
+        assert!(!h.row(both).await.phase.is_final());
+    });
+}

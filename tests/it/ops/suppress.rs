@@ -260,3 +260,32 @@ fn show_says_that_an_entry_applies_only_to_a_category() {
         ");
     });
 }
+
+#[test]
+fn a_removal_by_file_shows_its_plan_and_asks_on_a_terminal() {
+    on_a_fresh_ledger(async |h| {
+        let file = format!(
+            "{}/opt-ins-{}.txt",
+            env!("CARGO_TARGET_TMPDIR"),
+            uuid::Uuid::new_v4()
+        );
+        std::fs::write(&file, TO).unwrap();
+        let remove = ["remove", "--file", file.as_str()];
+        for (flags, reply, expected) in [(&[][..], "n", 3), (&[], "y", 0), (&["--yes"], "n", 0)] {
+            run(&h, &[&["add", TO], &AUDIT_ARGS[..]].concat(), b"").await;
+            let (mut out, mut reply) = (Vec::new(), reply.as_bytes());
+            let mut terminal = Terminal {
+                input: Some(&mut reply),
+                ..non_interactive(&mut out)
+            };
+            let args = args::<SuppressArgs>(&[&remove[..], flags, &AUDIT_ARGS[..]].concat());
+            let code =
+                suppress::run(&h.ledger, &ConfiguredNames::default(), &args, &mut terminal).await;
+            let text = String::from_utf8(out).unwrap();
+            assert_eq!(code.unwrap(), expected, "{text}");
+            assert_eq!(text.contains("Would remove 1 "), flags.is_empty(), "{text}");
+            assert_eq!(run(&h, &["show", TO], b"").await.0 == 0, expected == 3);
+        }
+        std::fs::remove_file(file).unwrap();
+    });
+}

@@ -6,7 +6,7 @@ use super::{ANN, BOB, EVE, Office, invoice};
 
 async fn listed_phases(office: &Office) -> Vec<String> {
     let list = office.run("list", 0).await;
-    let rows = list["notifications"].as_array().unwrap().iter();
+    let rows = list["rows"].as_array().unwrap().iter();
     rows.map(|row| row["phase"].as_str().unwrap().to_owned())
         .collect()
 }
@@ -69,6 +69,12 @@ async fn cancelling_one_copy_names_the_others_and_the_command_that_stops_them() 
     let office = Office::new("").await;
     let intake = office.intake().await;
     intake.result(&invoice(json!({})), &[ANN, BOB, EVE]).await;
+    let plan = office.run("cancel invoice/1 --dry-run --by joe", 0).await;
+    assert_eq!(plan["changed"], false);
+    assert_eq!(
+        office.texts("select phase::text from entry").await,
+        ["queued"; 3]
+    );
     let ids = office
         .texts("select id::text from entry order by recipient")
         .await;
