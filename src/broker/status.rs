@@ -29,16 +29,17 @@ pub(super) fn set_paused(lane: &Lane, state: &ConsumerState, yes: bool) {
     let label = metrics::channel(name);
     let gauge = lane.metrics.channel_paused.get_or_create_owned(&label);
     gauge.set(i64::from(yes && !by_operator));
+    // `Breakers::poll` logs an operator's pause and its end.
     if !yes {
-        tracing::info!(channel = %name, "channel resumed");
+        if !was_by_operator {
+            tracing::info!(channel = %name, "channel resumed");
+        }
         return;
     }
     set_attached(lane, state, true);
     if lane.is_over_budget() {
         tracing::info!(channel = %name, "channel paused: its budget is exhausted");
-    } else if by_operator {
-        tracing::info!(channel = %name, "channel paused by an operator");
-    } else {
+    } else if !by_operator {
         tracing::warn!(channel = %name, "channel paused: all its providers are unavailable");
     }
 }

@@ -18,12 +18,13 @@ use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::ops::applications::{COPIES_MAY_BE_LOST, count_phases, may_lack_copies, representative};
 use crate::ops::explain::elsewhere::{Elsewhere, ElsewhereJson};
 use crate::ops::explain::status::{actions, status_lines};
-use crate::ops::explain::timeline::{details, timeline};
+use crate::ops::explain::timeline::timeline;
 use crate::ops::explain::{self, Explanation, ExplanationJson};
 use crate::ops::list::row_table;
 use crate::ops::status::outages::{Outages, describe_pause_with_command};
 use crate::ops::status::queues::BrokerConfigLoader;
 use crate::ops::{OpsError, names, operator};
+use crate::output::rich_text::RichText;
 use crate::output::table::indented;
 use crate::output::{format, json};
 
@@ -184,7 +185,12 @@ fn summarize_messages(rows: &mut Vec<Row>) -> Vec<String> {
 
 fn render(explanation: &Explanation) -> String {
     let row = &explanation.row;
-    let mut text = render_details(row, &explanation.history, explanation.content.as_ref());
+    let mut text = render_details(
+        row,
+        explanation.details(),
+        &explanation.history,
+        explanation.content.as_ref(),
+    );
     for remark in explanation.remarks() {
         text += &format!("\n{remark}\n");
     }
@@ -203,6 +209,7 @@ fn render(explanation: &Explanation) -> String {
 /// Renders details, status and history for a terminal. With `content`, the recipient is shown unmasked.
 pub(super) fn render_details(
     row: &Row,
+    details: Vec<(&str, RichText)>,
     lines: &[HistoryEntry],
     content: Option<&Content>,
 ) -> String {
@@ -214,7 +221,7 @@ pub(super) fn render_details(
         "to",
         recipient.unwrap_or_else(|| format::mask(&row.recipient)),
     );
-    for (label, value) in details(row) {
+    for (label, value) in details {
         field(label, value.to_string());
     }
     for generation in (1..=row.generation).rev().take(MAX_SEND_KEYS) {

@@ -108,6 +108,7 @@ struct PauseOutput<'a> {
 struct AffectedChannel<'a> {
     channel: &'a str,
     rows: usize,
+    scheduled: usize,
     expire: usize,
     messages: Option<u32>,
 }
@@ -127,7 +128,11 @@ pub(super) async fn pause(
     let plan = PausePlan::new(ledger, names, (part, name), end).await?;
     let channels = affected_channels(names, part, name);
     let horizon = plan.until.unwrap_or(plan.now + EXPIRY_HORIZON);
-    let waiting = ledger.waiting(&channels, horizon).await?;
+    let mut waiting = Vec::new();
+    for counts in ledger.waiting(&channels, horizon).await? {
+        let scheduled = ledger.count_scheduled(&counts.channel).await?;
+        waiting.push((counts, scheduled));
+    }
     let queues = QueueDepths::from(queues::fetch(config, &channels).await);
     if !args.json {
         let outages = Outages::read(ledger).await?;
@@ -149,9 +154,10 @@ pub(super) async fn pause(
     }
     let has_old_workers = plan.has_old_workers(ledger).await?;
     if args.json {
-        let waiting = waiting.iter().map(|one| AffectedChannel {
+        let waiting = waiting.iter().map(|(one, scheduled)| AffectedChannel {
             channel: &one.channel,
             rows: one.rows,
+            scheduled: *scheduled,
             expire: one.expire,
             messages: queues.waiting(&one.channel),
         });
@@ -183,7 +189,7 @@ pub(super) async fn pause(
 
 fn render(
     plan: &PausePlan<'_>,
-    waiting: &[WaitingCounts],
+    waiting: &[(WaitingCounts, usize)],
     queues: &QueueDepths,
     replaced: Option<&Pause>,
 ) -> String {
@@ -195,7 +201,8 @@ fn render(
         ),
         None => ("until it is resumed".into(), "within the next hour".into()),
     };
-    let stopped: Vec<String> = (waiting.iter().map(|one| format::name(&one.channel))).collect();
+    let stopped: Vec<String> =
+        (waiting.iter().map(|(one, _)| format::name(&one.channel))).collect();
     let mut lines = vec![match plan.part {
         PauseTarget::Channel if queues.is_without_broker() => {
             format!(
@@ -213,10 +220,13 @@ fn render(
             stopped.join(", ")
         ),
     }];
-    for one in waiting {
+    for (one, scheduled) in waiting {
         let mut counts = Vec::new();
         if one.rows > 0 {
             counts.push(format!("{} waiting in the ledger", capped(one.rows)));
+        }
+        if *scheduled > 0 {
+            counts.push(format!("{} scheduled for later", capped(*scheduled)));
         }
         if one.expire > 0 {
             counts.push(format!("{} expiring {horizon}", capped(one.expire)));

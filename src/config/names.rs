@@ -30,6 +30,10 @@ pub struct ConfiguredNames {
     pub providers: Vec<String>,
     /// Each channel's providers, in failover order.
     pub channel_providers: HashMap<String, Vec<String>>,
+    /// The `from` of each channel that has one.
+    pub senders: HashMap<String, String>,
+    /// The SMTP providers, and their own `from`.
+    pub smtp_senders: HashMap<String, Option<String>>,
     /// The queue of each channel.
     pub queues: HashMap<String, String>,
     /// The default region for phone numbers, for the channels that have one.
@@ -71,8 +75,12 @@ impl ConfiguredNames {
         }
         for (name, provider) in entries(file, "providers") {
             names.providers.push(name.to_owned());
-            let rate = provider.pointer("/rate").and_then(Value::as_str);
-            if let Some(Ok(rate)) = rate.map(str::parse) {
+            let text = |path| provider.pointer(path).and_then(Value::as_str);
+            if text("/kind") == Some("smtp") {
+                let from = text("/from").map(str::to_owned);
+                names.smtp_senders.insert(name.to_owned(), from);
+            }
+            if let Some(Ok(rate)) = text("/rate").map(str::parse) {
                 names.rates.insert(name.to_owned(), rate);
             }
             if provider.pointer("/reconcile_every").is_some() {
@@ -105,6 +113,7 @@ impl ConfiguredNames {
         self.channel_providers.insert(name.to_owned(), providers);
         self.queues.insert(name.to_owned(), queue);
         (self.categories).extend(category.map(|it| (name.to_owned(), it)));
+        (self.senders).extend(text("from").map(|it| (name.to_owned(), it.to_owned())));
         self.regions.extend(region.map(|it| (name.to_owned(), it)));
         self.budgets.extend(budget.map(|it| (name.to_owned(), it)));
     }

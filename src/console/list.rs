@@ -26,7 +26,7 @@ use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::Row;
 use crate::ledger::query::stuck::StuckGroup;
 use crate::ops::json::RowJson;
-use crate::output::format;
+use crate::ops::list::describe_cause;
 use crate::section::values::unknown_name;
 
 /// Larger lists show "More than" this number: counting reads every match.
@@ -243,10 +243,7 @@ pub(super) struct ListRow<'a> {
 pub(super) fn row(row: &Row) -> ListRow<'_> {
     let why = match row.cause() {
         Some(cause) => describe_doubt(cause).to_owned(),
-        None => (row.last_text.as_deref())
-            .filter(|_| row.phase != Phase::Sent || row.is_deferred())
-            .map(|text| format::text(text, &row.recipient))
-            .unwrap_or_default(),
+        None => describe_cause(row),
     };
     let row = row.into();
     ListRow { row, why }

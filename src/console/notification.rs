@@ -14,7 +14,7 @@ use crate::domain::notification::Content;
 use crate::ledger::query::row::Row;
 use crate::ops::applications;
 use crate::ops::explain::status::{OperatorAction, actions, fence};
-use crate::ops::explain::timeline::{TimelineEntry, details, timeline};
+use crate::ops::explain::timeline::{TimelineEntry, timeline};
 use crate::ops::explain::{Explanation, ExplanationJson};
 use crate::output::format;
 use crate::output::rich_text::RichText;
@@ -83,7 +83,7 @@ impl Console {
         let extended = explanation.content.iter().flat_map(|it| &it.extended);
         let page = NotificationPage {
             explanation: explanation.json(),
-            facts: details(row),
+            facts: explanation.details(),
             extended: extended.flat_map(|more| more.labelled()).collect(),
             events: timeline(row, &explanation.history),
             ways: actions(row, explanation.has_channel),

@@ -187,11 +187,26 @@ pub(crate) fn row_table(rows: &[Row], stuck: bool) -> Table {
     table
 }
 
-/// The error code, which `--error` selects by, and the start of the provider's message.
+/// Why a row that is not in doubt was not sent: the provider's or the gate's message, or else the stored reason.
+pub(crate) fn describe_cause(row: &Row) -> String {
+    if row.phase == Phase::Sent && !row.is_deferred() {
+        return String::new();
+    }
+    let reason = (row.reason.as_deref()).filter(|reason| *reason != row.phase.as_str());
+    match row.last_text.as_deref().or(reason) {
+        Some(text) => format::text(text, &row.recipient),
+        None if row.phase != Phase::Suppressed => String::new(),
+        // Early releases recorded other causes only in the text that was erased.
+        None if row.content_erased || row.has_no_recipient() => {
+            "probably on the suppression list".to_owned()
+        }
+        None => "on the suppression list".to_owned(),
+    }
+}
+
+/// The error code, which `--error` selects by, and the start of the cause.
 fn describe_error(row: &Row) -> String {
-    let text = (row.last_text.as_deref()).filter(|_| row.phase != Phase::Sent || row.is_deferred());
-    let text = format::text(text.unwrap_or_default(), &row.recipient);
-    let text = sanitize(text, MAX_CAUSE_CHARS);
+    let text = sanitize(describe_cause(row), MAX_CAUSE_CHARS);
     match row.error_code.as_deref().map(format::name) {
         Some(code) if text.is_empty() => code,
         Some(code) if !text.contains(&code) => format!("{code}: {text}"),

@@ -25,6 +25,7 @@ use crate::ledger::control::decisions::Action;
 use crate::ledger::query::row::Row;
 use crate::ops::cancel::OtherCopies;
 use crate::ops::decision::{Decision, Declined, Remedy};
+use crate::ops::explain::timeline::details;
 use crate::ops::resolve::{self, ResolveOutcome, ResolveRequest};
 use crate::ops::status::queues::BrokerConfigLoader;
 use crate::ops::{OpsError, explain, names, operator, resend};
@@ -259,7 +260,8 @@ async fn decide_one(
             Err(why) => return Ok(ResolveOutcome::unchanged(row, why)),
         };
         if terminal.is_interactive(json) {
-            terminal.print(&render_details(&row, &ledger.history(row.id).await?, None))?;
+            let history = ledger.history(row.id).await?;
+            terminal.print(&render_details(&row, details(&row), &history, None))?;
             for warning in warnings {
                 terminal.print(&format!("\n{warning}\n"))?;
             }

@@ -301,6 +301,17 @@ impl Ledger {
             .collect())
     }
 
+    /// The Message-ID and the sender that the application gave an email. `None` if its content cannot be read.
+    pub(crate) async fn email_origin(
+        &self,
+        id: Uuid,
+    ) -> Result<Option<(Option<String>, Option<String>)>, LedgerError> {
+        let query = sqlx::query_scalar!("select content from entry where id = $1", id);
+        let stored = self.fetch_optional(query).await?;
+        let content = stored.and_then(|bytes| read_content(&bytes).ok());
+        Ok(content.map(|it| (it.extended.and_then(|more| more.message_id), it.from)))
+    }
+
     /// The content of a notification, for the operator `by`. The same statement records the access in the history, so
     /// content is never shown without a trace.
     pub async fn reveal(&self, id: Uuid, by: &str) -> Result<Option<Content>, LedgerError> {

@@ -96,6 +96,12 @@ impl Row {
         self.reason.as_deref() == Some(DEFERRED)
     }
 
+    /// [`Row::last_text`], unless it is about an attempt before the one that was accepted.
+    #[must_use]
+    pub fn current_text(&self) -> Option<&str> {
+        (self.last_text.as_deref()).filter(|_| self.phase != Phase::Sent || self.reason.is_some())
+    }
+
     /// In `sending`, and the lease has ended.
     #[must_use]
     pub fn past_lease(&self) -> bool {

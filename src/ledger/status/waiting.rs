@@ -31,6 +31,18 @@ pub(crate) fn capped(rows: usize) -> String {
 }
 
 impl Ledger {
+    /// Counts a channel's queued notifications that are not due yet, up to [`MAX_WAITING`].
+    pub(crate) async fn count_scheduled(&self, channel: &str) -> Result<usize, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select count(*) as "rows!" from (
+                select from entry where channel = $1 and due_at > now() and (phase = 'queued') is true
+                order by due_at limit $2) later"#,
+            channel,
+            MAX_WAITING,
+        );
+        Ok(to_usize(self.fetch_one(query).await?))
+    }
+
     /// Counts the waiting notifications of each channel, and those that expire by `until`.
     pub async fn waiting(
         &self,

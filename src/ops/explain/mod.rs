@@ -15,6 +15,7 @@ use super::status::outages::{Outages, describe_pause_with_command, describe_prov
 use super::suppress::{SUPPRESSED, blocks};
 use crate::config::ConfiguredNames;
 use crate::domain::gate::WINDOW_CLOSED;
+use crate::domain::mailbox;
 use crate::domain::notification::{Content, Kind};
 use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
@@ -60,6 +61,8 @@ pub(crate) struct Explanation {
 
 #[derive(Serialize)]
 struct Circumstances {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message_id: Option<String>,
     unread_answer: Option<RedactedResponse>,
     /// What the configuration lacks to process it.
     orphaned: Option<String>,
@@ -147,6 +150,7 @@ impl Explanation {
             || over_budget_until.is_some()
             || !paused.is_empty();
         let circumstances = Circumstances {
+            message_id: message_id(ledger, names, &row).await?,
             unread_answer,
             orphaned,
             resolver: resolver_delay(ledger, &names.channels, &row).await?,
@@ -167,6 +171,14 @@ impl Explanation {
             content,
             circumstances,
         })
+    }
+
+    /// [`timeline::details`], and an email's Message-ID.
+    pub(crate) fn details(&self) -> Vec<(&'static str, RichText)> {
+        let mut fields = timeline::details(&self.row);
+        let id = self.circumstances.message_id.clone();
+        fields.extend(id.map(|id| ("Message-ID", id.into())));
+        fields
     }
 
     /// One paragraph for each circumstance that applies.
@@ -218,6 +230,30 @@ impl Explanation {
             content: self.content.as_ref(),
         }
     }
+}
+
+/// The application's Message-ID, or else the one that nuncio writes for an SMTP relay. Other providers choose their own.
+async fn message_id(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    row: &Row,
+) -> Result<Option<String>, LedgerError> {
+    if row.content_erased || row.has_no_recipient() || Kind::of(&row.recipient) != Kind::Email {
+        return Ok(None);
+    }
+    let Some((given, from)) = ledger.email_origin(row.id).await? else {
+        return Ok(None);
+    };
+    let id = given.or_else(|| {
+        let of_provider = names.smtp_senders.get(&row.provider)?.as_ref();
+        let from = from
+            .as_ref()
+            .or(of_provider)
+            .or(names.senders.get(&row.channel))?;
+        let (_, domain) = mailbox::split(from).1.rsplit_once('@')?;
+        Some(format!("<{}@{domain}>", row.send_key(row.generation)))
+    });
+    Ok(id.map(|id| format::text(&id, &row.recipient)))
 }
 
 /// When the channel's budget is renewed, if it is exhausted and a queued row is due before then.

@@ -35,7 +35,7 @@ pub(crate) fn details(row: &Row) -> Vec<(&'static str, RichText)> {
     if let Some(code) = &row.error_code {
         fields.push(("error code", format::name(code).into()));
     }
-    if let Some(response) = &row.last_text {
+    if let Some(response) = row.current_text() {
         let response = format::text(response, &row.recipient);
         fields.push(("last response", format!("\"{response}\"").into()));
     }

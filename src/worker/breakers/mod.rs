@@ -272,10 +272,12 @@ impl Breakers {
             .lock()
             .unwrap_or_else(PoisonError::into_inner) = Some(began);
         for (part, name) in changes.paused {
-            tracing::info!(%name, "{} paused by an operator", part.as_str());
+            let channel = (part == PauseTarget::Channel).then(|| tracing::field::display(&name));
+            tracing::info!(%name, channel, "{} paused by an operator", part.as_str());
         }
         for (part, name) in changes.resumed {
-            tracing::info!(%name, "{} resumed", part.as_str());
+            let channel = (part == PauseTarget::Channel).then(|| tracing::field::display(&name));
+            tracing::info!(%name, channel, "{} resumed", part.as_str());
         }
         let now = Instant::now();
         let mut states = self.states();

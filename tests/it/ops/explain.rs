@@ -261,3 +261,18 @@ fn explain_blames_the_workers_only_if_nothing_else_holds_a_due_row() {
         }
     });
 }
+
+#[test]
+fn the_last_response_of_a_sent_row_is_not_that_of_an_earlier_attempt() {
+    on_a_fresh_ledger(async |h| {
+        let id = h.sent("k").await;
+        h.set(id, "last_text = 'HTTP 429'").await;
+        assert!(!h.explain(&["k"]).await.1.contains("HTTP 429"));
+        h.set(
+            id,
+            "last_text = 'no such user', delivery = 'bounced', delivery_at = now()",
+        )
+        .await;
+        assert!(h.explain(&["k"]).await.1.contains("no such user"));
+    });
+}

@@ -5,6 +5,8 @@ use std::time::Duration;
 use nuncio::cli::list::ListArgs;
 use nuncio::domain::breaker::TripCause;
 use nuncio::domain::outcome::Doubt;
+use nuncio::domain::phase::Phase;
+use nuncio::ledger::transition::Move;
 use serde_json::Value;
 
 use super::harness::{SECRET, TO, mask_times, notification, on_a_fresh_ledger, try_args};
@@ -198,4 +200,18 @@ fn an_invalid_filter_is_refused_with_the_valid_values() {
         .unwrap_err()
         .to_string();
     insta::assert_snapshot!(lines_with(&error, "lost"), @r#"error: invalid value 'lost' for '--phase <PHASE>': there is no phase "lost". There are cancelled, expired, failed, parked, queued, sending, sent, superseded, suppressed and unconfirmed"#);
+}
+
+#[test]
+fn a_list_shows_the_cause_of_rows_that_have_no_text() {
+    on_a_fresh_ledger(async |h| {
+        for (key, phase) in [("opted-out", Phase::Suppressed), ("erased", Phase::Failed)] {
+            let end = Move::new(h.sending(key).await, 1, Phase::Sending, phase);
+            h.apply(end.unwrap().caused_by(None)).await;
+        }
+        let text = h.list(&[]).await;
+        for cause in ["on the suppression list", "attempts_exhausted"] {
+            assert!(text.contains(cause), "{text}");
+        }
+    });
 }

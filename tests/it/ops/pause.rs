@@ -62,7 +62,7 @@ async fn no_worker_sends_on_a_paused_channel_until_it_is_resumed() {
     world.sandbox.wait_for_sends(in_flight, 1).await;
 
     let output = pause(&world, &config, &["--channel", "sms", "--for", "2h"]).await;
-    insta::assert_snapshot!(lines_with(&output.stdout, "sms: "), @"sms: nothing waiting in the ledger.");
+    insta::assert_snapshot!(lines_with(&output.stdout, "sms: "), @"sms: 1 scheduled for later.");
     for worker in &mut workers {
         wait_for_pause(worker, "nuncio_channel_paused_by_hand").await;
         wait_until("readiness lists the paused channel", async || {
@@ -117,8 +117,12 @@ async fn no_worker_sends_on_a_paused_channel_until_it_is_resumed() {
     resume(&world, &config, &[]).await;
     world.wait_until_terminal(42).await;
     assert_eq!(world.sandbox.summary().await["sent"], 42);
-    for worker in workers {
+    for mut worker in workers {
+        worker.wait_for_log("channel resumed").await;
         worker.stop().await;
+    }
+    for line in ["channel paused by an operator", "channel resumed"] {
+        assert_eq!(world.count_log_lines(line), 2, "once per worker: {line}");
     }
     world.audit(&config).await;
 }

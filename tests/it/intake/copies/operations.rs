@@ -273,3 +273,34 @@ async fn a_message_that_commits_during_a_cancellation_is_not_taken_for_a_single_
     };
     assert_eq!(ended.code, Some(1), "it is not found yet: {ended:?}");
 }
+
+#[tokio::test]
+async fn explain_shows_the_message_id_that_the_relay_gets() {
+    let office = Office::new("").await;
+    let intake = office.intake().await;
+    for (key, headers) in [
+        ("own", json!({ "Message-ID": "<1@app>" })),
+        ("none", json!({})),
+    ] {
+        let message =
+            json!({ "key": key, "to": ANN, "subject": "s", "text": "t", "headers": headers });
+        assert_eq!(intake.result(&message, &[]).await, "new");
+        let explained = office.run(&format!("explain {key}"), 0).await;
+        let id = explained["notifications"][0]["message_id"]
+            .as_str()
+            .unwrap();
+        let request = office
+            .print(&format!("preview --channel mail --json-body {message}"), 0)
+            .await;
+        assert!(
+            request.contains(&format!("Message-ID: {id}")),
+            "{id}: {request}"
+        );
+        assert!(
+            office
+                .print(&format!("explain {key}"), 0)
+                .await
+                .contains(id)
+        );
+    }
+}
