@@ -45,7 +45,7 @@ fn provider(ProviderReport { report, findings }: &ProviderReport) -> String {
             false => "",
         };
         let _ = writeln!(text, "\n{kind}{note}: {}", number(report.counts.of(kind)));
-        if let Some(step) = kind.next_step() {
+        if let Some(step) = kind.next_step(&report.counts) {
             let _ = writeln!(text, "  Next step: {step}");
         }
         text += &list(of_kind);

@@ -2,11 +2,12 @@
 
 use super::types::Channel;
 use crate::domain::capability::Capability;
+use crate::domain::controls::AbsenceTrust;
 use crate::domain::policy::Policy;
 use crate::provider::Provider;
 use crate::section::values::format_duration;
 
-/// The maximum number of copies of one notification, not counting manual resends.
+/// The maximum number of copies of one notification, not counting manual resends or a log that misleads.
 #[must_use]
 pub fn max_copies(channel: &Channel) -> u32 {
     match channel.policy {
@@ -15,9 +16,33 @@ pub fn max_copies(channel: &Channel) -> u32 {
     }
 }
 
-/// Describes the worst case, then each provider that usually does better.
+/// Describes the worst case, each provider that usually does better, and each log that could make it worse.
 #[must_use]
 pub fn describe_copies(channel: &Channel) -> Vec<String> {
+    let providers = channel.providers.iter();
+    let mut lines = describe_counted_copies(channel);
+    lines.extend(providers.filter_map(|one| describe_log_risk(one, channel.max_sends)));
+    lines
+}
+
+/// What a wrong "not found" can cause.
+fn describe_log_risk(provider: &Provider, max_sends: u32) -> Option<String> {
+    let (name, trust) = (&provider.name, provider.trust_absence);
+    let copies = format!("up to {max_sends} copies, uncounted, if its log");
+    let risk = match trust {
+        AbsenceTrust::Checked => format!(
+            "{copies} shows newer messages before older ones; one extra if it lags unnoticed during a crash"
+        ),
+        AbsenceTrust::Always => format!("{copies} lags beyond settle, as it may in an incident"),
+        AbsenceTrust::Never => {
+            "its log causes no copy, and the policy decides every lost request".into()
+        }
+    };
+    let applies = max_sends > 1 && provider.adapter.capability().look_up.proves_absence();
+    applies.then(|| format!("{name} has trust_absence = \"{trust}\": {risk}"))
+}
+
+fn describe_counted_copies(channel: &Channel) -> Vec<String> {
     let max = max_copies(channel);
     if max == 1 {
         return vec!["worst case: one copy of a notification per recipient".to_owned()];
@@ -42,8 +67,7 @@ fn describe_fewer_copies(provider: &Provider) -> Option<String> {
     let repeats = dedupe
         .window()
         .map(|window| format!("it deduplicates requests for {}", format_duration(window)));
-    let log = look_up
-        .proves_absence()
+    let log = (look_up.proves_absence() && provider.trust_absence != AbsenceTrust::Never)
         .then(|| "its log proves what was not sent".to_owned());
     let why: Vec<String> = repeats.into_iter().chain(log).collect();
     let name = &provider.name;

@@ -138,7 +138,7 @@ fn view<'a>(
         kind,
         label: kind.to_string(),
         count: report.counts.of(kind),
-        next_step: kind.next_step(),
+        next_step: kind.next_step(&report.counts),
     });
     let is_earlier = |one: &&Reconciliation| one.provider == report.provider && *one != report;
     ReportView {

@@ -19,7 +19,7 @@ pub mod stats;
 
 pub use self::evidence::{
     capability, controls, export_summary, gap, log_record, matching, receipt, reconciliation,
-    resolve, smart_encoding,
+    resolve, scope_header, smart_encoding,
 };
 pub use self::gate::{consent, only_to, quota, send_window, wall_clock};
 pub use self::limit::rate;

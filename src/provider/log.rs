@@ -11,6 +11,7 @@ use super::response::clean_id;
 use super::{Credentials, LookupQuery, Message, Provider, Request, Response};
 use crate::domain::notification::{Content, Kind};
 use crate::domain::outcome::LookupResult;
+use crate::domain::scope_header::ScopeHeader;
 
 /// The maximum of requests per lookup: pages, or a list and its details. A lookup that needs more fails.
 const MAX_REQUESTS: usize = 20;
@@ -130,6 +131,14 @@ pub fn scope(provider: &Provider, default_from: Option<&str>) -> String {
     hash.map_or_else(|| "unknown".into(), |hash| hex::encode(&hash[..8]))
 }
 
+/// The header, if any, that may move this message out of the [`scope`].
+#[must_use]
+pub fn hiding_header(provider: &Provider, content: &Content) -> Option<ScopeHeader> {
+    ScopeHeader::find_all(&content.headers)
+        .find(|(header, value)| provider.adapter.is_hidden_by(*header, value))
+        .map(|(header, _)| header)
+}
+
 /// Whether lookups depend on fields that `keep_content` erases.
 #[must_use]
 pub fn reads_content(provider: &Provider) -> bool {
@@ -239,6 +248,41 @@ pub async fn look_up(
         match client.exchange(request, reader.time_left()).await {
             Ok(response) => reader.push(response, started.elapsed()),
             Err(failure) => return failed(failure.to_string()),
+        }
+    }
+}
+
+#[test]
+fn a_header_hides_an_email_only_at_its_vendor_and_also_when_reduced() {
+    let providers = super::settings::parse(super::bytes_tests::EVERY_KIND).expect("valid");
+    for (kind, name, value, hides) in [
+        ("postmark", "x-pm-message_stream", "news", true),
+        ("postmark", "X-PM-Metadata-ref", "secret", true),
+        ("postmark", "X-PM-Metadata-order", "secret", false),
+        ("postmark", "X-Mailin-Tag", "secret", false),
+        ("brevo", "X-Mailin-Tag", "secret", true),
+        ("mailgun", "X-Mailgun-Variables", r#"{"a":"secret"}"#, true),
+        (
+            "sendgrid",
+            "X-SMTPAPI",
+            r#"{"unique_args":{"a":"secret"}}"#,
+            true,
+        ),
+        ("sendgrid", "X-SMTPAPI", r#"{"send_at":1}"#, true),
+        ("sendgrid", "X-SMTPAPI", r#"{"category":"secret"}"#, false),
+        ("http-json", "X-PM-Message-Stream", "news", true),
+    ] {
+        let provider = providers.iter().find(|it| *it.name == *kind).expect(kind);
+        let with = |value: &str| Content {
+            headers: [(name.to_owned(), value.to_owned())].into(),
+            ..Content::default()
+        };
+        let content = with(value);
+        let found = hiding_header(provider, &content);
+        assert_eq!(found.is_some(), hides, "{kind}, {name}: {value}");
+        for (_, reduced) in ScopeHeader::find_all(&content.headers) {
+            assert!(!reduced.contains("secret"));
+            assert_eq!(hiding_header(provider, &with(reduced)), found);
         }
     }
 }

@@ -37,12 +37,14 @@ use thiserror::Error;
 use uuid::Uuid;
 
 use crate::domain::capability::Capability;
+use crate::domain::controls::AbsenceTrust;
 use crate::domain::mailbox;
 use crate::domain::notification::{Content, Kind, Notification};
 use crate::domain::outcome::{LookupResult, Outcome};
 use crate::domain::rate::Rate;
 use crate::domain::regions::Regions;
 use crate::domain::sanitize::{redact, sanitize};
+use crate::domain::scope_header::ScopeHeader;
 
 pub use adapters::SERVICES;
 pub use client::Transport;
@@ -216,6 +218,11 @@ pub trait Adapter: Send + Sync {
         LookupStep::failed("the provider does not support lookups")
     }
 
+    /// Whether [`Adapter::look_up`] may miss an email that was sent with this header.
+    fn is_hidden_by(&self, _header: ScopeHeader, _value: &str) -> bool {
+        false
+    }
+
     /// The protocol for listing the whole log, if it can be listed.
     fn listing(&self) -> Option<&dyn listing::LogListing> {
         None
@@ -274,6 +281,7 @@ pub struct Provider {
     pub rate: Option<Rate>,
     /// The rate limit of lookups.
     pub lookup_rate: Option<Rate>,
+    pub trust_absence: AbsenceTrust,
     /// When `nuncio run` reconciles its log, if at all.
     pub reconcile: Option<listing::ReconcileSchedule>,
     /// The senders of other applications on its account.

@@ -11,6 +11,7 @@ use super::template::{RequestTemplate, as_json};
 use super::{Adapter, Provider, SERVICES};
 use crate::domain::attachment::parse_size;
 use crate::domain::capability::Capability;
+use crate::domain::controls::AbsenceTrust;
 use crate::domain::mailbox;
 use crate::domain::notification::Kind;
 use crate::domain::regions::Regions;
@@ -149,6 +150,7 @@ pub(super) fn read(
     if let Some(capability) = capability {
         check_times(&section, &common, capability);
     }
+    let trust_absence = read_trust_absence(&mut section, capability);
     let adapter = own.as_ref().and_then(|own| own.adapter.as_deref());
     let reconcile = read_reconcile(&mut section, adapter);
     let other_senders = section.optional("other_senders", |value| one_or_more(value, line));
@@ -173,6 +175,7 @@ pub(super) fn read(
             adapter,
             request_timeout: common.request_timeout,
             rate,
+            trust_absence,
             reconcile,
             other_senders: other_senders.into(),
             smtputf8,
@@ -184,6 +187,20 @@ pub(super) fn read(
             template: Arc::default(),
         }),
     }
+}
+
+fn read_trust_absence(
+    section: &mut Section<'_, '_>,
+    capability: Option<Capability>,
+) -> AbsenceTrust {
+    use AbsenceTrust::{Always, Checked, Never};
+    let choices = &[("checked", Checked), ("never", Never), ("always", Always)];
+    let trust = section.optional("trust_absence", choice(choices));
+    if trust == Some(Always) && capability.is_some_and(|it| !it.look_up.proves_absence()) {
+        let message = "only a lookup by reference can prove absence, and this provider has none: remove the key";
+        section.error("trust_absence", message);
+    }
+    trust.unwrap_or(Checked)
 }
 
 fn read_reconcile(
@@ -272,4 +289,25 @@ fn continuous_reconciliation_needs_a_listing() {
     assert!(provider(brevo, "reconcile_window = \"1h\"").is_err());
     let smtp = "kind = \"smtp\"\nurl = \"smtps://mail.example.com\"";
     assert!(provider(smtp, "").is_ok() && provider(smtp, both).is_err());
+}
+
+#[test]
+fn trust_absence_changes_no_template_and_needs_a_lookup_to_trust() {
+    let provider = |kind: &str, line: &str| {
+        parse(&format!(
+            "[providers.p]\nkind = \"{kind}\"\napi_key = \"env:KEY\"\n{line}"
+        ))
+    };
+    let plain = provider("brevo", "").expect("valid").remove(0);
+    assert_eq!(plain.trust_absence, AbsenceTrust::Checked);
+    for &trust in AbsenceTrust::ALL {
+        let line = format!("trust_absence = \"{trust}\"");
+        let set = provider("brevo", &line).expect("valid").remove(0);
+        assert_eq!(set.trust_absence, trust);
+        assert_eq!(set.template.as_json(), plain.template.as_json());
+        assert_eq!(
+            provider("resend", &line).is_err(),
+            trust == AbsenceTrust::Always
+        );
+    }
 }

@@ -46,6 +46,7 @@ const EXCLUDED_KEYS: &[&str] = &[
     "smtputf8",
     "statuses",
     "test_url",
+    "trust_absence",
     "url",
 ];
 

@@ -64,6 +64,7 @@ async fn set_up() -> (ReceiptParser, Url, Arc<AtomicUsize>) {
         private_copies: true,
         rate: None,
         lookup_rate: None,
+        trust_absence: crate::domain::controls::AbsenceTrust::Checked,
         reconcile: None,
         other_senders: Arc::default(),
         template: Arc::default(),

@@ -2,13 +2,14 @@
 //! queue.
 //!
 //! The rows pass in rounds. A round's opening controls are looked up once. Rows that are absent then wait for the end
-//! of the round, so that one lookup of the closing control follows all of theirs.
+//! of the round, so that one lookup of each closing control follows all of theirs.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -17,13 +18,14 @@ use super::{SCAN_SHARE, lock};
 use crate::config::Channel;
 use crate::domain::controls::{Control, ControlGroups, ControlResult};
 use crate::domain::outcome::LookupResult;
+use crate::domain::resolve::Case;
 use crate::ledger::control::log_controls::{ControlCandidates, ControlQuery};
 use crate::ledger::transition::takeover::StaleRow;
-use crate::provider::log::{failed, reads_content, scope};
+use crate::provider::log::{failed, hiding_header, reads_content, scope};
 use crate::provider::{LookupQuery, Message};
 
-/// Lookups of rows per round. A round takes three or four lookups of controls, which is under 7 %.
-const ROUND_SIZE: usize = 64;
+/// Lookups of rows per round. A round takes up to nine lookups of controls, which is 7 %.
+const ROUND_SIZE: usize = 128;
 
 /// How often a missing control is looked up again while no row needs it, unless the settle time is shorter.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
@@ -104,42 +106,51 @@ impl SharedControls {
 }
 
 impl LogSession<'_> {
-    /// Looks a row up between its controls. These matter only if it is absent.
+    /// Looks a row up between its controls. If it is absent, adds to `case` what they say.
     pub(super) async fn look_up_with_controls(
         &self,
         row: &StaleRow,
         channel: &Channel,
-    ) -> Result<(LookupResult, ControlResult), Interrupted> {
+        case: &mut Case,
+    ) -> Result<LookupResult, Interrupted> {
         let shared = &self.lease.controls;
-        let groups = self.select_controls(row).await?;
+        let (groups, provider_in_trouble) = self.select_controls(row).await?;
+        case.provider_in_trouble = provider_in_trouble;
         let mut checked = Ok(ControlResult::None);
         for group in &groups.opening {
-            checked = self.check(checked, group, shared.round_started()).await?;
+            let since = shared.round_started();
+            checked = self
+                .check(checked, group, since, row.last_request_at)
+                .await?;
         }
         let result = self.read_row(row, channel).await?;
         let (looked_up, round_ended) = (Instant::now(), shared.count_lookup());
         if result != LookupResult::Absent {
-            return Ok((result, ControlResult::None));
+            return Ok(result);
         }
         // Only the lookup queue has enough lookups to share.
-        if checked == Ok(ControlResult::Found) && self.lease.probes_log {
+        if checked.as_ref().is_ok_and(|it| it.is_found()) && self.lease.probes_log {
             shared.waiting.fetch_add(1, Ordering::Relaxed);
             let ended = round_ended.cancelled();
             let ended = self.lease.stop.run_until_cancelled(ended).await;
             shared.waiting.fetch_sub(1, Ordering::Relaxed);
             ended.ok_or(Interrupted::NoPermit)?;
         }
-        let checked = self.check(checked, &groups.closing, looked_up).await?;
-        if checked == Ok(ControlResult::Found) {
+        if checked.as_ref().is_ok_and(|it| !it.is_lacking()) {
+            // The log may have caught up only after the row's lookup, so none of these counts as later.
+            let never = DateTime::<Utc>::MAX_UTC;
+            checked = self
+                .check(checked, &groups.closing, looked_up, never)
+                .await?;
+        }
+        case.controls = match checked {
+            Ok(controls) => controls,
+            Err(failure) => return Ok(failure),
+        };
+        if case.controls.is_found() {
             self.report(&mut *shared.cache.lock().await, None).await?;
         }
-        Ok(match checked {
-            Ok(ControlResult::Found) if !groups.follow(row.last_request_at) => {
-                (result, ControlResult::FoundEarlier)
-            }
-            Ok(controls) => (result, controls),
-            Err(failure) => (failure, ControlResult::None),
-        })
+        Ok(result)
     }
 
     /// Looks up the control that is reported as missing, and ends the report if it is found.
@@ -158,7 +169,8 @@ impl LogSession<'_> {
         Ok(())
     }
 
-    async fn select_controls(&self, row: &StaleRow) -> Result<ControlGroups, Interrupted> {
+    /// Also returns whether the provider is in trouble.
+    async fn select_controls(&self, row: &StaleRow) -> Result<(ControlGroups, bool), Interrupted> {
         let shared = &self.lease.controls;
         let mut cache = shared.cache.lock().await;
         let round_started = shared.round_started();
@@ -176,12 +188,13 @@ impl LogSession<'_> {
         };
         let (known, _) = cache.candidates.insert(known);
         let (settle, _) = self.log.times();
-        Ok(ControlGroups::select(
+        let groups = ControlGroups::select(
             &known.controls,
             &known.period,
             row.last_request_at,
             known.now - settle,
-        ))
+        );
+        Ok((groups, known.provider_in_trouble))
     }
 
     async fn find_candidates(
@@ -198,21 +211,24 @@ impl LogSession<'_> {
             settle,
             retention,
             including: row.notification.id,
+            is_hidden: &|content| hiding_header(provider, content).is_some(),
         };
         let candidates = self.resolver.ledger.control_candidates(&query).await?;
         Ok((candidates, started + started.elapsed() * SCAN_SHARE))
     }
 
-    /// Adds a group to the result `so_far`, unless that has failed already. One of its controls must have been found by a
-    /// lookup that began after `since`.
+    /// Adds a group to the result `so_far`, unless that has failed already. Each control must have been found by a
+    /// lookup that began after `since`. Those requested from `later_from` on show that the log has caught up.
     async fn check(
         &self,
         so_far: Checked,
         group: &[Control],
         since: Instant,
+        later_from: DateTime<Utc>,
     ) -> Result<Checked, Interrupted> {
-        let Ok(so_far @ (ControlResult::None | ControlResult::Found)) = so_far else {
-            return Ok(so_far);
+        let so_far = match so_far {
+            Ok(ControlResult::Missing) | Err(_) => return Ok(so_far),
+            Ok(so_far) => so_far,
         };
         let (shared, asked) = (&self.lease.controls, Instant::now());
         let mut cache = shared.cache.lock().await;
@@ -221,8 +237,11 @@ impl LogSession<'_> {
             Ok(_) => reading.ended >= shared.round_started().min(asked),
             Err(_) => reading.ended >= asked,
         };
-        let (mut worst, mut failure) = ((ControlResult::None, Uuid::nil()), None);
-        for &Control { id, .. } in group {
+        let (mut results, mut missing, mut failure) = (Vec::new(), None, None);
+        for &Control {
+            id, requested_at, ..
+        } in group
+        {
             let reading = match cache.readings.remove(&id).filter(is_current) {
                 Some(reading) => reading,
                 None => Reading {
@@ -232,17 +251,24 @@ impl LogSession<'_> {
                 },
             };
             match cache.readings.entry(id).or_insert(reading).result.clone() {
-                found @ Ok(ControlResult::Found) => return Ok(found),
-                Ok(result) => worst = worst.max((result, id)),
+                Ok(ControlResult::Found) if requested_at < later_from => {
+                    results.push(ControlResult::FoundEarlier);
+                }
+                Ok(result) => {
+                    missing = missing.or((result == ControlResult::Missing).then_some(id));
+                    results.push(result);
+                }
                 Err(failed) => failure = Some(failed),
             }
         }
-        if let (ControlResult::Missing, id) = worst {
-            self.report(&mut cache, Some(id)).await?;
+        let result = ControlResult::of_group(&results);
+        if result == ControlResult::Missing {
+            self.report(&mut cache, missing).await?;
         } else if let Some(failure) = failure {
-            return Ok(Err(failure));
+            let responds = results.iter().any(|one| one.is_found());
+            return Ok(responds.then_some(ControlResult::Incomplete).ok_or(failure));
         }
-        Ok(Ok(so_far.max(worst.0)))
+        Ok(Ok(so_far.max(result)))
     }
 
     /// Yields [`ControlResult::None`] for a notification that is no longer a control.

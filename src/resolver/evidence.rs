@@ -7,7 +7,7 @@ use crate::config::Channel;
 use crate::domain::attachment::total_size;
 use crate::domain::breaker::Availability;
 use crate::domain::capability::{Capability, Lookup};
-use crate::domain::controls::ControlResult;
+use crate::domain::controls::{AbsenceTrust, ControlResult};
 use crate::domain::gate::{Path, final_phase};
 use crate::domain::notification::Notification;
 use crate::domain::outcome::{Doubt, Outcome, UnclassifiedResponse};
@@ -19,7 +19,7 @@ use crate::ledger::claim::gate::Snapshot;
 use crate::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 use crate::ledger::transition::takeover::StaleRow;
 use crate::ledger::transition::unclassified::NewUnclassified;
-use crate::provider::log::scope;
+use crate::provider::log::{hiding_header, scope};
 use crate::provider::{Message, Provider, Request};
 use crate::worker::attachments::{LoadError, run_blocking};
 use crate::worker::breakers::provider_unavailable;
@@ -323,6 +323,10 @@ fn case(
         in_gap: row.in_gap,
         other_scope: (row.scope.as_ref().zip(provider))
             .is_some_and(|(then, provider)| *then != scope(provider, channel.from.as_deref())),
+        hidden_by: provider.and_then(|p| hiding_header(p, &row.notification.content)),
+        trust_absence: provider.map_or(AbsenceTrust::Never, |p| p.trust_absence),
+        is_first_request: row.sends <= 1 && row.possible_duplicates == 0,
+        provider_in_trouble: false,
         controls: ControlResult::None,
         sends_left: row.sends < channel.max_sends,
         possible_duplicates: row.possible_duplicates,

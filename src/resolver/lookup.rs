@@ -141,7 +141,7 @@ impl Resolver {
         };
         let read = async {
             if case.needs_controls() {
-                return session.look_up_with_controls(row, channel).await;
+                return session.look_up_with_controls(row, channel, case).await;
             }
             let mut result = session.read_row(row, channel).await?;
             if case.capability.look_up.is_by_recipient()
@@ -149,21 +149,24 @@ impl Resolver {
             {
                 result = self.own_records(&session, row, channel, ids).await?;
             }
-            Ok((result, ControlResult::None))
+            Ok(result)
         };
-        let (result, controls) = match self.keep_lease(row, lease, read).await {
+        let result = match self.keep_lease(row, lease, read).await {
             Ok(read) => read,
             Err(Interrupted::NoPermit) => return Ok(None),
             Err(Interrupted::Ledger(error)) => return Err(error),
         };
-        case.controls = controls;
-        let has_failed =
-            matches!(result, LookupResult::Failed { .. }) || controls == ControlResult::Missing;
+        let has_failed = matches!(result, LookupResult::Failed { .. })
+            || case.controls == ControlResult::Missing;
         if has_failed && !lease.dry_run {
             case.failing_for = self.record_failure(log, row, channel).await?;
         } else if !lease.dry_run {
             session.record_log_success().await?;
-            if row.checks > 0 {
+            if case.controls.is_lacking() {
+                // This counts against the row only. It may wait for a young control for the whole settle time.
+                let pause = channel.schedule.longest.max(log.times().0);
+                case.failing_for = self.record_row_failure(row, channel, pause).await?;
+            } else if row.checks > 0 {
                 self.ledger
                     .clear_lookup_failure(&row.provider, row.notification.id)
                     .await?;
@@ -238,14 +241,24 @@ impl Resolver {
         let of_log = ledger
             .record_lookup_failure(provider, WHOLE_LOG, max_gap)
             .await?;
-        // A row's own backoff counts, but not its time in the backlog.
-        let max_gap = max_gap.min(channel.schedule.longest + self.every);
-        let of_row = ledger
-            .record_lookup_failure(provider, row.notification.id, max_gap)
-            .await?;
+        let pause = channel.schedule.longest;
+        let of_row = self.record_row_failure(row, channel, pause).await?;
         let (mut health, now) = (log.health(), Instant::now());
         health.record_failure(now, of_log, log.limiter.paused_for());
         Ok(of_row.max(health.failing_for(now)))
+    }
+
+    /// Returns how long this row's lookups have been inconclusive. Its own `pause` counts, but not its time in the backlog.
+    async fn record_row_failure(
+        &self,
+        row: &StaleRow,
+        channel: &Channel,
+        pause: Duration,
+    ) -> Result<Duration, LedgerError> {
+        let max_gap = (channel.resolve_within / 2).min(pause + self.every);
+        self.ledger
+            .record_lookup_failure(&row.provider, row.notification.id, max_gap)
+            .await
     }
 }
 

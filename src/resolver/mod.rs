@@ -212,9 +212,13 @@ impl Resolver {
             .peek_stale(&self.watched(), self.batch, DRY_RUN_LIMIT)
             .await?;
         rows.sort_by(|a, b| a.provider.cmp(&b.provider));
-        let preview = async |row: &StaleRow| -> Result<_, LedgerError> {
+        let preview = async |row: &StaleRow, controls| -> Result<_, LedgerError> {
             let Some(channel) = self.channels.get(&row.notification.channel) else {
                 return Ok(verdict::CheckResult::nothing(row));
+            };
+            let lease = Lease {
+                controls,
+                ..lease.clone()
             };
             let Some((mut case, _)) = self.decide(row, channel, &lease).await? else {
                 return Ok(verdict::CheckResult::nothing(row));
@@ -231,8 +235,9 @@ impl Resolver {
         };
         let by_provider = rows.chunk_by(|a, b| a.provider == b.provider);
         let mut previews = stream::select_all(by_provider.map(|rows| {
+            let (preview, controls) = (&preview, Arc::<SharedControls>::default());
             stream::iter(rows)
-                .map(&preview)
+                .map(move |row| preview(row, controls.clone()))
                 .buffered(queue::CONCURRENCY)
         }));
         let mut report = ResolverReport {

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::domain::change::Change;
-use crate::domain::controls::ControlResult;
+use crate::domain::controls::{AbsenceTrust, ControlResult};
 use crate::domain::outcome::{
     Doubt, LookupResult, NotSent, Outcome, describe as describe_outcome, describe_doubt,
 };
 use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::policy::Policy;
 use crate::domain::resolve::{Case, Evidence, Verdict};
+use crate::ledger::reconcile::pages::RESENT_ON_ABSENCE;
 use crate::ledger::transition::Move;
 use crate::ledger::transition::takeover::StaleRow;
 use crate::section::values::format_duration as exact_duration;
@@ -191,15 +192,23 @@ pub(super) fn describe_evidence(row: &StaleRow, case: &Case) -> String {
 }
 
 /// Why an empty lookup does or does not count.
-fn describe_controls(case: &Case) -> &'static str {
+fn describe_controls(case: &Case) -> String {
+    if let Some(header) = case.hidden_by {
+        let remedy = header.remedy();
+        return format!(", but its header {header} may hide it from lookups ({remedy})");
+    }
     match case.controls {
-        ControlResult::None if case.other_scope && case.capability.look_up.proves_absence() => {
+        ControlResult::None if case.other_scope => {
             ", but the request was made with another account, stream, domain or lookup setting"
         }
-        ControlResult::None if case.needs_controls() => {
-            ", and there is no accepted message to test the log with"
+        ControlResult::None if case.trust_absence == AbsenceTrust::Never => {
+            ", which proves nothing with trust_absence = \"never\""
         }
-        ControlResult::None => "",
+        ControlResult::None if !case.needs_controls() => "",
+        ControlResult::None | ControlResult::FoundEarlier if !case.is_absence_proof() => {
+            ", but the log may be lagging, and no message was accepted later to test it with"
+        }
+        ControlResult::None => ", and there is no accepted message to test the log with",
         ControlResult::FoundEarlier => {
             ", while the log shows earlier messages, with no later one to test it for lag"
         }
@@ -207,8 +216,12 @@ fn describe_controls(case: &Case) -> &'static str {
         ControlResult::Young(_) => {
             ", but the log does not show a newer accepted message yet either"
         }
+        ControlResult::Incomplete => {
+            ", but the log shows only some of the messages accepted around it"
+        }
         ControlResult::Missing => ", but the log also lacks messages that the provider accepted",
     }
+    .to_owned()
 }
 
 fn describe_decision(case: &Case, verdict: &Verdict) -> String {
@@ -228,8 +241,8 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
         Verdict::Suppressed => {
             "proved not sent, and the suppression list or a setting of the channel blocks it".into()
         }
-        Verdict::Requeue { new_key: false } => "proved not sent, sent again".into(),
-        Verdict::Requeue { new_key: true } => "proved not sent, sent again under a new key".into(),
+        Verdict::Requeue { new_key: false } => RESENT_ON_ABSENCE.into(),
+        Verdict::Requeue { new_key: true } => format!("{RESENT_ON_ABSENCE} under a new key"),
         Verdict::SendAgain { .. } => format!(
             "cannot be settled, so {} sends it again: a possible duplicate",
             case.policy
@@ -238,6 +251,11 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
             "nothing is sent while the channel is paused or its send window is closed, next check in {}",
             rounded_duration(*pause)
         ),
+        Verdict::Wait { pause, .. }
+            if case.evidence == Evidence::LookUp(LookupResult::Absent) && case.is_absence_proof() =>
+        {
+            format!("a receipt may still arrive, next check in {}", rounded_duration(*pause))
+        }
         Verdict::Wait { pause, .. } => format!("next check in {}", rounded_duration(*pause)),
         Verdict::Park if case.cause == Doubt::Unclassified => {
             "no configured rule matches the response, and a resend would get the same one: parked \

@@ -25,8 +25,14 @@ pub fn lookups(
     case: &Case,
     truth: LookupResult,
 ) -> Vec<(LookupResult, ControlResult, u8)> {
+    let mut all = Vec::new();
+    if scenario.may_lack_controls() {
+        let none_later = [ControlResult::None, ControlResult::FoundEarlier];
+        all.extend(none_later.map(|controls| (truth.clone(), controls, 0)));
+    }
     if scenario.log_fault.is_none() {
-        return vec![(truth, ControlResult::None, 0)];
+        all.push((truth, ControlResult::Found, 0));
+        return all;
     }
     let mut spells = vec![([true; 3], 0)];
     if scenario.log_fault == Some(LogFault::Blind) {
@@ -44,7 +50,6 @@ pub fn lookups(
     // The model does not count a record's age beyond the point at which it matters.
     let max_following = record.filter(|age| *age < scenario.oldest_record());
     let min_preceding = record.unwrap_or(0).max(SETTLE);
-    let mut all = Vec::new();
     for ([opening, own, closing], faults) in spells {
         let result = if own {
             truth.clone()

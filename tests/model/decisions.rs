@@ -2,6 +2,7 @@
 
 use nuncio::domain::capability::Lookup;
 use nuncio::domain::change::Change;
+use nuncio::domain::controls::AbsenceTrust;
 use nuncio::domain::gate::{self, Facts, Path};
 use nuncio::domain::outcome::{Doubt, LookupResult, NotSent, Outcome};
 use nuncio::domain::policy::Policy;
@@ -99,6 +100,9 @@ fn mutate_case(mutation: Mutation, case: &Case) -> Case {
     }
     case.request_unchanged |= is_active(Mutation::ReplayOfChangedBytes);
     case.older_key_in_doubt &= !is_active(Mutation::NewerKeyEndsOlderDoubt);
+    if is_active(Mutation::NoLaterControlNeeded) {
+        case.trust_absence = AbsenceTrust::Always;
+    }
     if is_active(Mutation::UnboundedResends) {
         case.possible_duplicates = 0;
     }

@@ -1,9 +1,10 @@
 //! Without mutations, every property holds in every reachable state.
 
+use nuncio::domain::controls::AbsenceTrust::{Always, Checked, Never};
 use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 
 use crate::check::check;
-use crate::scenario::{Deduplication, Log, LogFault, Scenario};
+use crate::scenario::{Assumption, Deduplication, Log, LogFault, Scenario};
 
 const POLICIES: [Policy; 2] = [AtMostOnce, AtLeastOnce];
 const MEMORIES: [Deduplication; 3] = [
@@ -108,6 +109,34 @@ fn every_property_holds_when_the_log_misbehaves_or_its_scope_changes() {
                     redeliveries: 0,
                     ..scenario
                 })
+        }));
+    }
+}
+
+#[test]
+fn every_property_holds_in_an_incident_that_delays_the_log_and_withholds_controls() {
+    assert_all_hold(scenarios(|scenario| {
+        (scenario.log == Log::ByReference && scenario.dedupe != Deduplication::Tombstone).then_some(
+            Scenario {
+                log_fault: Some(LogFault::Incident),
+                may_expire: true,
+                redeliveries: 0,
+                ..scenario
+            },
+        )
+    }));
+}
+
+#[test]
+fn every_property_holds_on_a_quiet_account_with_each_trust_absence() {
+    for trust_absence in [Checked, Always, Never] {
+        assert_all_hold(POLICIES.map(|policy| Scenario {
+            trust_absence,
+            may_be_quiet: true,
+            reliable_evidence: trust_absence == Always,
+            violated: (trust_absence == Never).then_some(Assumption::LogSettles),
+            redeliveries: 0,
+            ..Scenario::new(policy, Deduplication::Nothing, Log::ByReference)
         }));
     }
 }

@@ -111,6 +111,18 @@ fn detects_absence_trusted_without_both_controls() {
 }
 
 #[test]
+fn detects_absence_trusted_in_an_incident_without_a_later_control() {
+    for (policy, property) in [(AtMostOnce, AT_MOST_ONE), (AtLeastOnce, COUNTED)] {
+        let scenario = Scenario {
+            policy,
+            log_fault: Some(LogFault::Incident),
+            ..BY_REFERENCE
+        };
+        assert_detected(Mutation::NoLaterControlNeeded, scenario, property);
+    }
+}
+
+#[test]
 fn detects_absence_in_another_scope_treated_as_proof() {
     let scenario = Scenario {
         may_change: true,

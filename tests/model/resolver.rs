@@ -15,7 +15,9 @@ use crate::decisions::{blocked, resolve as decide};
 use crate::process::Resolver;
 use crate::provider::{Flight, Observed, Provider};
 use crate::row::{Lease, Takeover};
-use crate::scenario::{Assumption, Log, Mutation, RESOLVE_WITHIN, Scenario, TIMEOUT, ticks};
+use crate::scenario::{
+    Assumption, Log, LogFault, Mutation, RESOLVE_WITHIN, Scenario, TIMEOUT, ticks,
+};
 use crate::state::State;
 use crate::steps::{Description, Steps, due};
 
@@ -190,6 +192,9 @@ fn look_up(steps: &mut Steps<'_>, index: usize, takeover: &Takeover, case: &Case
         let case = Case {
             evidence: Evidence::LookUp(result),
             controls,
+            provider_in_trouble: case.needs_controls()
+                && scenario.log_fault == Some(LogFault::Incident)
+                && scenario.assumes(Assumption::IncidentIsVisible),
             ..case.clone()
         };
         let change = Change::resolved(&decide(scenario, &case), case.cause, requested);
@@ -311,6 +316,10 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
         in_gap: takeover.in_gap,
         other_scope: is_other_scope(scenario, state, takeover)
             && !scenario.mutated(Mutation::ScopeIsIgnored),
+        hidden_by: None,
+        trust_absence: scenario.trust_absence,
+        is_first_request: takeover.sends <= 1 && takeover.possible_duplicates == 0,
+        provider_in_trouble: false,
         controls: ControlResult::None,
         older_key_in_doubt: takeover.older_key_in_doubt,
         sends_left: takeover.sends < scenario.max_sends,

@@ -8,7 +8,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::settle::Source;
 
 use crate::restore::IN_GAP;
-use crate::scenario::{LEASE, LEASE_GRACE, Mutation, RESOLVE_WITHIN, SETTLE, Scenario, in_ticks};
+use crate::scenario::{LEASE, LEASE_GRACE, Mutation, RESOLVE_WITHIN, Scenario, in_ticks};
 
 /// Why a row is in doubt, since when, and under which send key the doubt began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -286,7 +286,7 @@ impl Row {
         if let Some(age) = &mut self.first_request {
             *age = (*age + 1).min(scenario.oldest_key());
         }
-        self.last_request = (self.last_request + 1).min(SETTLE as i8);
+        self.last_request = (self.last_request + 1).min(scenario.oldest_request());
         if let Some(doubt) = &mut self.doubt {
             doubt.age = (doubt.age + 1).min(RESOLVE_WITHIN);
         }
@@ -301,7 +301,7 @@ impl Row {
             .first_request
             .map_or(0, |age| scenario.oldest_key() - age);
         let doubt = self.doubt.map_or(0, |doubt| RESOLVE_WITHIN - doubt.age);
-        let last = (SETTLE as i8 - self.last_request).unsigned_abs();
+        let last = (scenario.oldest_request() - self.last_request).unsigned_abs();
         u32::from(self.due) + u32::from(first) + u32::from(doubt) + u32::from(last)
     }
 

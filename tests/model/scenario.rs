@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use nuncio::domain::breaker::Availability;
 use nuncio::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
+use nuncio::domain::controls::AbsenceTrust;
 use nuncio::domain::policy::Policy;
 use nuncio::domain::schedule::{Resends, Schedule};
 
@@ -66,13 +67,17 @@ pub enum LogFault {
     Late,
     /// It drops records before its retention ends.
     Forgetful,
+    /// It is late while requests fail, so there may be no control after a request, or none at all.
+    Incident,
 }
 
 /// An assumption about the environment. Dropping any one yields a counterexample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assumption {
-    /// The log shows every record within the settle time.
+    /// The log shows every record within the settle time, or else before newer ones.
     LogSettles,
+    /// An incident trips the breaker or leaves other notifications in doubt.
+    IncidentIsVisible,
     /// A request takes effect within the settle time after its claim ended, or never.
     RequestLandsInTime,
     /// The provider remembers a key for the whole window.
@@ -126,6 +131,7 @@ pub enum Mutation {
     ReplaySkipsTheGate,
     NoOpeningControl,
     NoClosingControl,
+    NoLaterControlNeeded,
     ScopeIsIgnored,
 }
 
@@ -165,7 +171,10 @@ pub struct Scenario {
     pub unclassified: bool,
     /// Lookups never fail and the provider stores no failure under a key, so evidence resolves all doubt.
     pub reliable_evidence: bool,
-    /// The log misbehaves, and other messages were accepted before and after each request.
+    /// There may be no other traffic. Otherwise messages were accepted before and after each request.
+    pub may_be_quiet: bool,
+    pub trust_absence: AbsenceTrust,
+    /// The log misbehaves.
     pub log_fault: Option<LogFault>,
     /// A changed configuration also searches another part of the log.
     pub changes_scope: bool,
@@ -196,6 +205,8 @@ impl Scenario {
             fails_over: false,
             unclassified: false,
             reliable_evidence: false,
+            may_be_quiet: false,
+            trust_absence: AbsenceTrust::Checked,
             log_fault: None,
             changes_scope: false,
             violated: None,
@@ -265,7 +276,8 @@ impl Scenario {
 
     /// How long the log really hides a record.
     pub fn lag(&self) -> u8 {
-        if self.assumes(Assumption::LogSettles) && self.log_fault != Some(LogFault::Late) {
+        let is_late = matches!(self.log_fault, Some(LogFault::Late | LogFault::Incident));
+        if self.assumes(Assumption::LogSettles) && !is_late {
             LAG
         } else {
             SETTLE + 2
@@ -290,6 +302,21 @@ impl Scenario {
             Deduplication::Replay | Deduplication::Tombstone => self.window.unwrap_or(0),
         };
         window.max(self.log_retention())
+    }
+
+    pub fn may_lack_controls(&self) -> bool {
+        self.may_be_quiet || self.log_fault == Some(LogFault::Incident)
+    }
+
+    /// The age beyond which the last request's age no longer matters.
+    pub fn oldest_request(&self) -> i8 {
+        let keeps_looking = self.may_lack_controls() || self.trust_absence == AbsenceTrust::Never;
+        (if keeps_looking {
+            RESOLVE_WITHIN
+        } else {
+            SETTLE
+        })
+        .cast_signed()
     }
 
     pub fn oldest_record(&self) -> u8 {
@@ -341,6 +368,7 @@ impl fmt::Display for Scenario {
             (", two providers", self.fails_over),
             (", log forgets", self.retention.is_some()),
             (", log misbehaves", self.log_fault.is_some()),
+            (", no later control", self.may_lack_controls()),
             (", scope changes", self.changes_scope),
             (", unclassified responses", self.unclassified),
             (

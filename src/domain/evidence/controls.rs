@@ -5,14 +5,29 @@
 //! control that follows a request must be found *before* that request is looked up, and one that precedes it *after*.
 //! The same order exposes a log that goes blind, or recovers, in between.
 
+use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-/// How many controls of a group are tried, so that a single missing record is no alarm.
+use crate::domain::outcome::codes;
+
+/// The controls in a group. One missing record prevents proof, but only a missing group is an alarm.
 pub const GROUP_SIZE: usize = 3;
+
+codes! {
+    /// A provider's `trust_absence`: when "not found" in its log is proof.
+    AbsenceTrust {
+        /// If the log shows a later control, or after a plain crash.
+        Checked = "checked",
+        /// Only presence counts. No control exposes a log that shows new records before old ones.
+        Never = "never",
+        /// Also without a later control, for a log that never lags beyond its settle time.
+        Always = "always",
+    }
+}
 
 /// A notification that the provider accepted in its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,21 +42,45 @@ pub struct Control {
 /// What the controls say about a log, from the best result to the worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ControlResult {
-    /// There are none, so the log is trusted unchecked.
+    /// There are none.
     #[default]
     None,
     /// The log shows them, but none follows the request, so a log that has begun to lag would pass.
     FoundEarlier,
-    /// The log shows them.
+    /// The log shows them, and one follows the request.
     Found,
     /// One is missing, but has this much of its settle time left.
     Young(Duration),
-    /// The log does not show what the provider accepted.
+    /// The log shows only part of a group.
+    Incomplete,
+    /// The log shows nothing of a group.
     Missing,
 }
 
 impl ControlResult {
-    /// The result for a group of which nothing was found. `age` is that of its oldest control.
+    /// The result of a group, from those of its controls.
+    #[must_use]
+    pub fn of_group(results: &[Self]) -> Self {
+        let worst = results.iter().copied().max().unwrap_or_default();
+        match results.iter().any(|one| one.is_found()) {
+            true => worst.min(Self::Incomplete),
+            false => worst,
+        }
+    }
+
+    /// Whether there are controls, and the log shows them all.
+    #[must_use]
+    pub const fn is_found(self) -> bool {
+        matches!(self, Self::FoundEarlier | Self::Found)
+    }
+
+    /// Whether the log lacks one, however young.
+    #[must_use]
+    pub const fn is_lacking(self) -> bool {
+        matches!(self, Self::Young(_) | Self::Incomplete | Self::Missing)
+    }
+
+    /// The result for a control that was not found.
     #[must_use]
     pub fn not_found(age: Duration, settle: Duration) -> Self {
         match settle.saturating_sub(age) {
@@ -51,7 +90,7 @@ impl ControlResult {
     }
 }
 
-/// The groups of controls for one request. The log must show one control of each group that is not empty.
+/// The groups of controls for one request. The log must show all of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControlGroups {
     /// Looked up before the request: a group that follows it, and the first controls of the period, which expose a
@@ -62,15 +101,6 @@ pub struct ControlGroups {
 }
 
 impl ControlGroups {
-    /// Whether they can show that the log has caught up with a request.
-    #[must_use]
-    pub fn follow(&self, last_request_at: DateTime<Utc>) -> bool {
-        let [following, _] = &self.opening;
-        following
-            .iter()
-            .any(|one| one.requested_at >= last_request_at)
-    }
-
     /// Selects the controls nearest to `period`, which spans all requests in doubt, so that they share them. Where a
     /// side has none, those accepted during the period stand in. Controls accepted up to `settled_by` are old enough to
     /// be in the log.
@@ -88,7 +118,7 @@ impl ControlGroups {
             sorted.split_at(sorted.partition_point(|one| one.accepted_at <= period.start));
         let during = later.iter().filter(|one| one.requested_at < period.end);
         let after = group(later.iter().filter(|one| one.requested_at >= period.end));
-        let has_settled = after.iter().any(|one| one.accepted_at <= settled_by);
+        let has_settled = after.iter().all(|one| one.accepted_at <= settled_by);
         let after_request = during
             .clone()
             .filter(|one| one.requested_at >= last_request_at);
@@ -164,7 +194,25 @@ mod tests {
     #[test]
     fn a_request_with_a_settled_control_does_not_wait_for_a_young_one() {
         assert_eq!(select(&[160, 300], 150)[0], [160]);
+        assert_eq!(select(&[160, 210, 300], 150)[0], [160]);
         assert_eq!(select(&[160, 300], 200)[0], [300]);
+    }
+
+    #[test]
+    fn a_group_is_found_only_as_a_whole_and_missing_only_as_a_whole() {
+        use ControlResult::{Found, FoundEarlier, Incomplete, Missing, None, Young};
+        let young = Young(Duration::from_secs(1));
+        for (results, expected) in [
+            ([None, None, None], None),
+            ([FoundEarlier, None, None], FoundEarlier),
+            ([FoundEarlier, Found, None], Found),
+            ([Found, Found, young], young),
+            ([Found, Found, Missing], Incomplete),
+            ([Missing, young, FoundEarlier], Incomplete),
+            ([Missing, Missing, None], Missing),
+        ] {
+            assert_eq!(ControlResult::of_group(&results), expected, "{results:?}");
+        }
     }
 
     #[test]

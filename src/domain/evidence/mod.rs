@@ -1,6 +1,7 @@
 //! What logs, receipts and replays prove about a notification in doubt.
 
 pub mod capability;
+mod case;
 pub mod controls;
 pub mod export_summary;
 pub mod gap;
@@ -9,4 +10,5 @@ pub mod matching;
 pub mod receipt;
 pub mod reconciliation;
 pub mod resolve;
+pub mod scope_header;
 pub mod smart_encoding;

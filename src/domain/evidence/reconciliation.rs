@@ -87,6 +87,8 @@ pub struct ReconciliationCounts {
     pub extra_copies: u64,
     /// Those of them that the ledger did not count.
     pub uncounted_copies: u64,
+    /// Uncounted copies of notifications that were resent because a lookup did not find them.
+    pub resent_on_absence: u64,
     /// Messages of a notification that no other count has: a send before a resend that has not gone out, a refused
     /// attempt, or a request in flight.
     pub other_attempts: u64,
@@ -210,6 +212,9 @@ pub struct Finding {
     pub expected: u64,
     /// The provider's ids, or the first few of many.
     pub provider_ids: Vec<String>,
+    /// It was resent because a lookup did not find it.
+    #[serde(default)]
+    pub resent_on_absence: bool,
 }
 
 /// The kinds of findings, most serious first.
@@ -256,10 +261,14 @@ impl FindingKind {
 
     /// What an operator should do about it. `None` if it is no discrepancy.
     #[must_use]
-    pub const fn next_step(self) -> Option<&'static str> {
+    pub const fn next_step(self, counts: &ReconciliationCounts) -> Option<&'static str> {
         Some(match self {
             Self::Contradicted => {
                 "Do not resend these. Correct the response rule that treated them as refused, or report the bug."
+            }
+            Self::UncountedCopies if counts.resent_on_absence > 0 => {
+                "nuncio resent messages that the log did not show yet: raise the provider's `settle`, or set \
+                 `trust_absence = \"never\"`. Where the history has no such resend, disable retries in any proxy."
             }
             Self::UncountedCopies => {
                 "Disable retries in any proxy before the provider, or give the provider these ids."

@@ -5,14 +5,13 @@
 
 use std::time::Duration;
 
-use super::capability::{Capability, Lookup};
+use super::capability::Lookup;
+pub use super::case::{Case, Evidence};
 use super::controls::ControlResult;
 use super::matching::Pairing;
-use super::receipt::Delivery;
 use crate::domain::outcome::{Doubt, LookupResult, Outcome};
-use crate::domain::phase::Phase;
 use crate::domain::policy::Policy;
-use crate::domain::schedule::{Resends, Schedule};
+use crate::domain::schedule::Schedule;
 use crate::domain::settle::Source;
 
 /// How many settled, empty lookups by recipient end the search.
@@ -20,140 +19,6 @@ pub const EMPTY_READS: u32 = 2;
 
 /// The recheck interval for a row that only a request could settle, while its channel or provider is paused.
 pub const PAUSED_RECHECK: Duration = Duration::from_secs(60);
-
-/// The evidence gathered in this pass.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Evidence {
-    /// None yet.
-    None,
-    /// The same request was made again under the same key.
-    Replay(Outcome),
-    /// The provider's log was searched.
-    LookUp(LookupResult),
-    /// A receipt had already arrived.
-    Receipt(Delivery),
-}
-
-/// One row in doubt, as the resolver holds it. All ages are by the database's clock.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Case {
-    pub policy: Policy,
-    /// What the provider of the last attempt promises.
-    pub capability: Capability,
-    /// What this pass has learned so far.
-    pub evidence: Evidence,
-    /// Why the row is in doubt.
-    pub cause: Doubt,
-    /// Since the first request under the current send key could have been made.
-    pub key_age: Duration,
-    /// A lower bound of the time since these ages were read. A window or a log's retention may end during a pass.
-    pub since_read: Duration,
-    /// Since the last moment at which a request of ours can have been under way.
-    pub last_request_age: Duration,
-    /// Since the row fell into doubt.
-    pub doubt_age: Duration,
-    /// How long lookups have been failing without a success: all at this provider, or this row's own.
-    pub failing_for: Duration,
-    /// `expires_at` has passed.
-    pub expired: bool,
-    /// A newer notification of its stream was claimed, so it must not be sent.
-    pub superseded: bool,
-    /// A guard of the [gate](crate::domain::gate) suppresses it.
-    pub suppressed: bool,
-    /// The channel is paused, or its send window is closed: no request may be made now.
-    pub paused: bool,
-    /// The request, built again, has the bytes that were claimed.
-    pub request_unchanged: bool,
-    /// The doubt is about an earlier send key than the current one, so nothing that is learned
-    /// about the current key can disprove it.
-    pub older_key_in_doubt: bool,
-    /// It may have been sent in a [gap](super::gap), through any provider and under any send key. A replay could be a
-    /// second message, and no log proves its absence.
-    pub in_gap: bool,
-    /// A request was made to another account, stream or domain than the lookup searches, or without a reference.
-    pub other_scope: bool,
-    /// What the controls said about the log, if this pass's lookup [needed them](Case::needs_controls).
-    pub controls: ControlResult,
-    /// Requests may still be made within the channel's attempt cap.
-    pub sends_left: bool,
-    /// Times that it was sent again while in doubt.
-    pub possible_duplicates: u32,
-    /// How often, and when, at-least-once does that.
-    pub resends: Resends,
-    /// The request was replayed, and another replay would give the same result.
-    pub replay_exhausted: bool,
-    /// Settled lookups by recipient that found nothing, before this pass.
-    pub empty_reads: u32,
-    /// Earlier inconclusive checks, which determine the backoff.
-    pub checks: u32,
-    /// The channel's request timeout: the margin kept at the end of a window.
-    pub request_timeout: Duration,
-    /// How long a failing lookup is tried before the row counts as undecidable.
-    pub resolve_within: Duration,
-}
-
-impl Case {
-    /// The current age of the send key. Overestimating it is safe.
-    fn key_age_now(&self) -> Duration {
-        self.key_age.saturating_add(self.since_read)
-    }
-
-    /// Updates the case with the outcome of a replay.
-    pub fn learn(&mut self, outcome: &Outcome) {
-        let Outcome::Unknown { cause, .. } = outcome else {
-            return;
-        };
-        if *cause == Doubt::Unclassified {
-            // The repeat may have sent it just now: a log that does not show it yet proves nothing.
-            self.last_request_age = Duration::ZERO;
-        }
-        self.replay_exhausted |= matches!(cause, Doubt::Unclassified | Doubt::ReplayedFailure);
-        // An unclassified response remains the cause, whatever a replay returns.
-        if self.cause != Doubt::Unclassified || *cause == Doubt::KeyMismatch {
-            self.cause = *cause;
-        }
-    }
-
-    /// Records that the [gate](crate::domain::gate) ends the row in this phase, if it proves not to have been sent.
-    pub fn block(&mut self, phase: Phase) {
-        self.expired |= phase == Phase::Expired;
-        self.superseded |= phase == Phase::Superseded;
-        self.suppressed |= !matches!(phase, Phase::Expired | Phase::Superseded);
-    }
-
-    /// Whether "not found" would prove that nothing was sent, provided that the log finds its controls.
-    #[must_use]
-    pub fn needs_controls(&self) -> bool {
-        let Lookup::ByReference { settle, retention } = self.capability.look_up else {
-            return false;
-        };
-        self.last_request_age >= settle
-            && self.key_age_now() < retention
-            && !(self.older_key_in_doubt || self.in_gap || self.other_scope)
-    }
-
-    /// Whether the lookup failed, or found nothing in a log that also lacks its controls.
-    #[must_use]
-    pub fn lookup_failed(&self) -> bool {
-        matches!(self.evidence, Evidence::LookUp(LookupResult::Failed { .. }))
-            || self.controls == ControlResult::Missing
-    }
-
-    /// Whether at-least-once may resend it while in doubt.
-    fn may_be_doubled(&self) -> bool {
-        self.policy == Policy::AtLeastOnce
-            && !self.is_over()
-            && self.sends_left
-            && self.possible_duplicates < self.resends.max
-            // A resend would get the same response.
-            && !matches!(self.cause, Doubt::KeyMismatch | Doubt::Unclassified)
-    }
-
-    /// Whether no further request may be made, whatever the evidence.
-    fn is_over(&self) -> bool {
-        self.expired || self.superseded || self.suppressed
-    }
-}
 
 /// What the resolver does with a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -190,7 +55,7 @@ pub enum Verdict {
     /// Stays in doubt for now.
     Wait {
         pause: Duration,
-        /// Counts as a settled, empty lookup by recipient.
+        /// Adds to [`Case::empty_reads`].
         empty_read: bool,
     },
     /// `parked`: an operator decides.
@@ -203,8 +68,8 @@ pub enum Verdict {
 /// `docs/internals/resolver.md`.
 #[must_use]
 pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
-    let wait =
-        |requested| wait_for(schedule.pause(case.checks.saturating_add(1), requested, chance));
+    let backoff = |requested| schedule.pause(case.checks.saturating_add(1), requested, chance);
+    let wait = |requested| wait_for(backoff(requested));
     match &case.evidence {
         Evidence::None if replay_is_safe(case) && !case.paused => Verdict::Replay, // 2
         Evidence::None if case.empty_reads >= EMPTY_READS => without_evidence(case), // 18
@@ -239,15 +104,15 @@ pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
             }
             Outcome::Unknown { check_after, .. } => wait(*check_after), // 3, 6
         },
-        Evidence::LookUp(result) => match result {
-            LookupResult::Found(ids) => found(case, ids),
-            LookupResult::Absent if !case.lookup_failed() => absent(case),
-            _ if case.failing_for.min(case.doubt_age) >= case.resolve_within => {
-                without_evidence(case) // 12 → 13
-            }
-            LookupResult::Absent => wait(None), // 12
-            LookupResult::Failed { retry_after, .. } => wait(*retry_after), // 12
-        },
+        Evidence::LookUp(result) => {
+            let verdict = match result {
+                LookupResult::Found(ids) => found(case, ids),
+                LookupResult::Absent => absent(case, backoff(None)),
+                LookupResult::Failed { .. } if case.wait_left().is_zero() => without_evidence(case), // 12 → 13
+                LookupResult::Failed { retry_after, .. } => wait(*retry_after), // 12
+            };
+            record_incident(case, verdict)
+        }
         Evidence::Receipt(_) => Verdict::Sent {
             provider_ids: Vec::new(),
             source: Source::Receipt,
@@ -256,18 +121,29 @@ pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
 }
 
 /// Row 18: replaces a [`Verdict::SendAgain`] that exceeds `resolver.max_resends`. An empty read is recorded, so that
-/// the row is not looked up again and again while it waits.
+/// the row is not looked up again and again while it waits, unless another lookup may still bring proof.
 #[must_use]
 pub fn hold_back(case: &Case) -> Verdict {
-    let failed = case.lookup_failed();
-    Verdict::Wait {
-        pause: if failed {
+    let is_absent = case.evidence == Evidence::LookUp(LookupResult::Absent);
+    let looks_again = case.lookup_failed() || (is_absent && case.needs_controls());
+    let verdict = Verdict::Wait {
+        pause: if looks_again {
             case.resends.first
         } else {
             Duration::ZERO
         },
-        empty_read: !failed && case.evidence == Evidence::LookUp(LookupResult::Absent),
+        empty_read: is_absent && !looks_again,
+    };
+    record_incident(case, verdict)
+}
+
+/// A log that catches up settles the older rows first, which ends the signs of an incident before it shows this row.
+/// So a crash during an incident never becomes a plain one.
+fn record_incident(case: &Case, mut verdict: Verdict) -> Verdict {
+    if let Verdict::Wait { empty_read, .. } = &mut verdict {
+        *empty_read |= case.may_be_plain_crash() && case.shows_incident();
     }
+    verdict
 }
 
 /// Row 2: the provider still knows the key, and will when a request that starts now ends; the
@@ -312,8 +188,8 @@ fn found(case: &Case, ids: &[String]) -> Verdict {
     }
 }
 
-/// Rows 7, 8, 10 and 14: the lookup found nothing.
-fn absent(case: &Case) -> Verdict {
+/// The lookup found nothing.
+fn absent(case: &Case, backoff: Duration) -> Verdict {
     let Some((settle, retention)) = case.capability.look_up.times() else {
         return without_evidence(case);
     };
@@ -333,11 +209,35 @@ fn absent(case: &Case) -> Verdict {
             without_evidence(case) // 10
         };
     }
-    if !case.needs_controls() {
+    if !case.log_covers_requests() || (case.controls.is_lacking() && case.wait_left().is_zero()) {
         without_evidence(case)
     } else if let ControlResult::Young(left) = case.controls {
-        wait_for(left) // 8
-    } else if case.expired {
+        wait_for(left.min(case.wait_left())) // 8
+    } else if case.controls.is_lacking() {
+        wait_for(backoff) // 12
+    } else if case.is_absence_proof() {
+        proved_absent(case)
+    } else {
+        unproved_absent(case, backoff)
+    }
+}
+
+/// Row 19: nothing shows that the log has caught up. Its record or a later control may still appear.
+fn unproved_absent(case: &Case, backoff: Duration) -> Verdict {
+    let left = case.resolve_within.saturating_sub(case.last_request_age);
+    if case.paused && case.needs_controls() && !case.is_over() {
+        wait_for(PAUSED_RECHECK) // 17: the pause withholds later controls
+    } else if case.policy == Policy::AtMostOnce && !left.is_zero() {
+        wait_for(backoff.min(left))
+    } else {
+        without_evidence(case)
+    }
+}
+
+/// Rows 7 and 14.
+fn proved_absent(case: &Case) -> Verdict {
+    let receipt_within = case.capability.receipts.settle_within().unwrap_or_default();
+    if case.expired {
         Verdict::Expired // 14, settled
     } else if case.superseded {
         Verdict::Superseded // 14, settled
@@ -347,6 +247,8 @@ fn absent(case: &Case) -> Verdict {
         Verdict::Failed
     } else if case.paused && case.controls == ControlResult::FoundEarlier {
         wait_for(PAUSED_RECHECK) // 17: the pause withholds later controls, and a late log may catch up meanwhile
+    } else if case.policy == Policy::AtMostOnce && case.last_request_age < receipt_within {
+        wait_for(receipt_within.saturating_sub(case.last_request_age)) // 15
     } else {
         Verdict::Requeue {
             new_key: needs_new_key(case),

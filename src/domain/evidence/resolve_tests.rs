@@ -3,8 +3,14 @@
 use std::time::Duration;
 
 use super::*;
-use crate::domain::capability::{Dedupe, Lookup, ReceiptSupport};
+use crate::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
+use crate::domain::controls::AbsenceTrust;
 use crate::domain::outcome::NotSent;
+use crate::domain::receipt::Delivery;
+use crate::domain::schedule::Resends;
+
+#[path = "absence_tests.rs"]
+mod absence;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -43,7 +49,11 @@ fn case(policy: Policy, dedupe: Dedupe, look_up: Lookup, evidence: Evidence) -> 
         older_key_in_doubt: false,
         in_gap: false,
         other_scope: false,
-        controls: ControlResult::None,
+        hidden_by: None,
+        trust_absence: AbsenceTrust::Checked,
+        is_first_request: true,
+        provider_in_trouble: false,
+        controls: ControlResult::Found,
         sends_left: true,
         possible_duplicates: 0,
         resends: Resends::DEFAULT,
@@ -73,49 +83,6 @@ fn row_1_any_receipt_settles_without_a_request_even_after_expiry() {
             };
             assert_eq!(decide(&case), sent, "{delivery}");
         }
-    }
-}
-
-#[test]
-fn absence_is_proof_only_if_the_controls_do_not_contradict_it() {
-    let absent = |policy, controls| Case {
-        controls,
-        ..case(
-            policy,
-            Dedupe::None,
-            EXACT,
-            Evidence::LookUp(LookupResult::Absent),
-        )
-    };
-    for policy in BOTH {
-        for controls in [ControlResult::None, ControlResult::Found] {
-            let requeue = Verdict::Requeue { new_key: false };
-            assert_eq!(decide(&absent(policy, controls)), requeue);
-        }
-        let without_later_traffic = Case {
-            paused: true,
-            ..absent(policy, ControlResult::FoundEarlier)
-        };
-        assert_eq!(decide(&without_later_traffic), wait_for(PAUSED_RECHECK));
-        let young = absent(policy, ControlResult::Young(MINUTE));
-        assert_eq!(decide(&young), wait_for(MINUTE));
-        let missing = absent(policy, ControlResult::Missing);
-        assert_eq!(decide(&missing), wait_for(Schedule::DEFAULT.first));
-        let by_policy = match policy {
-            Policy::AtMostOnce => Verdict::Park,
-            Policy::AtLeastOnce => Verdict::SendAgain { new_key: false },
-        };
-        let for_too_long = Case {
-            failing_for: 2 * HOUR,
-            doubt_age: 2 * HOUR,
-            ..missing
-        };
-        assert_eq!(decide(&for_too_long), by_policy);
-        let other_scope = Case {
-            other_scope: true,
-            ..absent(policy, ControlResult::None)
-        };
-        assert_eq!(decide(&other_scope), by_policy);
     }
 }
 

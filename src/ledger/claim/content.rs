@@ -13,7 +13,7 @@ use crate::time_zone::TimeZone;
 
 /// The metadata key under which email headers are stored, as JSON. The first release rejects content with unknown
 /// fields and would send an empty email; this way it only omits the headers. Extended content has them elsewhere.
-const HEADERS: &str = "\u{1}headers";
+pub(crate) const HEADERS: &str = "\u{1}headers";
 const TIME_ZONE: &str = "\u{1}time_zone";
 /// The metadata key under which `keep_content` leaves the keyed hash of an SMS's own sender. The index
 /// `entry_own_sender` matches its ending.
@@ -74,13 +74,15 @@ pub(crate) fn read_for_sending(bytes: &[u8]) -> (Content, Option<Undecodable>) {
     }
 }
 
-/// Decodes what [`stored`] wrote. Erased content has at most its metadata.
+/// Decodes what [`stored`] wrote. Erased content has at most its metadata and scope headers.
 pub(crate) fn read_content(bytes: &[u8]) -> Result<Content, Undecodable> {
     let Ok(mut content) = serde_json::from_slice::<Content>(bytes) else {
         if let Some(ErasedContent { mut metadata, .. }) = ErasedContent::read(bytes) {
             metadata.remove(ERASED_SENDER);
+            let headers = metadata.remove(HEADERS).unwrap_or_default();
             return Ok(Content {
                 metadata,
+                headers: serde_json::from_str(&headers).unwrap_or_default(),
                 ..Content::default()
             });
         }

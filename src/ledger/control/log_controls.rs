@@ -8,13 +8,19 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use crate::domain::controls::{Control, GROUP_SIZE};
-use crate::domain::notification::Notification;
+use crate::domain::notification::{Content, Notification};
 use crate::ledger::claim::content::read_content;
 use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 
 /// How many entries one search for controls passes, of any provider. It reads them all only if the provider has no
 /// such traffic among them, which takes about 20 ms.
 const MAX_SCANNED: i64 = 50_000;
+
+/// How many candidates a search returns if headers hide some of the nearest. Their content must be read to tell.
+const MAX_CANDIDATES: usize = 100;
+
+/// How long before the period in doubt a parked or unconfirmed request still indicates an incident.
+const MAX_INCIDENT: Duration = Duration::from_secs(86_400);
 
 /// How long a missing control is reported if nothing is found meanwhile.
 const REPORTED_FOR: Duration = Duration::from_secs(86_400);
@@ -28,6 +34,8 @@ pub struct ControlQuery<'a> {
     pub retention: Duration,
     /// A notification in doubt that the period must include.
     pub including: Uuid,
+    /// Whether lookups may miss an email with this content.
+    pub is_hidden: &'a (dyn Fn(&Content) -> bool + Sync),
 }
 
 /// The candidates around a provider's notifications in doubt.
@@ -36,6 +44,8 @@ pub struct ControlCandidates {
     pub period: Range<DateTime<Utc>>,
     /// In no order, and possibly repeated.
     pub controls: Vec<Control>,
+    /// The provider's breaker is tripped, or its faults have left notifications in doubt.
+    pub provider_in_trouble: bool,
     /// The database's clock.
     pub now: DateTime<Utc>,
 }
@@ -63,11 +73,47 @@ pub struct MissingControl {
 }
 
 impl Ledger {
-    /// Finds candidates near both ends of the period in doubt. Entries are indexed by intake time, so it also searches
-    /// near the intake of those in doubt, which for scheduled or queued messages is long before their request.
+    /// Finds candidates near both ends of the period in doubt.
     pub async fn control_candidates(
         &self,
         of: &ControlQuery<'_>,
+    ) -> Result<ControlCandidates, LedgerError> {
+        let mut found = self.search_controls(of, GROUP_SIZE).await?;
+        if self.remove_hidden(of, &mut found.controls).await? {
+            found = self.search_controls(of, MAX_CANDIDATES).await?;
+            self.remove_hidden(of, &mut found.controls).await?;
+        }
+        Ok(found)
+    }
+
+    /// Returns whether any were removed.
+    async fn remove_hidden(
+        &self,
+        of: &ControlQuery<'_>,
+        controls: &mut Vec<Control>,
+    ) -> Result<bool, LedgerError> {
+        let ids: Vec<Uuid> = controls.iter().map(|one| one.id).collect();
+        let query = sqlx::query!(
+            "select id, content from entry where id = any($1) and not is_sms_recipient(recipient)",
+            &ids,
+        );
+        // Mapped row by row, so that only one content is in memory.
+        let query = query.map(|row| {
+            (of.is_hidden)(&read_content(&row.content).unwrap_or_default()).then_some(row.id)
+        });
+        let hidden = self
+            .run(async |connection| query.fetch_all(connection).await)
+            .await?;
+        controls.retain(|one| !hidden.contains(&Some(one.id)));
+        Ok(controls.len() < ids.len())
+    }
+
+    /// Entries are indexed by intake time, so it also searches near the intake of those in doubt, which for scheduled
+    /// or queued messages is long before their request.
+    async fn search_controls(
+        &self,
+        of: &ControlQuery<'_>,
+        per_search: usize,
     ) -> Result<ControlCandidates, LedgerError> {
         let (channels, scopes): (Vec<&str>, Vec<&str>) =
             (of.scopes.iter().map(|(name, scope)| (*name, &**scope))).unzip();
@@ -87,6 +133,15 @@ impl Ledger {
                     select first_request_at, last_request_at, accepted_at from entry where id = $6) in_doubt
             )
             select since as "since!", until as "until!", now() as "now!",
+                exists (select from closed_provider where provider = $1) or exists (
+                    select from (
+                        select provider, doubt_cause, now() as at from entry where due_at is not null and attempt > 0
+                        union all
+                        select provider, doubt_cause, last_request_at from entry where parked_at is not null
+                        union all
+                        select provider, doubt_cause, last_request_at from entry where phase = 'unconfirmed') other
+                    where provider = $1 and doubt_cause not in ('worker_lost', 'ledger_restored', 'key_mismatch')
+                        and at > (select since from doubt) - make_interval(secs => $9)) as "in_trouble!",
                 c.id as "id?", c.requested_at as "requested_at?", c.accepted_at as "accepted_at?"
             from doubt cross join lateral (values
                 (since, false, null, since), (oldest, false, null, null), (oldest, true, null, null),
@@ -125,7 +180,8 @@ impl Ledger {
             seconds(of.retention),
             of.including,
             MAX_SCANNED,
-            GROUP_SIZE as i64,
+            i64::try_from(per_search).unwrap_or(i64::MAX),
+            seconds(MAX_INCIDENT),
         );
         let rows = self.fetch_all(query).await?;
         // Every search yields at least one row.
@@ -140,6 +196,7 @@ impl Ledger {
         Ok(ControlCandidates {
             period: first.since..first.until,
             controls: controls.collect(),
+            provider_in_trouble: first.in_trouble,
             now: first.now,
         })
     }

@@ -21,6 +21,9 @@ const WITHIN_RECIPIENT: i64 = 0xffff_ffff;
 /// One more than the highest position.
 pub const END_POSITION: i64 = 1 << 52;
 
+/// Marks a resend after "not found" in the history, which is its only record. Stored histories have this text.
+pub const RESENT_ON_ABSENCE: &str = "proved not sent, sent again";
+
 /// Notifications, and all records that could belong to them.
 #[derive(Clone, Debug, Default)]
 pub struct StagedPage {
@@ -57,6 +60,8 @@ pub struct ComparedRow {
     pub first_generation: u32,
     /// Resends while in doubt.
     pub possible_duplicates: u32,
+    /// It was resent because a lookup did not find it.
+    pub resent_on_absence: bool,
     /// The provider of the last attempt.
     pub provider: String,
     pub provider_id: Option<String>,
@@ -208,6 +213,9 @@ impl Ledger {
                     coalesce((select generation from sent_again where notification_id = n.id), 1) as "first_generation!",
                     n.provider as "provider!", n.provider_id as "provider_id?", n.delivery as "delivery?: Delivery",
                     array(select provider_id from resent_message where notification_id = n.id) as "earlier_ids!",
+                    case when n.sends > 1 then (select count(*) > 0 from history
+                        where notification_id = n.id and event = 'decision' and strpos(detail, $5) > 0)
+                        else false end as "resent_on_absence!",
                     n.send_at as "send_at?",
                     (select last_request_at from gap_row where notification_id = n.id and scheduled) as "after_gap?",
                     n.doubt_since is not null as "is_in_doubt!",
@@ -229,6 +237,7 @@ impl Ledger {
                 positions.start,
                 positions.end,
                 ids,
+                RESENT_ON_ABSENCE,
             )
             .map(|row| ComparedRow {
                 id: row.id,
@@ -244,6 +253,7 @@ impl Ledger {
                 generation: count(row.generation),
                 first_generation: count(row.first_generation),
                 possible_duplicates: count(row.possible_duplicates),
+                resent_on_absence: row.resent_on_absence,
                 provider: row.provider,
                 provider_id: row.provider_id,
                 earlier_ids: row.earlier_ids,

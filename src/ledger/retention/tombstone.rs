@@ -11,8 +11,9 @@ use sha2::{Digest, Sha256};
 
 use crate::domain::consent::normalize_sender;
 use crate::domain::notification::{Content, Kind};
+use crate::domain::scope_header::ScopeHeader;
 use crate::domain::segments::segments;
-use crate::ledger::claim::content::ERASED_SENDER;
+use crate::ledger::claim::content::{ERASED_SENDER, HEADERS};
 use crate::ledger::suppression::key::ListKey;
 
 /// The keyed hashes, in hexadecimal.
@@ -84,6 +85,14 @@ impl ErasedContent {
             content
                 .metadata
                 .insert(ERASED_SENDER.into(), hash_sender(key, from));
+        }
+        let kept: BTreeMap<_, _> = ScopeHeader::find_all(&content.headers)
+            .map(|(header, value)| (header.as_str(), value))
+            .collect();
+        if !kept.is_empty() {
+            // Serializing strings cannot fail.
+            let kept = serde_json::to_string(&kept).unwrap_or_default();
+            content.metadata.insert(HEADERS.into(), kept);
         }
         let text = content.text.as_deref();
         Self {

@@ -14,6 +14,7 @@ pub(super) use crate::domain::notification::Kind;
 pub(super) use crate::domain::outcome::{Doubt, NotSent, Outcome};
 pub(super) use crate::domain::receipt::{Delivery, Receipt, ReceiptScope};
 pub(super) use crate::domain::sanitize::sanitize;
+pub(super) use crate::domain::scope_header::ScopeHeader;
 pub(super) use crate::provider::attachments::{AttachmentLimits, Base64};
 pub(super) use crate::provider::base_url::BaseUrl;
 pub(super) use crate::provider::email::EmailFeature;

@@ -119,6 +119,9 @@ impl<'s> Tally<'s> {
         self.counts.other_attempts += rest as u64;
         self.counts.extra_copies += judged.extra_copies as u64;
         self.counts.uncounted_copies += judged.uncounted_copies as u64;
+        if row.resent_on_absence {
+            self.counts.resent_on_absence += judged.uncounted_copies as u64;
+        }
         if judged.uncounted_copies > 0 {
             self.add_finding(FindingKind::UncountedCopies, judged);
         }
@@ -187,6 +190,7 @@ impl<'s> Tally<'s> {
             messages: 0,
             expected: 0,
             provider_ids: Vec::new(),
+            resent_on_absence: false,
         });
         group.messages += 1;
         if group.provider_ids.len() < MAX_IDS {
@@ -241,6 +245,7 @@ impl<'s> Tally<'s> {
             messages,
             expected,
             provider_ids: ids,
+            resent_on_absence: row.resent_on_absence,
         });
     }
 

@@ -48,6 +48,7 @@ fn row(key: &str, phase: Phase) -> ComparedRow {
         generation: 1,
         first_generation: 1,
         possible_duplicates: 0,
+        resent_on_absence: false,
         provider: "p".into(),
         provider_id: (phase == Phase::Sent).then(|| key.into()),
         earlier_ids: Vec::new(),

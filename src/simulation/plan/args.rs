@@ -83,7 +83,7 @@ pub struct PlanArgs {
     pub dedupe: Option<Dedupe>,
 
     /// How the provider's log can be searched: none, by-reference:5m,45d (exact) or by-recipient:10m,30d (fuzzy). The
-    /// times are its maximum lag and its retention
+    /// times are its maximum lag and its retention. Assumes steady traffic, with which nuncio can test the log
     #[arg(long, value_name = "PROMISE", help_heading = PROMISES)]
     pub look_up: Option<Lookup>,
 

@@ -11,7 +11,7 @@ use super::probability::Probability;
 use super::situation::Situation;
 use crate::domain::{
     capability::{Capability, Dedupe, ReceiptSupport},
-    controls::ControlResult,
+    controls::{AbsenceTrust, ControlResult},
     outcome::{Doubt, LookupResult},
     policy::Policy,
     resolve::{Case, Evidence, Verdict, resolve},
@@ -204,7 +204,12 @@ fn decide(
         },
         replay_exhausted: false,
         other_scope: false,
-        controls: ControlResult::None,
+        hidden_by: None,
+        trust_absence: AbsenceTrust::Checked,
+        is_first_request: false,
+        provider_in_trouble: false,
+        // The faults are independent, so other messages are accepted and logged meanwhile.
+        controls: ControlResult::Found,
         empty_reads: 0,
         checks: 0,
         request_timeout: situation.margin,

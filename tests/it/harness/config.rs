@@ -155,6 +155,15 @@ impl Channel {
         self
     }
 
+    /// Declares that the log never lags beyond `settle`, so that "not found" is proof without later traffic. Has no
+    /// effect without a log by reference.
+    pub fn with_punctual_log(mut self) -> Self {
+        if matches!(self.supports, Supports::Lookup | Supports::ReplayAndLookup) {
+            self.provider_extra += "\ntrust_absence = \"always\"\n";
+        }
+        self
+    }
+
     /// Without a listing.
     pub fn without_listing(mut self) -> Self {
         self.has_listing = false;

@@ -87,7 +87,7 @@ fn config(world: &World) -> Config {
     ];
     let channels = CHANNELS.iter().zip(settings);
     channels.fold(world.config(), |config, (name, (policy, supports))| {
-        config.channel(Channel::new(name, policy, supports))
+        config.channel(Channel::new(name, policy, supports).with_punctual_log())
     })
 }
 

@@ -79,7 +79,7 @@ async fn a_cached_failure_leads_to_one_new_key_or_a_parked_row() {
         ("d", Replay, AtLeastOnce, Phase::Sent, 2, 1),
     ];
     for (name, supports, policy, ..) in table {
-        config = config.channel(Channel::new(name, policy, supports));
+        config = config.channel(Channel::new(name, policy, supports).with_punctual_log());
     }
     let cached = |name| {
         (

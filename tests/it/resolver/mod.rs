@@ -1,10 +1,13 @@
 //! Settling doubt: evidence, backlogs, reconciliation and restored ledgers.
 
+mod account;
 pub mod backlog;
 mod controls;
+mod incident;
 mod late_evidence;
 mod log_anomalies;
 mod reconcile;
 mod replay_record;
 mod restore;
+mod scope_headers;
 mod template_changes;

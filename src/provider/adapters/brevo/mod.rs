@@ -264,6 +264,10 @@ impl Adapter for Brevo {
         "300/h".parse().ok()
     }
 
+    fn is_hidden_by(&self, header: ScopeHeader, _value: &str) -> bool {
+        header == ScopeHeader::BrevoTag
+    }
+
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
     }

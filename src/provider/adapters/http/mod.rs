@@ -34,6 +34,7 @@ use reqwest::Method;
 use crate::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
 use crate::domain::notification::Kind;
 use crate::domain::outcome::Outcome;
+use crate::domain::scope_header::ScopeHeader;
 use crate::provider::attachments::AttachmentLimits;
 use crate::provider::email::EmailFeature;
 use crate::provider::listing::LogListing;
@@ -133,6 +134,11 @@ impl Adapter for HttpProvider {
                 LookupStep::request,
             ),
         }
+    }
+
+    /// The service can be any vendor.
+    fn is_hidden_by(&self, _header: ScopeHeader, _value: &str) -> bool {
+        true
     }
 
     fn listing(&self) -> Option<&dyn LogListing> {

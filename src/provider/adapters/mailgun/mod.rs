@@ -267,6 +267,10 @@ impl Adapter for Mailgun {
         LookupStep::get(url, &self.reading)
     }
 
+    fn is_hidden_by(&self, header: ScopeHeader, _value: &str) -> bool {
+        header == ScopeHeader::MailgunVariables
+    }
+
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
     }

@@ -237,6 +237,12 @@ impl Adapter for Postmark {
         LookupStep::by_reference(ids.collect(), found.total_count > 0)
     }
 
+    fn is_hidden_by(&self, header: ScopeHeader, value: &str) -> bool {
+        let searched = self.stream.as_deref().unwrap_or("outbound");
+        header == ScopeHeader::PostmarkReference
+            || (header == ScopeHeader::PostmarkStream && value != searched)
+    }
+
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
     }

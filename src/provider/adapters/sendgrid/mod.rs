@@ -309,6 +309,10 @@ impl Adapter for SendGrid {
         LookupStep::among(ours, has_unreadable)
     }
 
+    fn is_hidden_by(&self, header: ScopeHeader, _value: &str) -> bool {
+        header == ScopeHeader::SendGridOptions
+    }
+
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
     }

@@ -190,7 +190,9 @@ async fn with_replay_and_a_log_every_fault_ends_as_one_send() {
     let world = World::new().await;
     let channel =
         Channel::new("again", AtLeastOnce, Supports::ReplayAndLookup).timeouts("8s", "60s");
-    let config = world.config().channel(channel.concurrency(40));
+    let config = world
+        .config()
+        .channel(channel.concurrency(40).with_punctual_log());
     let publisher = world.publisher(&config).await;
     // An error inside a 200 is stored under its key, and replayed for the whole deduplication window.
     let faults = || {

@@ -92,7 +92,7 @@ async fn a_row_whose_lookup_always_fails_is_parked_without_affecting_others() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut config = config(&world, "2s");
     config.channels[0].provider = listener.local_addr().ok();
-    config.channels[0].provider_extra = "lookup_rate = \"10/s\"".into();
+    config.channels[0].provider_extra += "lookup_rate = \"10/s\"";
     tokio::spawn(axum::serve(listener, log).into_future());
     let resolver = world.start_with_roles(&config, "resolver").await;
     wait_for_rows(&world, "key = '1' and phase = 'parked'", 1).await;

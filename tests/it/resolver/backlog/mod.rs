@@ -13,10 +13,10 @@ use uuid::Uuid;
 
 use crate::harness::{Channel, HttpClient, Sandbox, Supports, World, wait_until};
 
-/// A channel whose provider keeps its log for a day, and can only be searched row by row.
+/// A channel whose provider keeps a punctual log for a day, which can only be searched row by row.
 fn logged(mut channel: Channel) -> Channel {
     channel.retention = "24h".into();
-    channel.without_listing()
+    channel.without_listing().with_punctual_log()
 }
 
 /// Adds rows with the keys 1 to `rows` that have been in doubt for two hours.
@@ -140,7 +140,7 @@ async fn resends_stay_within_max_resends_and_follow_two_lookups_each() {
 async fn a_killed_workers_claim_overtakes_a_backlog_at_the_same_provider() {
     let world = World::new().await;
     let mut channel = logged(Channel::new("sms", AtMostOnce, Supports::Lookup));
-    channel.provider_extra = "lookup_rate = \"2/s\"".into();
+    channel.provider_extra += "lookup_rate = \"2/s\"";
     let config = world.config().channel(channel);
     world.sandbox.script([("*", vec![Fault::Hang])]).await;
     let mut worker = world.start_with_roles(&config, "worker").await;

@@ -210,3 +210,34 @@ async fn an_incomplete_comparison_never_exits_with_zero() {
     let (code, report) = reconcile(&world, &config, &[]).await;
     assert_eq!((code, limitations(&report)), (2, vec!["listing_failed"]));
 }
+
+#[tokio::test]
+async fn a_copy_that_a_late_log_caused_names_that_cause() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtMostOnce, Supports::Lookup).with_punctual_log();
+    let config = world.config().channel(channel);
+    let lagging = |seconds| FaultPlan {
+        log_lag: Some(std::time::Duration::from_secs(seconds)),
+        ..FaultPlan::default()
+    };
+    let script = [(recipient("late"), vec![Fault::AcceptThen504])].into();
+    world
+        .sandbox
+        .plan(FaultPlan {
+            script,
+            ..lagging(3600)
+        })
+        .await;
+    send(&world, &config, "worker,resolver", &["late"]).await;
+    world.sandbox.plan(lagging(0)).await;
+    age_requests(&world).await;
+    let (_, report) = reconcile(&world, &config, &[]).await;
+    assert_eq!(report["counts"]["resent_on_absence"], 1, "{report}");
+    let finding = &report["findings"][0];
+    assert_eq!(
+        json!([finding["kind"], finding["resent_on_absence"]]),
+        json!(["uncounted_copies", true])
+    );
+    let text = world.nuncio(&config, &FULL[..4]).await.stdout;
+    assert!(text.contains("trust_absence"), "{text}");
+}

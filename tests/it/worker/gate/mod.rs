@@ -84,7 +84,9 @@ async fn only_one_of_three_identical_texts_in_doubt_is_replayed_or_resent() {
         (AtLeastOnce, Supports::Nothing, Unconfirmed),
     ] {
         let world = World::new().await;
-        let channel = Channel::new("sms", policy, supports).setting("same_text_within = \"10m\"");
+        let channel = Channel::new("sms", policy, supports)
+            .with_punctual_log()
+            .setting("same_text_within = \"10m\"");
         let config = world.config().channel(channel);
         let copies = ["a", "b", "c"]
             .map(|key| message(key, json!({ "to": ANN, "text": "Your order has left" })));

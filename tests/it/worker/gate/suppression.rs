@@ -160,7 +160,7 @@ async fn a_retry_that_comes_due_after_the_opt_out_is_not_sent() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_resolver_looks_up_but_never_replays_to_a_suppressed_recipient() {
     let world = World::new().await;
-    let channel = Channel::new("sms", AtLeastOnce, Supports::ReplayAndLookup);
+    let channel = Channel::new("sms", AtLeastOnce, Supports::ReplayAndLookup).with_punctual_log();
     let config = world.config().channel(channel);
     let faults = [
         (World::reference("sms", "sent"), vec![Fault::CutAfterAccept]),

@@ -1,0 +1,189 @@
+//! What the resolver knows about one row in doubt: the input of [`resolve`](super::resolve::resolve).
+
+use std::time::Duration;
+
+use super::capability::{Capability, Lookup};
+use super::controls::{AbsenceTrust, ControlResult};
+use super::receipt::Delivery;
+use super::scope_header::ScopeHeader;
+use crate::domain::outcome::{Doubt, LookupResult, Outcome};
+use crate::domain::phase::Phase;
+use crate::domain::policy::Policy;
+use crate::domain::schedule::Resends;
+
+/// The evidence gathered in this pass.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Evidence {
+    /// None yet.
+    None,
+    /// The same request was made again under the same key.
+    Replay(Outcome),
+    /// The provider's log was searched.
+    LookUp(LookupResult),
+    /// A receipt had already arrived.
+    Receipt(Delivery),
+}
+
+/// One row in doubt, as the resolver holds it. All ages are by the database's clock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Case {
+    pub policy: Policy,
+    /// What the provider of the last attempt promises.
+    pub capability: Capability,
+    /// What this pass has learned so far.
+    pub evidence: Evidence,
+    /// Why the row is in doubt.
+    pub cause: Doubt,
+    /// Since the first request under the current send key could have been made.
+    pub key_age: Duration,
+    /// A lower bound of the time since these ages were read. A window or a log's retention may end during a pass.
+    pub since_read: Duration,
+    /// Since the last moment at which a request of ours can have been under way.
+    pub last_request_age: Duration,
+    /// Since the row fell into doubt.
+    pub doubt_age: Duration,
+    /// How long lookups have been failing without a success: all at this provider, or this row's own. For the row,
+    /// a lookup that lacks any control is no success.
+    pub failing_for: Duration,
+    /// `expires_at` has passed.
+    pub expired: bool,
+    /// A newer notification of its stream was claimed, so it must not be sent.
+    pub superseded: bool,
+    /// A guard of the [gate](crate::domain::gate) suppresses it.
+    pub suppressed: bool,
+    /// The channel is paused, or its send window is closed: no request may be made now.
+    pub paused: bool,
+    /// The request, built again, has the bytes that were claimed.
+    pub request_unchanged: bool,
+    /// The doubt is about an earlier send key than the current one, so nothing that is learned
+    /// about the current key can disprove it.
+    pub older_key_in_doubt: bool,
+    /// It may have been sent in a [gap](super::gap), through any provider and under any send key. A replay could be a
+    /// second message, and no log proves its absence.
+    pub in_gap: bool,
+    /// A request was made to another account, stream or domain than the lookup searches, or without a reference.
+    pub other_scope: bool,
+    /// A header of the message may hide it from the lookup.
+    pub hidden_by: Option<ScopeHeader>,
+    pub trust_absence: AbsenceTrust,
+    /// It was never retried or resent.
+    pub is_first_request: bool,
+    /// The provider's breaker is tripped, or its faults have left other rows in doubt. Read with the controls.
+    pub provider_in_trouble: bool,
+    /// What the controls said about the log, if this pass's lookup [needed them](Case::needs_controls).
+    pub controls: ControlResult,
+    /// Requests may still be made within the channel's attempt cap.
+    pub sends_left: bool,
+    /// Times that it was sent again while in doubt.
+    pub possible_duplicates: u32,
+    /// How often, and when, at-least-once does that.
+    pub resends: Resends,
+    /// The request was replayed, and another replay would give the same result.
+    pub replay_exhausted: bool,
+    /// Settled lookups by recipient that found nothing, before this pass. For a log by reference, 1 records that an
+    /// earlier pass [saw an incident](Case::shows_incident).
+    pub empty_reads: u32,
+    /// Earlier inconclusive checks, which determine the backoff.
+    pub checks: u32,
+    /// The channel's request timeout: the margin kept at the end of a window.
+    pub request_timeout: Duration,
+    /// How long a working lookup or a control is awaited before the row counts as undecidable.
+    pub resolve_within: Duration,
+}
+
+impl Case {
+    /// The current age of the send key. Overestimating it is safe.
+    pub(super) fn key_age_now(&self) -> Duration {
+        self.key_age.saturating_add(self.since_read)
+    }
+
+    /// Updates the case with the outcome of a replay.
+    pub fn learn(&mut self, outcome: &Outcome) {
+        let Outcome::Unknown { cause, .. } = outcome else {
+            return;
+        };
+        if *cause == Doubt::Unclassified {
+            // The repeat may have sent it just now: a log that does not show it yet proves nothing.
+            self.last_request_age = Duration::ZERO;
+        }
+        self.replay_exhausted |= matches!(cause, Doubt::Unclassified | Doubt::ReplayedFailure);
+        // An unclassified response remains the cause, whatever a replay returns.
+        if self.cause != Doubt::Unclassified || *cause == Doubt::KeyMismatch {
+            self.cause = *cause;
+        }
+    }
+
+    /// Records that the [gate](crate::domain::gate) ends the row in this phase, if it proves not to have been sent.
+    pub fn block(&mut self, phase: Phase) {
+        self.expired |= phase == Phase::Expired;
+        self.superseded |= phase == Phase::Superseded;
+        self.suppressed |= !matches!(phase, Phase::Expired | Phase::Superseded);
+    }
+
+    /// Whether "not found" would prove that nothing was sent, provided that the log finds its controls.
+    #[must_use]
+    pub fn needs_controls(&self) -> bool {
+        self.log_covers_requests() && self.trust_absence != AbsenceTrust::Never
+    }
+
+    /// Whether "not found" proves that nothing was sent. What loses a response may also delay the log and prevent later
+    /// acceptances, so the lack of a later control is no reason to trust it.
+    #[must_use]
+    pub fn is_absence_proof(&self) -> bool {
+        self.needs_controls()
+            && !self.controls.is_lacking()
+            && (self.controls == ControlResult::Found
+                || self.trust_absence == AbsenceTrust::Always
+                || (self.may_be_plain_crash() && !self.shows_incident()))
+    }
+
+    /// Whether nothing before this pass suggests a fault of the provider.
+    pub(super) fn may_be_plain_crash(&self) -> bool {
+        self.cause == Doubt::WorkerLost && self.is_first_request && self.empty_reads == 0
+    }
+
+    /// Whether this pass has seen the provider or its log misbehave.
+    #[must_use]
+    pub fn shows_incident(&self) -> bool {
+        self.provider_in_trouble || self.controls >= ControlResult::Incomplete
+    }
+
+    /// The time until failed lookups or lacking controls leave the decision to the policy.
+    pub(super) fn wait_left(&self) -> Duration {
+        let waited = self.failing_for.min(self.doubt_age);
+        self.resolve_within.saturating_sub(waited)
+    }
+
+    /// Whether a log by reference that works as documented would show every request in doubt now.
+    pub(super) fn log_covers_requests(&self) -> bool {
+        let Lookup::ByReference { settle, retention } = self.capability.look_up else {
+            return false;
+        };
+        self.last_request_age >= settle
+            && self.key_age_now() < retention
+            && !(self.older_key_in_doubt || self.in_gap || self.other_scope)
+            && self.hidden_by.is_none()
+    }
+
+    /// Whether the lookup failed, or found nothing in a log that also lacks a whole group of controls.
+    #[must_use]
+    pub fn lookup_failed(&self) -> bool {
+        matches!(self.evidence, Evidence::LookUp(LookupResult::Failed { .. }))
+            || self.controls == ControlResult::Missing
+    }
+
+    /// Whether at-least-once may resend it while in doubt.
+    pub(super) fn may_be_doubled(&self) -> bool {
+        self.policy == Policy::AtLeastOnce
+            && !self.is_over()
+            && self.sends_left
+            && self.possible_duplicates < self.resends.max
+            // A resend would get the same response.
+            && !matches!(self.cause, Doubt::KeyMismatch | Doubt::Unclassified)
+    }
+
+    /// Whether no further request may be made, whatever the evidence.
+    pub(super) fn is_over(&self) -> bool {
+        self.expired || self.superseded || self.suppressed
+    }
+}

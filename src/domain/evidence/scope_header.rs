@@ -1,0 +1,50 @@
+//! Email headers with which a vendor may file a message where lookups do not search, or replace its reference.
+//!
+//! Such a message is sent, but its absence from the log proves nothing, and it is no [control](super::controls).
+//! Vendors do not document whether the header or the request's own field wins, so the header is assumed to.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::domain::outcome::codes;
+
+codes! {
+    /// A header that may hide a message from lookups.
+    ScopeHeader {
+        PostmarkStream = "X-PM-Message-Stream",
+        PostmarkReference = "X-PM-Metadata-ref",
+        MailgunVariables = "X-Mailgun-Variables",
+        BrevoTag = "X-Mailin-Tag",
+        SendGridOptions = "X-SMTPAPI",
+    }
+}
+
+impl ScopeHeader {
+    /// Those among `headers`, each with the part of its value that matters. That part is no content, so it outlasts
+    /// `keep_content`.
+    pub fn find_all(headers: &BTreeMap<String, String>) -> impl Iterator<Item = (Self, &str)> {
+        headers.iter().filter_map(|(name, value)| {
+            let name = name.replace('_', "-");
+            let mut all = Self::ALL.iter();
+            let header = *all.find(|one| one.as_str().eq_ignore_ascii_case(&name))?;
+            let part = match header {
+                Self::PostmarkStream => value.as_str(),
+                Self::PostmarkReference | Self::MailgunVariables | Self::BrevoTag => "erased",
+                Self::SendGridOptions => ["unique_args", "send_at"]
+                    .into_iter()
+                    .find(|option| value.contains(option))?,
+            };
+            Some((header, part))
+        })
+    }
+
+    /// How to make later messages searchable.
+    #[must_use]
+    pub const fn remedy(self) -> &'static str {
+        match self {
+            Self::PostmarkStream => "use a provider with that message_stream",
+            Self::PostmarkReference | Self::MailgunVariables | Self::BrevoTag => "remove it",
+            Self::SendGridOptions => "remove its unique_args and send_at",
+        }
+    }
+}
