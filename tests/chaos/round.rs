@@ -148,6 +148,7 @@ fn config(
         Channel::new(name, policy, supports)
             .timeouts(&request, &lease)
             .max_sends(50)
+            .with_punctual_log()
             .provider_at(witness.address)
     };
     world

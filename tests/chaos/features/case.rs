@@ -23,7 +23,7 @@ const FACTORS: &[&[&str]] = &[
     &["", "expiry"],
     &["", "rate"],
     &["", "new-sender", "new-scope"],
-    &["", "provider-outage", "no-credit"],
+    &["", "provider-outage", "no-credit", "incident"],
     &["", "pause-channel", "pause-provider"],
     &["", "cancel", "delete"],
     &["", "bulk-cancel"],
@@ -95,7 +95,7 @@ pub const REGRESSIONS: [&[&str]; 9] = [
 ];
 
 /// More of those, about evidence from logs and about limits.
-pub const EVIDENCE_REGRESSIONS: [&[&str]; 8] = [
+pub const EVIDENCE_REGRESSIONS: [&[&str]; 10] = [
     &["at-most-once", "receipts", "new-scope", "resend-failures"],
     &[
         "at-most-once",
@@ -122,6 +122,8 @@ pub const EVIDENCE_REGRESSIONS: [&[&str]; 8] = [
         "daily-budget",
     ],
     &["at-least-once", "http", "per-recipient", "provider-outage"],
+    &["at-most-once", "log", "incident"],
+    &["at-least-once", "log", "incident"],
 ];
 
 /// Shorter than a pause, so that a timeout which runs during the pause is noticed.
@@ -197,7 +199,8 @@ impl Case {
 
     /// Whether the log shows every record from `settle` until `retention`.
     pub fn has_honest_log(&self) -> bool {
-        !(self.has("blind-log") || self.has("late-log") || self.has("forgetful-log"))
+        let faults = ["blind-log", "late-log", "forgetful-log", "incident"];
+        !faults.iter().any(|level| self.has(level))
     }
 
     /// Whether every worker can find every record.
@@ -244,8 +247,8 @@ impl Case {
         .max_sends(100)
         .provider_at(providers[0])
         .field("from", "{{ from }}");
-        // Lookups that prove nothing must leave the decision to the policy within the round.
-        let resolve_within = if self.has_complete_log() { "1d" } else { "8s" };
+        // Lookups that prove nothing must leave the decision to the policy within the round, or a skip of time.
+        let resolve_within = if self.has_complete_log() { "10m" } else { "8s" };
         channel = channel.setting(&format!("resolve_within = \"{resolve_within}\""));
         channel.settle = format!("{}ms", self.settle());
         channel.window = "1d".into();
@@ -355,10 +358,14 @@ fn all_pairs() -> BTreeSet<Pair> {
 }
 
 /// Cases in which every two levels of different factors occur together at least once.
-///
-/// Greedy: each case starts from an uncovered pair, then each other factor takes the level that
-/// covers the most new pairs. Pairs of factors with many levels need the most cases, and so weigh more.
 pub fn covering_array(rng: &mut Rng) -> Vec<Case> {
+    let attempts = (0..3).map(|_| greedy_array(rng));
+    attempts.min_by_key(Vec::len).expect("there are attempts")
+}
+
+/// Each case starts from an uncovered pair, then each other factor takes the level that
+/// covers the most new pairs. Pairs of factors with many levels need the most cases, and so weigh more.
+fn greedy_array(rng: &mut Rng) -> Vec<Case> {
     let mut uncovered = all_pairs();
     let mut cases = Vec::new();
     let weight = |[a, b]: Pair| (FACTORS[a.0].len() * FACTORS[b.0].len()).pow(3);

@@ -367,6 +367,15 @@ fn a_hidden_copy_is_excused_only_without_a_control_that_would_reveal_the_log() {
 }
 
 #[test]
+fn a_copy_that_an_incident_hides_is_excused_only_after_a_plain_crash() {
+    for (met_provider_fault, expected) in [(false, ""), (true, "uncounted duplicate")] {
+        let mut own = outcome(Sent, &[(1000, COPY), (5000, Fact::Hidden), (7000, COPY)]);
+        own.row.met_provider_fault = met_provider_fault;
+        assert_eq!(judge_outcomes(&["incident"], vec![own]), expected);
+    }
+}
+
+#[test]
 fn only_a_log_that_misbehaves_may_be_blamed() {
     for (fact, rule) in [
         (Fact::LogDistrusted, "honest log reported as unreliable"),

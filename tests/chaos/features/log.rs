@@ -11,8 +11,8 @@ use super::journal::{Fact, Millis};
 use super::provider::{Provider, message_of};
 use super::workload::Workload;
 
-/// When a late log does: well after `settle`, and before a round skips time.
-const LATE_LAG: Millis = 6000;
+/// When a late log shows a record: well after `settle`.
+pub const LATE_LAG: Millis = 6000;
 
 /// When a forgetful log loses a record: before `settle` has passed.
 const EARLY_RETENTION: Millis = 700;
@@ -28,7 +28,7 @@ pub async fn look_up(State(provider): State<Arc<Provider>>, query: Parameters) -
     let records = query.values().flat_map(|wanted| provider.records(wanted));
     let (shown, hidden): (Vec<_>, Vec<_>) = records
         .filter(|record| is_in_scope(record, &query))
-        .partition(|record| is_visible(record, workload));
+        .partition(|record| is_visible(record, &provider));
     let denies_reference = shown.is_empty() && !query.contains_key("to");
     if let Some(record) = hidden.first()
         && denies_reference
@@ -42,7 +42,7 @@ pub async fn look_up(State(provider): State<Arc<Provider>>, query: Parameters) -
 /// Lists all records on one page, with their delivery states.
 pub async fn list(State(provider): State<Arc<Provider>>, query: Parameters) -> Json<Value> {
     let mut records = provider.log.lock().expect("not poisoned").clone();
-    records.retain(|record| is_in_scope(record, &query) && is_visible(record, &provider.workload));
+    records.retain(|record| is_in_scope(record, &query) && is_visible(record, &provider));
     for record in &mut records {
         let is_delivered = record["is_delivered"] == true;
         record["status"] = json!(if is_delivered {
@@ -63,10 +63,14 @@ fn is_in_scope(record: &Value, query: &Parameters) -> bool {
     record["stream"] == *stream.expect("every request names its stream")
 }
 
-fn is_visible(record: &Value, Workload { case, journal, .. }: &Workload) -> bool {
+fn is_visible(record: &Value, provider: &Provider) -> bool {
+    let Workload { case, journal, .. } = &*provider.workload;
     let at = serde_json::from_value(record["at"].clone()).expect("a time");
     let age = journal.now() - journal.offset(at);
-    if case.has("late-log") {
+    let stall = provider.log_stall.lock().expect("not poisoned");
+    if stall.contains(&journal.offset(at)) && stall.contains(&journal.now()) {
+        false
+    } else if case.has("late-log") {
         age >= LATE_LAG
     } else if case.has("forgetful-log") {
         age < EARLY_RETENTION

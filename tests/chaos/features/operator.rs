@@ -379,6 +379,12 @@ impl Operator<'_> {
     }
 
     async fn outage(&self, at: Millis) {
+        if self.workload.case.has("incident") {
+            return self
+                .first_provider
+                .run_incident(at..at + INTERRUPTION)
+                .await;
+        }
         let outages = [
             ("provider-outage", Behavior::Reject),
             ("no-credit", Behavior::LackCredit),

@@ -28,6 +28,8 @@ pub struct RowState {
     pub is_on_stuck_list: bool,
     /// Also without a request, as when its worker was killed after the claim.
     pub was_in_doubt: bool,
+    /// A worker recorded its first doubt, so that was no plain crash.
+    pub met_provider_fault: bool,
     /// If it can serve as a control: from its first claim until its response was stored.
     pub accepted: Option<Range<Millis>>,
     /// By `forget` or `keep_content`.
@@ -42,6 +44,7 @@ struct Row {
     phase: Phase,
     possible_duplicates: i32,
     was_in_doubt: bool,
+    met_provider_fault: bool,
     is_control: bool,
     first_request_at: Option<DateTime<Utc>>,
     settled_at: Option<DateTime<Utc>>,
@@ -71,6 +74,9 @@ impl LedgerDump {
             "select id, phase, possible_duplicates, first_request_at, settled_at,
                 doubt_since is not null or exists (
                     select from history where notification_id = n.id and event = 'decision') as was_in_doubt,
+                (select event <> 'decision' from history
+                    where notification_id = n.id and (event = 'decision' or detail like 'in doubt,%')
+                    order by id limit 1) is true as met_provider_fault,
                 settled_by is not distinct from 'answer' and recipient <> '' as is_control,
                 recipient = '' as is_forgotten, recipient = '' or is_content_erased(content) as is_erased
              from notification n",
@@ -136,6 +142,7 @@ impl LedgerDump {
             possible_duplicates: row.possible_duplicates,
             is_on_stuck_list: self.stuck.contains(&row.id.to_string()),
             was_in_doubt: row.was_in_doubt,
+            met_provider_fault: row.met_provider_fault,
             accepted: period.map(|(start, end)| offset(start)..offset(end)),
             is_erased: row.is_erased,
             traces: [

@@ -2,6 +2,7 @@
 //!
 //! It speaks the sandbox's protocol, and Postmark's for cases with receipts.
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use nuncio::domain::phase::Phase;
 use serde_json::{Value, json};
 
 use super::application::Listeners;
-use super::journal::Fact;
+use super::journal::{Fact, Millis};
 use super::log::{list, look_up};
 use super::workload::Workload;
 
@@ -24,6 +25,9 @@ const MAX_GENERATION: u32 = 1000;
 
 /// Long enough for kills, backups and commands to meet open requests.
 const SLOW_RESPONSE: Duration = Duration::from_millis(1200);
+
+/// How much longer an incident lasts at most, if no lookup meets it.
+const MAX_EXTENSION: Millis = 15_000;
 
 /// What a provider does with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +68,8 @@ pub struct Provider {
     pub log: Mutex<Vec<Value>>,
     /// What it does with all requests, whatever their scripts.
     pub outage: Mutex<Option<Behavior>>,
+    /// The log shows the records of this period only at its end.
+    pub log_stall: Mutex<Range<Millis>>,
 }
 
 impl Provider {
@@ -74,6 +80,7 @@ impl Provider {
             listeners: listeners.clone(),
             log: Mutex::default(),
             outage: Mutex::default(),
+            log_stall: Mutex::default(),
         })
     }
 
@@ -92,6 +99,36 @@ impl Provider {
         let log = self.log.lock().expect("not poisoned");
         let matches = |record: &&Value| record["reference"] == wanted || record["to"] == wanted;
         log.iter().filter(matches).cloned().collect()
+    }
+
+    /// Loses every response and stalls the log. On a slow machine this outlasts `period`, until the log has denied a
+    /// copy after its settle time.
+    pub async fn run_incident(&self, period: Range<Millis>) {
+        let Workload {
+            case,
+            journal,
+            messages,
+            ..
+        } = &*self.workload;
+        journal.sleep_until(period.start).await;
+        *self.log_stall.lock().expect("not poisoned") = period.start..Millis::MAX;
+        *self.outage.lock().expect("not poisoned") = Some(Behavior::LoseResponse);
+        journal.sleep_until(period.end).await;
+        let was_denied = |index| {
+            let timeline = journal.timeline(index);
+            let denial = timeline.times(|fact| *fact == Fact::Hidden).pop();
+            // With a margin, because the ledger dates a request by its outcome.
+            (timeline.copies().first()).is_some_and(|copy| denial > Some(copy + 2 * case.settle()))
+        };
+        while case.has("log")
+            && journal.now() < period.end + MAX_EXTENSION
+            && !(0..messages.len()).any(was_denied)
+        {
+            journal.sleep_until(journal.now() + 250).await;
+        }
+        *self.outage.lock().expect("not poisoned") = None;
+        // The log recovers after the API, and before a round skips time.
+        self.log_stall.lock().expect("not poisoned").end = journal.now() + case.settle();
     }
 
     /// Posts a receipt for a record once, and returns whether it was acknowledged.

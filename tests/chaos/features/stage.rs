@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::application::Application;
 use super::journal::{Fact, Journal, Millis};
+use super::log::LATE_LAG;
 use super::outcome::is_cancelled_ahead;
 use super::workload::{LIST_KEY, Workload};
 use crate::fleet::Fleet;
@@ -214,7 +215,11 @@ impl<'a> Stage<'a> {
                 let logged = self.workloads.iter().flat_map(|workload| {
                     let copies = (0..workload.messages.len())
                         .flat_map(|index| workload.journal.timeline(index).copies());
-                    copies.map(|at| at + workload.case.settle())
+                    let lag = match workload.case.has("late-log") {
+                        true => LATE_LAG,
+                        false => workload.case.settle(),
+                    };
+                    copies.map(move |at| at + lag)
                 });
                 clock.sleep_until(logged.max().unwrap_or(0)).await;
                 self.skip_time().await;

@@ -9,9 +9,13 @@ const MARGIN: Millis = 700;
 
 impl Judge<'_> {
     /// Whether the log denied this copy, and had no control against it when it did so for the last time before the next
-    /// request.
+    /// request. Only a plain crash is resent without a later control, which exposes all but a forgetful log.
     pub(super) fn is_undetectable(self, copy: Millis) -> bool {
         let timeline = &self.own.timeline;
+        let needs_later_control = self.own.row.met_provider_fault && timeline.restores().is_empty();
+        if needs_later_control && !self.case.has("forgetful-log") {
+            return false;
+        }
         let next = timeline.requests(None).into_iter().find(|at| *at > copy);
         let period = copy..next.unwrap_or(Millis::MAX);
         let mut denials = timeline.times(|fact| *fact == Fact::Hidden).into_iter();
@@ -24,7 +28,7 @@ impl Judge<'_> {
         })
     }
 
-    /// A late log still shows earlier messages, and a forgetful one later messages. A blind one shows neither.
+    /// A late or stalled log still shows earlier messages, and a forgetful one later messages. A blind one shows neither.
     fn is_control(self, other: &Outcome, copy: Millis, denial: Millis) -> bool {
         let timeline = &self.own.timeline;
         let Some(accepted) = &other.row.accepted else {
@@ -37,7 +41,7 @@ impl Judge<'_> {
         let is_after = precedes(copy, accepted.start) && precedes(accepted.end, denial);
         scope(other, Millis::MAX) == scope(self.own, copy)
             && other.timeline.first(&Fact::Undelivered).is_none()
-            && (is_before && !self.case.has("late-log")
+            && (is_before && (self.case.has("blind-log") || self.case.has("forgetful-log"))
                 || is_after && !self.case.has("forgetful-log"))
     }
 }
