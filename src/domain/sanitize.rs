@@ -107,7 +107,10 @@ pub fn redact_message(message: &str, recipient: &str, content: &Content) -> Stri
     parts.extend(Vec::from_iter(parts.iter().flat_map(|part| links(part))));
     // A part no longer matches once a shorter one, or the recipient, was removed from it.
     parts.sort_by_key(|part| Reverse(part.len()));
-    for part in parts.iter().filter(|part| *part != recipient) {
+    for part in &parts {
+        if part.len() <= recipient.len() {
+            redacted = redact(&redacted, recipient).into_owned();
+        }
         redacted = without(redacted, part);
         if redacted.contains('\\') {
             let plain = sanitize(unescape_json(&redacted), redacted.len());
@@ -280,6 +283,20 @@ mod tests {
             assert!(!cut.contains("SEC"), "{message}: {cut}");
         }
         assert_eq!(redacted(r"see \/docs in C:\x"), r"see \/docs in C:\x");
+    }
+
+    #[test]
+    fn content_that_is_part_of_the_recipient_does_not_expose_the_rest() {
+        let content = Content {
+            subject: Some("acme.example".into()),
+            ..Content::default()
+        };
+        let redacted = redact_message(
+            "jane@acme.example is inactive",
+            "jane@acme.example",
+            &content,
+        );
+        assert_eq!(redacted, "[recipient] is inactive");
     }
 
     #[test]
