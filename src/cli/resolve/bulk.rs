@@ -93,6 +93,8 @@ pub(super) async fn run(
             terminal.print("Nothing was changed.\n")?;
             return Ok(NOT_CHANGED);
         }
+        // First, because resuming an interrupted decision changes only its rows.
+        copies::close_keys(ledger, args, &keys).await?;
         let id = bulk::store(ledger, &plan).await?;
         print_stderr(&format_args!(
             "This is decision {id}. If it is interrupted, resume it with: nuncio decisions --continue {id}"

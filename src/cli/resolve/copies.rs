@@ -87,6 +87,21 @@ pub(super) async fn cancel(
     Ok(if is_done { DONE } else { NOT_CHANGED })
 }
 
+/// Makes the emails in a cancel's keys file record later recipients as cancelled.
+pub(super) async fn close_keys(
+    ledger: &Ledger,
+    args: &ResolveArgs,
+    keys: &KeyMatches,
+) -> Result<(), OpsError> {
+    if args.action.cancel && args.shared.filter.selects_whole_messages() {
+        for &id in &keys.envelopes {
+            let first = ledger.rows_with_copies(vec![id], 1).await?;
+            applications::cancel_later_copies(ledger, id, &first).await?;
+        }
+    }
+    Ok(())
+}
+
 /// After a bulk cancel, stops later recipients of the emails in its keys file. Returns the number of those emails.
 pub(super) async fn cancel_later(
     ledger: &Ledger,
@@ -125,9 +140,10 @@ pub(super) async fn cancel_later(
         }
         return Ok(0);
     }
+    if !is_confirmed {
+        close_keys(ledger, args, keys).await?;
+    }
     for &id in &keys.envelopes {
-        let first = ledger.rows_with_copies(vec![id], 1).await?;
-        applications::cancel_later_copies(ledger, id, &first).await?;
         // Some may have arrived since the plan.
         for row in ledger.rows_with_copies(vec![id], usize::MAX).await? {
             applications::cancel(ledger, row, &args.operator.by, &args.reason).await?;
