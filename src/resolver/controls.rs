@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::lookup::{Interrupted, LogSession, Priority};
 use super::{SCAN_SHARE, lock};
 use crate::config::Channel;
-use crate::domain::controls::{Control, ControlGroups, ControlResult};
+use crate::domain::controls::{Control, ControlGroups, ControlResult, MAX_INCIDENT};
 use crate::domain::outcome::LookupResult;
 use crate::domain::resolve::Case;
 use crate::ledger::control::log_controls::{ControlCandidates, ControlQuery};
@@ -38,6 +38,14 @@ pub(super) struct SharedControls {
     waiting: AtomicUsize,
     /// Locked during a query or lookup, so that each is made once.
     cache: tokio::sync::Mutex<Cache>,
+    trouble: tokio::sync::Mutex<Trouble>,
+}
+
+/// The latest trouble of the provider that a queue has seen.
+#[derive(Default)]
+struct Trouble {
+    last_at: Option<DateTime<Utc>>,
+    expires: Option<Instant>,
 }
 
 struct Round {
@@ -114,8 +122,7 @@ impl LogSession<'_> {
         case: &mut Case,
     ) -> Result<LookupResult, Interrupted> {
         let shared = &self.lease.controls;
-        let (groups, provider_in_trouble) = self.select_controls(row).await?;
-        case.provider_in_trouble = provider_in_trouble;
+        let groups = self.select_controls(row).await?;
         let mut checked = Ok(ControlResult::None);
         for group in &groups.opening {
             let since = shared.round_started();
@@ -169,8 +176,27 @@ impl LogSession<'_> {
         Ok(())
     }
 
-    /// Also returns whether the provider is in trouble.
-    async fn select_controls(&self, row: &StaleRow) -> Result<(ControlGroups, bool), Interrupted> {
+    /// Whether the provider has shown trouble around a row's request. A queue reads that before its first lookup can
+    /// settle a sign of it, and again for each row that could pass as a plain crash.
+    pub(super) async fn has_trouble(
+        &self,
+        row: &StaleRow,
+        case: &Case,
+    ) -> Result<bool, Interrupted> {
+        let mut known = self.lease.controls.trouble.lock().await;
+        let started = Instant::now();
+        if known
+            .expires
+            .is_none_or(|at| at <= started && case.may_be_plain_crash())
+        {
+            let found = self.resolver.ledger.last_trouble(&row.provider).await?;
+            known.last_at = known.last_at.max(found);
+            known.expires = Some(started + started.elapsed() * SCAN_SHARE);
+        }
+        Ok(known.last_at > Some(row.first_request_at - MAX_INCIDENT))
+    }
+
+    async fn select_controls(&self, row: &StaleRow) -> Result<ControlGroups, Interrupted> {
         let shared = &self.lease.controls;
         let mut cache = shared.cache.lock().await;
         let round_started = shared.round_started();
@@ -194,7 +220,7 @@ impl LogSession<'_> {
             row.last_request_at,
             known.now - settle,
         );
-        Ok((groups, known.provider_in_trouble))
+        Ok(groups)
     }
 
     async fn find_candidates(

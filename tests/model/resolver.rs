@@ -192,7 +192,7 @@ fn look_up(steps: &mut Steps<'_>, index: usize, takeover: &Takeover, case: &Case
         let case = Case {
             evidence: Evidence::LookUp(result),
             controls,
-            provider_in_trouble: case.needs_controls()
+            provider_in_trouble: case.capability.look_up.proves_absence()
                 && scenario.log_fault == Some(LogFault::Incident)
                 && scenario.assumes(Assumption::IncidentIsVisible),
             ..case.clone()

@@ -68,7 +68,7 @@ pub struct Case {
     pub trust_absence: AbsenceTrust,
     /// It was never retried or resent.
     pub is_first_request: bool,
-    /// The provider's breaker is tripped, or its faults have left other rows in doubt. Read with the controls.
+    /// The provider's breaker is tripped, or its faults have left other rows in doubt.
     pub provider_in_trouble: bool,
     /// What the controls said about the log, if this pass's lookup [needed them](Case::needs_controls).
     pub controls: ControlResult,
@@ -138,7 +138,8 @@ impl Case {
     }
 
     /// Whether nothing before this pass suggests a fault of the provider.
-    pub(super) fn may_be_plain_crash(&self) -> bool {
+    #[must_use]
+    pub fn may_be_plain_crash(&self) -> bool {
         self.cause == Doubt::WorkerLost && self.is_first_request && self.empty_reads == 0
     }
 

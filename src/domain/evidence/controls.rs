@@ -17,6 +17,9 @@ use crate::domain::outcome::codes;
 /// The controls in a group. One missing record prevents proof, but only a missing group is an alarm.
 pub const GROUP_SIZE: usize = 3;
 
+/// How long before a request a provider's trouble still indicates an incident.
+pub const MAX_INCIDENT: Duration = Duration::from_secs(86_400);
+
 codes! {
     /// A provider's `trust_absence`: when "not found" in its log is proof.
     AbsenceTrust {
@@ -51,7 +54,7 @@ pub enum ControlResult {
     Found,
     /// One is missing, but has this much of its settle time left.
     Young(Duration),
-    /// The log shows only part of a group.
+    /// The log lacks part of a group, and the rest is found or young.
     Incomplete,
     /// The log shows nothing of a group.
     Missing,
@@ -62,7 +65,10 @@ impl ControlResult {
     #[must_use]
     pub fn of_group(results: &[Self]) -> Self {
         let worst = results.iter().copied().max().unwrap_or_default();
-        match results.iter().any(|one| one.is_found()) {
+        match results
+            .iter()
+            .any(|one| !matches!(one, Self::None | Self::Missing))
+        {
             true => worst.min(Self::Incomplete),
             false => worst,
         }
@@ -209,6 +215,7 @@ mod tests {
             ([Found, Found, young], young),
             ([Found, Found, Missing], Incomplete),
             ([Missing, young, FoundEarlier], Incomplete),
+            ([Missing, young, young], Incomplete),
             ([Missing, Missing, None], Missing),
         ] {
             assert_eq!(ControlResult::of_group(&results), expected, "{results:?}");

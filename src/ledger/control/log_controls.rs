@@ -1,5 +1,6 @@
 //! Finds [controls](crate::domain::controls), and records the providers whose log lacks one.
 
+use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::controls::{Control, GROUP_SIZE};
+use crate::domain::controls::{Control, GROUP_SIZE, MAX_INCIDENT};
 use crate::domain::notification::{Content, Notification};
 use crate::ledger::claim::content::read_content;
 use crate::ledger::{Ledger, LedgerError, age, count, seconds};
@@ -19,8 +20,8 @@ const MAX_SCANNED: i64 = 50_000;
 /// How many candidates a search returns if headers hide some of the nearest. Their content must be read to tell.
 const MAX_CANDIDATES: usize = 100;
 
-/// How long before the period in doubt a parked or unconfirmed request still indicates an incident.
-const MAX_INCIDENT: Duration = Duration::from_secs(86_400);
+/// How many of the newest parked rows, and of the unconfirmed ones, are searched for a provider's faults.
+const MAX_CLOSED_DOUBTS: i64 = 5000;
 
 /// How long a missing control is reported if nothing is found meanwhile.
 const REPORTED_FOR: Duration = Duration::from_secs(86_400);
@@ -44,8 +45,6 @@ pub struct ControlCandidates {
     pub period: Range<DateTime<Utc>>,
     /// In no order, and possibly repeated.
     pub controls: Vec<Control>,
-    /// The provider's breaker is tripped, or its faults have left notifications in doubt.
-    pub provider_in_trouble: bool,
     /// The database's clock.
     pub now: DateTime<Utc>,
 }
@@ -93,19 +92,53 @@ impl Ledger {
         controls: &mut Vec<Control>,
     ) -> Result<bool, LedgerError> {
         let ids: Vec<Uuid> = controls.iter().map(|one| one.id).collect();
+        let hidden = self.emails_with(&ids, of.is_hidden).await?;
+        controls.retain(|one| !hidden.contains(&one.id));
+        Ok(!hidden.is_empty())
+    }
+
+    /// The emails among `ids` whose content matches.
+    pub async fn emails_with(
+        &self,
+        ids: &[Uuid],
+        matches: &(dyn Fn(&Content) -> bool + Sync),
+    ) -> Result<HashSet<Uuid>, LedgerError> {
+        if ids.is_empty() {
+            return Ok(HashSet::new());
+        }
         let query = sqlx::query!(
             "select id, content from entry where id = any($1) and not is_sms_recipient(recipient)",
-            &ids,
+            ids,
         );
         // Mapped row by row, so that only one content is in memory.
-        let query = query.map(|row| {
-            (of.is_hidden)(&read_content(&row.content).unwrap_or_default()).then_some(row.id)
-        });
-        let hidden = self
-            .run(async |connection| query.fetch_all(connection).await)
-            .await?;
-        controls.retain(|one| !hidden.contains(&Some(one.id)));
-        Ok(controls.len() < ids.len())
+        let query = query
+            .map(|row| matches(&read_content(&row.content).unwrap_or_default()).then_some(row.id));
+        let found = self.run(async |connection| query.fetch_all(connection).await);
+        Ok(found.await?.into_iter().flatten().collect())
+    }
+
+    /// When a provider was last in trouble: now if its breaker is tripped or its faults keep a row open, and otherwise
+    /// at the last request that they left parked or unconfirmed.
+    pub async fn last_trouble(&self, provider: &str) -> Result<Option<DateTime<Utc>>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select coalesce((select now() from closed_provider where provider = $1 limit 1), (
+                select max(at) from (
+                    select provider, doubt_cause, now() as at from entry where due_at is not null and attempt > 0
+                    union all
+                    (select provider, doubt_cause, last_request_at from entry where parked_at is not null
+                     order by parked_at desc limit $2)
+                    union all
+                    (select provider, doubt_cause, last_request_at from entry where phase = 'unconfirmed'
+                        -- A large ledger lacks this index until `nuncio migrate`.
+                        and accepted_at > case when to_regclass('entry_phase') is null
+                            then now() - make_interval(secs => $3) else '-infinity' end
+                     order by accepted_at desc limit $2)) other
+                where provider = $1 and doubt_cause not in ('worker_lost', 'ledger_restored', 'key_mismatch')))",
+            provider,
+            MAX_CLOSED_DOUBTS,
+            seconds(MAX_INCIDENT),
+        );
+        self.fetch_one(query).await
     }
 
     /// Entries are indexed by intake time, so it also searches near the intake of those in doubt, which for scheduled
@@ -133,15 +166,6 @@ impl Ledger {
                     select first_request_at, last_request_at, accepted_at from entry where id = $6) in_doubt
             )
             select since as "since!", until as "until!", now() as "now!",
-                exists (select from closed_provider where provider = $1) or exists (
-                    select from (
-                        select provider, doubt_cause, now() as at from entry where due_at is not null and attempt > 0
-                        union all
-                        select provider, doubt_cause, last_request_at from entry where parked_at is not null
-                        union all
-                        select provider, doubt_cause, last_request_at from entry where phase = 'unconfirmed') other
-                    where provider = $1 and doubt_cause not in ('worker_lost', 'ledger_restored', 'key_mismatch')
-                        and at > (select since from doubt) - make_interval(secs => $9)) as "in_trouble!",
                 c.id as "id?", c.requested_at as "requested_at?", c.accepted_at as "accepted_at?"
             from doubt cross join lateral (values
                 (since, false, null, since), (oldest, false, null, null), (oldest, true, null, null),
@@ -181,7 +205,6 @@ impl Ledger {
             of.including,
             MAX_SCANNED,
             i64::try_from(per_search).unwrap_or(i64::MAX),
-            seconds(MAX_INCIDENT),
         );
         let rows = self.fetch_all(query).await?;
         // Every search yields at least one row.
@@ -196,7 +219,6 @@ impl Ledger {
         Ok(ControlCandidates {
             period: first.since..first.until,
             controls: controls.collect(),
-            provider_in_trouble: first.in_trouble,
             now: first.now,
         })
     }

@@ -10,12 +10,15 @@ use super::scope::Scope;
 use super::segments::merge_segments;
 use super::tally::Tally;
 use super::{Purpose, Run};
+use crate::domain::notification::Content;
 use crate::domain::phase::Phase;
+use crate::domain::reconciliation::LimitationReason;
 use crate::domain::settle::Source;
 use crate::ledger::LedgerError;
 use crate::ledger::receipt::IncomingReceipt;
 use crate::ledger::reconcile::pages::{ComparedRow, StagedPage};
 use crate::ledger::transition::Move;
+use crate::provider::log::hiding_header;
 use crate::receipts::record::ReceiptRecorder;
 use crate::telemetry::metrics::result;
 
@@ -39,8 +42,17 @@ impl Run<'_> {
         let assignment = assign(scope, &page);
         let rows = assignment.rows.into_iter();
         let mut judgements: Vec<Judgement<'_>> = rows.map(|row| judge(scope, row)).collect();
+        let missing = judgements
+            .iter()
+            .filter(|it| it.presence == Presence::Missing);
+        let missing: Vec<Uuid> = missing.map(|it| it.row.id).collect();
+        let provider = self.provider;
+        let is_hidden = |content: &Content| hiding_header(provider, content).is_some();
+        let hidden = recorder.ledger.emails_with(&missing, &is_hidden).await?;
         for judged in &mut judgements {
-            if judged.presence == Presence::Missing && unconfirmed.contains(&judged.row.id) {
+            if hidden.contains(&judged.row.id) {
+                judged.presence = Presence::NotCompared(LimitationReason::NotCovered);
+            } else if judged.presence == Presence::Missing && unconfirmed.contains(&judged.row.id) {
                 judged.presence = Presence::MayBeQueued;
             }
         }

@@ -339,7 +339,7 @@ pub(super) const fn explain(reason: LimitationReason) -> &'static str {
             "Messages are in flight, or too recent to be in the log. Run it again later, or use an earlier end."
         }
         LimitationReason::NotCovered => {
-            "Notifications were requested outside the time that the records cover. Use a wider period, or --proof-complete for an export that has all of it."
+            "Notifications were requested outside the time that the records cover, or with a header that hides them from the listing. Use a wider period, --proof-complete for an export that has all of it, or `message_stream` instead of the header."
         }
         LimitationReason::Ambiguous => {
             "Messages have no known key or id, and their recipient, time and text do not identify one notification. If `keep_content` has erased the text, they may be duplicates, or be recorded as not sent."

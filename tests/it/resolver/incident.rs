@@ -163,6 +163,22 @@ async fn a_kill_during_an_incident_needs_a_later_control_even_after_its_signs_ha
 }
 
 #[tokio::test]
+async fn a_kill_during_an_incident_whose_signs_end_within_the_settle_time_is_no_plain_crash() {
+    let (account, _proxy) = kill_after(&["incident"], Flow::HoldResponses).await;
+    let earlier =
+        "update entry set last_request_at = now() - interval '5 min' where key = 'incident'";
+    account.execute(earlier).await;
+    account.run(&["2 min"], STALLED).await;
+    account.run(&["4 min"], |key, _| key != "killed").await;
+    account.assert_row("incident", Sent, "asked mail").await;
+    account.run(&["6 min"], |key, _| key != "killed").await;
+    assert_eq!(account.copies(["killed"]), [1]);
+    account
+        .assert_row("killed", Sending, NO_LATER_CONTROL)
+        .await;
+}
+
+#[tokio::test]
 async fn a_plain_crash_on_a_quiet_account_is_resent_despite_an_incident_long_ago() {
     let (account, _proxy) = kill_after(&["incident", "before"], Flow::Hold).await;
     let sql = "update entry set phase = 'parked', parked_at = now(), due_at = null,

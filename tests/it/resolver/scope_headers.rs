@@ -51,3 +51,20 @@ async fn only_emails_in_the_searched_stream_are_controls_even_after_keep_content
         assert!(!account.blames_log().await);
     }
 }
+
+#[tokio::test]
+async fn reconciliation_does_not_report_an_email_in_another_stream_as_missing() {
+    let account = Account::new(AtMostOnce).await;
+    account.send(&["plain", "1@broadcast"]).await;
+    account.advance_time("30 min").await;
+    account.fake.state().accepted.clear();
+    let arguments = ["--full", "--since", "2h", "--json"];
+    let ended = account.world.reconcile(&account.config(), &arguments).await;
+    let report: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
+    let report = &report["providers"][0];
+    assert_eq!(report["counts"]["missing"], 1, "{report}");
+    assert_eq!(
+        report["not_compared"][0]["reason"], "not_covered",
+        "{report}"
+    );
+}
