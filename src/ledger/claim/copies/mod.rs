@@ -13,7 +13,7 @@ use self::plan::{StoredCopy, StoredRow};
 use super::deferred::Deferral;
 use super::insert::ClaimColumns;
 use super::{Claim, ClaimTerms, NewClaim};
-use crate::domain::phase::Phase;
+use crate::domain::phase::{Phase, transition};
 use crate::ledger::copies::shown_hash;
 use crate::ledger::statement::Rows as _;
 use crate::ledger::suppression::key::ListKey;
@@ -269,12 +269,12 @@ async fn cancel_inserted(
     let query = sqlx::query!(
         "with cancelled as (
             update entry e set due_at = null, settled_at = now(),
-                phase = case when may_be_lost or doubt_since is not null then 'unconfirmed' else 'cancelled' end::phase,
+                phase = case when may_be_lost or doubt_since is not null then $3::phase else $4::phase end,
                 doubt_since = case when may_be_lost then now() else doubt_since end,
                 doubt_cause = case when may_be_lost then 'ledger_restored' else doubt_cause end,
                 doubt_generation = case when may_be_lost then gap_generation() else doubt_generation end
             from unnest($1::uuid[], $2::bool[]) as u(id, may_be_lost)
-            where e.id = any($1) and e.id = u.id
+            where e.id = any($1) and e.id = u.id and (e.phase = 'queued' or e.phase = 'sending')
             returning e.id, attempt
          )
          insert into history (notification_id, attempt, actor, event, detail)
@@ -282,6 +282,8 @@ async fn cancel_inserted(
          from cancelled",
         &ids,
         &may_be_lost,
+        transition!(Queued | Sending => Unconfirmed) as Phase,
+        transition!(Queued => Cancelled) as Phase,
     );
     query.execute(connection).await.map(drop)
 }
