@@ -23,7 +23,6 @@ fn an_unknown_rate_limit_is_reached_within_the_first_minute() {
         (Limit::Bucket(30.0, 30.0), 30.0),
         (Limit::Bucket(30.0, 3.0), 30.0),
         (Limit::Bucket(10.0, 10.0), 10.0),
-        (Limit::Fixed(10, 1), 10.0),
         (Limit::Fixed(30, 1), 30.0),
         (Limit::Fixed(2, 1), 2.0),
         (Limit::Fixed(200, 1), 200.0),

@@ -178,9 +178,10 @@ async fn a_flood_of_invalid_messages_is_counted_but_logging_is_throttled() {
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_headers_are_ignored_and_cloudevents_supply_a_key() {
     let world = World::new().await;
-    let config = sms(&world);
+    let mut config = sms(&world);
     let _declares = world.publisher(&config).await;
     // Headers must fit into one frame, and the harness's connections use a smaller frame size.
+    config.broker_url().clone_from(&world.broker.url);
     let url = world.broker.url.as_str();
     let connection = lapin::Connection::connect(url, ConnectionProperties::default()).await;
     let connection = connection.expect("connected");
