@@ -140,7 +140,7 @@ async fn every_metric_in_alerts_dashboard_and_runbook_is_served_with_its_labels(
     let series = series.as_array().expect("series");
     let runbook = crate::docs::references::page("runbook.md");
     let mut missing = Vec::new();
-    for text in [ALERTS, DASHBOARD, &runbook] {
+    for text in [ALERTS, DASHBOARD, runbook] {
         let text = text.replace("\\\"", "\"");
         let references = metrics(&text);
         assert!(

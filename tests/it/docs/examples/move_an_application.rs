@@ -57,7 +57,7 @@ async fn moving_an_application_works_as_written() {
     let world = World::new().await;
     let directory = directory(&world);
     let page = page("docs/get-started/move-an-application.md");
-    let commands: Vec<&str> = blocks(&page, "sh")
+    let commands: Vec<&str> = blocks(page, "sh")
         .into_iter()
         .flat_map(str::lines)
         .collect();
@@ -71,7 +71,7 @@ async fn moving_an_application_works_as_written() {
     let mailpit = Mailpit::start_with(arguments).await;
 
     let mut config = world.config();
-    let toml = blocks(&page, "toml")[0]
+    let toml = blocks(page, "toml")[0]
         .replace(SUBMISSION, "127.0.0.1:0")
         .replace(INBOX_SMTP, &mailpit.smtp.to_string());
     config.whole = Some(format!("{toml}[http]\nlisten = \"127.0.0.1:0\"\n"));
@@ -89,9 +89,9 @@ async fn moving_an_application_works_as_written() {
     }
 
     let mut django = tools::python().await;
-    django.args(["-c", &job(DJANGO_JOB, &page, "Django", server)]);
+    django.args(["-c", &job(DJANGO_JOB, page, "Django", server)]);
     let module = directory.join("retried_job.mjs");
-    std::fs::write(&module, job(NODEMAILER_JOB, &page, "Nodemailer", server)).expect("writable");
+    std::fs::write(&module, job(NODEMAILER_JOB, page, "Nodemailer", server)).expect("writable");
     for mut program in [django, tools::node(&module).await] {
         let output = program.output().await.expect("an interpreter");
         assert!(output.status.success(), "{output:?}");
