@@ -134,7 +134,7 @@ pub fn scope(provider: &Provider, default_from: Option<&str>) -> String {
 /// The header, if any, that may move this message out of the [`scope`].
 #[must_use]
 pub fn hiding_header(provider: &Provider, content: &Content) -> Option<ScopeHeader> {
-    ScopeHeader::find_all(&content.headers)
+    ScopeHeader::find_all(content)
         .find(|(header, value)| provider.adapter.is_hidden_by(*header, value))
         .map(|(header, _)| header)
 }
@@ -280,7 +280,7 @@ fn a_header_hides_an_email_only_at_its_vendor_and_also_when_reduced() {
         let content = with(value);
         let found = hiding_header(provider, &content);
         assert_eq!(found.is_some(), hides, "{kind}, {name}: {value}");
-        for (_, reduced) in ScopeHeader::find_all(&content.headers) {
+        for (_, reduced) in ScopeHeader::find_all(&content) {
             assert!(!reduced.contains("secret"));
             assert_eq!(hiding_header(provider, &with(reduced)), found);
         }

@@ -21,15 +21,15 @@ use super::token::TokenSource;
 #[derive(Clone)]
 pub struct Request {
     pub method: Method,
-    /// Without credentials. It may contain a recipient, so it is never logged.
+    /// Without credentials. It may contain a recipient or the receipts' token, so it is never logged.
     pub url: Url,
     /// Headers, except credentials.
     pub headers: HeaderMap,
     /// Excluded from [`Request::hash`], so that rotating a secret does not change the hash.
     pub credentials: Option<Credentials>,
     pub body: Bytes,
-    /// If the body contains secrets: the body with their names instead, for [`Request::hash`].
-    pub without_secrets: Option<Bytes>,
+    /// If it contains secrets: the request with their names instead, for [`Request::hash`].
+    pub without_secrets: Option<Box<Self>>,
     /// Whether the message overrides its channel's sender.
     pub own_sender: bool,
     /// A larger response fails the request.
@@ -138,6 +138,9 @@ impl Request {
     /// The SHA-256 of method, URL, headers and body, which defines "the same bytes" in invariant 7.
     #[must_use]
     pub fn hash(&self) -> [u8; 32] {
+        if let Some(named) = &self.without_secrets {
+            return named.hash();
+        }
         let mut hash = Sha256::new();
         hash.update(self.method.as_str());
         hash.update([0]);
@@ -149,7 +152,7 @@ impl Request {
             hash.update(value.as_bytes());
         }
         hash.update([0, 0]);
-        hash.update(self.without_secrets.as_ref().unwrap_or(&self.body));
+        hash.update(&self.body);
         hash.finalize().into()
     }
 }

@@ -133,6 +133,9 @@ fn the_examples_load() {
     );
     assert!(config.warnings.is_empty());
     parse_valid(include_str!("../../../examples/compose.toml"));
+    parse_valid(include_str!("../../../examples/mailpit.toml"));
+    let kannel = include_str!("../../../examples/kannel.toml").replace("env:KANNEL", "env:GATEWAY");
+    assert!(parse_valid(&kannel).warnings.is_empty());
 }
 
 #[test]

@@ -3,9 +3,9 @@
 //! Such a message is sent, but its absence from the log proves nothing, and it is no [control](super::controls).
 //! Vendors do not document whether the header or the request's own field wins, so the header is assumed to.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::domain::notification::Content;
 use crate::domain::outcome::codes;
 
 codes! {
@@ -16,14 +16,16 @@ codes! {
         MailgunVariables = "X-Mailgun-Variables",
         BrevoTag = "X-Mailin-Tag",
         SendGridOptions = "X-SMTPAPI",
+        /// The application's own, which replaces the one with the send key.
+        MessageId = "Message-ID",
     }
 }
 
 impl ScopeHeader {
-    /// Those among `headers`, each with the part of its value that matters. That part is no content, so it outlasts
-    /// `keep_content`.
-    pub fn find_all(headers: &BTreeMap<String, String>) -> impl Iterator<Item = (Self, &str)> {
-        headers.iter().filter_map(|(name, value)| {
+    /// Those of an email, each with the part of its value that matters. That part is no content, so it outlasts
+    /// `keep_content`. [`Self::MessageId`] comes last.
+    pub fn find_all(content: &Content) -> impl Iterator<Item = (Self, &str)> {
+        let named = content.headers.iter().filter_map(|(name, value)| {
             let name = name.replace('_', "-");
             let mut all = Self::ALL.iter();
             let header = *all.find(|one| one.as_str().eq_ignore_ascii_case(&name))?;
@@ -33,9 +35,14 @@ impl ScopeHeader {
                 Self::SendGridOptions => ["unique_args", "send_at"]
                     .into_iter()
                     .find(|option| value.contains(option))?,
+                Self::MessageId => return None,
             };
             Some((header, part))
-        })
+        });
+        // It is among the headers only after `keep_content`.
+        let has_id = (content.extended.as_ref()).is_some_and(|it| it.message_id.is_some())
+            || content.headers.contains_key(Self::MessageId.as_str());
+        named.chain(has_id.then_some((Self::MessageId, "erased")))
     }
 
     /// How to make later messages searchable.
@@ -45,6 +52,7 @@ impl ScopeHeader {
             Self::PostmarkStream => "use a provider with that message_stream",
             Self::PostmarkReference | Self::MailgunVariables | Self::BrevoTag => "remove it",
             Self::SendGridOptions => "remove its unique_args and send_at",
+            Self::MessageId => "remove it, or reconcile the relay's log file",
         }
     }
 }

@@ -86,7 +86,7 @@ impl ErasedContent {
                 .metadata
                 .insert(ERASED_SENDER.into(), hash_sender(key, from));
         }
-        let kept: BTreeMap<_, _> = ScopeHeader::find_all(&content.headers)
+        let kept: BTreeMap<_, _> = ScopeHeader::find_all(&content)
             .map(|(header, value)| (header.as_str(), value))
             .collect();
         if !kept.is_empty() {

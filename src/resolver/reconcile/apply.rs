@@ -13,6 +13,7 @@ use super::{Purpose, Run};
 use crate::domain::notification::Content;
 use crate::domain::phase::Phase;
 use crate::domain::reconciliation::LimitationReason;
+use crate::domain::scope_header::ScopeHeader;
 use crate::domain::settle::Source;
 use crate::ledger::LedgerError;
 use crate::ledger::receipt::IncomingReceipt;
@@ -47,7 +48,10 @@ impl Run<'_> {
             .filter(|it| it.presence == Presence::Missing);
         let missing: Vec<Uuid> = missing.map(|it| it.row.id).collect();
         let provider = self.provider;
-        let is_hidden = |content: &Content| hiding_header(provider, content).is_some();
+        // A Message-ID hides an email only from lookups.
+        let is_hidden = |content: &Content| {
+            hiding_header(provider, content).is_some_and(|it| it != ScopeHeader::MessageId)
+        };
         let hidden = recorder.ledger.emails_with(&missing, &is_hidden).await?;
         for judged in &mut judgements {
             if hidden.contains(&judged.row.id) {

@@ -6,7 +6,7 @@ use reqwest::header::{self, CONTENT_TYPE, HeaderMap, HeaderName};
 
 use super::address::UrlTemplate;
 use super::body::BodyTemplate;
-use super::template::{Secrets, Template};
+use super::template::{RECEIPTS_URL, Secrets, Template};
 use crate::provider::request::header_value;
 use crate::provider::settings::CommonSettings;
 use crate::provider::token::TokenSource;
@@ -99,8 +99,25 @@ impl ConfiguredRequest {
             || self.body.reads(variables)
     }
 
-    /// The request for one message.
+    /// The request for variables that contain no secret.
     pub(super) fn render(&self, variables: &Value) -> Result<Request, RenderError> {
+        self.render_with_secrets(|_| variables.clone())
+    }
+
+    /// The request. If it contains secrets, it is rendered again with their names, for its hash.
+    pub(super) fn render_with_secrets(
+        &self,
+        variables: impl Fn(Secrets) -> Value,
+    ) -> Result<Request, RenderError> {
+        let render = |secrets| self.render_once(&variables(secrets), secrets);
+        let mut request = render(Secrets::Revealed)?;
+        if self.body.has_secrets() || self.reads(RECEIPTS_URL) {
+            request.without_secrets = Some(Box::new(render(Secrets::Named)?));
+        }
+        Ok(request)
+    }
+
+    fn render_once(&self, variables: &Value, secrets: Secrets) -> Result<Request, RenderError> {
         let invalid =
             |part: &str, message: String| RenderError::Message(format!("{part}: {message}"));
         let mut headers = HeaderMap::new();
@@ -121,10 +138,7 @@ impl ConfiguredRequest {
                 );
             }
         }
-        let body = |secrets| {
-            let body = self.body.render(variables, secrets);
-            Ok(body.map_err(|error| invalid("body", error))?.into())
-        };
+        let body = self.body.render(variables, secrets);
         Ok(Request {
             method: self.method.clone(),
             url: self
@@ -133,11 +147,8 @@ impl ConfiguredRequest {
                 .map_err(|error| invalid("url", error))?,
             headers,
             credentials: self.credentials.clone(),
-            body: body(Secrets::Revealed)?,
-            without_secrets: match self.body.has_secrets() {
-                true => Some(body(Secrets::Named)?),
-                false => None,
-            },
+            body: body.map_err(|error| invalid("body", error))?.into(),
+            without_secrets: None,
             own_sender: false,
             max_response_bytes: crate::provider::client::MAX_RESPONSE_BYTES,
         })

@@ -16,7 +16,7 @@ use crate::domain::capability::Lookup;
 use crate::domain::outcome::LookupResult;
 use crate::provider::response::clean_id;
 use crate::provider::settings::CommonSettings;
-use crate::provider::{Credentials, LookupQuery, LookupStep, Request, Response};
+use crate::provider::{Credentials, LookupQuery, LookupStep, Response};
 use crate::section::{Section, values};
 
 /// Reads the capability of a `lookup`: `by`, `settle` and `retention`.
@@ -43,7 +43,7 @@ pub(super) fn read_capability(section: &mut Section<'_, '_>) -> Option<Lookup> {
 }
 
 /// The lookup request, and how to interpret its response.
-pub(super) struct ConfiguredLookup {
+pub(in crate::provider::adapters) struct ConfiguredLookup {
     call: ConfiguredRequest,
     /// The array of records, or the one record.
     records: JsonPath,
@@ -109,12 +109,41 @@ impl ConfiguredLookup {
         })
     }
 
-    pub(super) fn request(&self, lookup: &LookupQuery<'_>) -> Option<Request> {
-        self.call.render(&variables::of_lookup(lookup)).ok()
+    /// Reads the `lookup` of an SMTP relay, whose records have the send key in their Message-ID. The relay's
+    /// credentials are not sent to it.
+    pub(in crate::provider::adapters) fn read_for_relay(
+        mut section: Section<'_, '_>,
+        common: &CommonSettings,
+    ) -> Option<(Lookup, Self)> {
+        let capability = read_capability(&mut section);
+        if capability.is_some_and(Lookup::is_by_recipient) {
+            section.error("by", "a relay is searched by Message-ID: use \"reference\"");
+            return None;
+        }
+        let mut log = Self::read(section, common, Some(None), capability)?;
+        if let RecordMatcher::Reference { in_message_id, .. } = &mut log.matching {
+            *in_message_id = true;
+        }
+        Some((capability?, log))
+    }
+
+    /// See [`crate::provider::Adapter::look_up`].
+    pub(in crate::provider::adapters) fn next_step(
+        &self,
+        lookup: &LookupQuery<'_>,
+        responses: &[Response],
+    ) -> LookupStep {
+        match responses {
+            [.., response] => self.found(lookup, response),
+            [] => self.call.render(&variables::of_lookup(lookup)).map_or_else(
+                |_| LookupStep::failed("the lookup request cannot be built for this message"),
+                LookupStep::request,
+            ),
+        }
     }
 
     /// Interprets the lookup's response.
-    pub(super) fn found(&self, lookup: &LookupQuery<'_>, response: &Response) -> LookupStep {
+    fn found(&self, lookup: &LookupQuery<'_>, response: &Response) -> LookupStep {
         let seen = ParsedResponse::new(response);
         if self
             .absent

@@ -50,10 +50,10 @@ use crate::section::{Section, values};
 use call::ConfiguredRequest;
 use fields::StatusMap;
 use listing::ConfiguredListing;
-use lookup::ConfiguredLookup;
+pub(super) use lookup::ConfiguredLookup;
 use receipts::ConfiguredReceipts;
 use rules::ResponseRules;
-use template::MESSAGE;
+use template::{MESSAGE, RECEIPTS_URL, Secrets};
 
 /// Any gateway, as the configuration describes it.
 pub(crate) const SERVICE: Service = Service {
@@ -80,7 +80,9 @@ impl Adapter for HttpProvider {
 
     fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {
         let files = message.attachments(|file, bytes| (file, STANDARD.encode(bytes)))?;
-        let request = self.call.render(&variables::of_message(message, &files))?;
+        let url = |secrets| self.receipts.as_ref()?.url(secrets);
+        let variables = |secrets| variables::of_message(message, &files, url(secrets));
+        let request = self.call.render_with_secrets(variables)?;
         // A template may use only the first attachment, or only the names.
         let has_file = |base64: &str| String::from_utf8_lossy(&request.body).contains(base64);
         match files.iter().position(|(_, base64)| !has_file(base64)) {
@@ -126,19 +128,15 @@ impl Adapter for HttpProvider {
     }
 
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
-        match (&self.log, responses) {
-            (None, _) => LookupStep::failed("no lookup is configured"),
-            (Some(log), [.., response]) => log.found(lookup, response),
-            (Some(log), []) => log.request(lookup).map_or_else(
-                || LookupStep::failed("the lookup request cannot be built for this message"),
-                LookupStep::request,
-            ),
+        match &self.log {
+            Some(log) => log.next_step(lookup, responses),
+            None => LookupStep::failed("no lookup is configured"),
         }
     }
 
-    /// The service can be any vendor.
-    fn is_hidden_by(&self, _header: ScopeHeader, _value: &str) -> bool {
-        true
+    /// The service can be any vendor. Its reference is not the Message-ID.
+    fn is_hidden_by(&self, header: ScopeHeader, _value: &str) -> bool {
+        header != ScopeHeader::MessageId
     }
 
     fn listing(&self) -> Option<&dyn LogListing> {
@@ -206,6 +204,11 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
         );
         section.error("send", error);
     }
+    let has_url = (receipts.as_ref()).is_some_and(|it| it.url(Secrets::Named).is_some());
+    if !has_url && (send.as_ref()).is_some_and(|(call, _)| call.reads(RECEIPTS_URL)) {
+        let error = "{{ receipts_url }} needs a token in the provider's `receipts`: auth = { query = { token = \"env:NAME\" } }";
+        section.error("send", error);
+    }
     let capability = dedupe.zip(look_up).map(|(dedupe, look_up)| Capability {
         dedupe,
         look_up,
@@ -245,7 +248,13 @@ fn read_send(
         return None;
     }
     let mut send = section.section("send")?;
-    let call = ConfiguredRequest::read(&mut send, Method::POST, &[&MESSAGE], common, auth);
+    let call = ConfiguredRequest::read(
+        &mut send,
+        Method::POST,
+        &[&MESSAGE, RECEIPTS_URL],
+        common,
+        auth,
+    );
     let responses = ResponseRules::read(&mut send);
     if let Some(call) = &call {
         let location = send.own_location();

@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use secrecy::ExposeSecret as _;
 use serde_json::{Map, Value};
 use serde_json_path::JsonPath;
-use url::form_urlencoded;
+use url::{Url, form_urlencoded};
 
 use super::fields::{RecordFields, Status, StatusMap};
 use super::lookup::{records, records_path};
 use super::receipt_auth::ReceiptAuth;
 use super::records::{path, time};
+use super::template::Secrets;
 use crate::domain::capability::ReceiptSupport;
 use crate::domain::error_code;
 use crate::domain::failure::DEFERRED;
@@ -25,6 +27,8 @@ const WITHIN: Duration = Duration::from_secs(15 * 60);
 /// How to authenticate and read a gateway's webhooks.
 pub(super) struct ConfiguredReceipts {
     auth: ReceiptAuth,
+    /// Without a token.
+    url: Url,
     /// The array of events, or the one event.
     records: JsonPath,
     fields: RecordFields,
@@ -66,11 +70,25 @@ impl ConfiguredReceipts {
         };
         Some(Self {
             auth: auth?,
+            url: common.receipts.clone()?,
             records: records.unwrap_or_default(),
             fields,
             at,
             support,
         })
+    }
+
+    /// The webhook URL with the first token, for a gateway that takes it with each message. `None` unless the query
+    /// authenticates.
+    pub(super) fn url(&self, secrets: Secrets) -> Option<String> {
+        let ReceiptAuth::Query(queries) = &self.auth else {
+            return None;
+        };
+        let query = match secrets {
+            Secrets::Revealed => queries.first()?.expose_secret(),
+            Secrets::Named => "receipts.auth",
+        };
+        Some(format!("{}?{query}", self.url))
     }
 
     /// The credentials that can be checked before the body is read.

@@ -20,6 +20,8 @@ pub(super) enum RecordMatcher {
     Reference {
         reference: JsonPath,
         id: Option<JsonPath>,
+        /// Whether the reference may be a Message-ID, `KEY@domain`.
+        in_message_id: bool,
     },
     /// By recipient and time, and by text if the log has it.
     Recipient {
@@ -51,6 +53,7 @@ impl RecordMatcher {
         Some(Self::Reference {
             reference: reference?,
             id,
+            in_message_id: false,
         })
     }
 
@@ -77,12 +80,21 @@ impl RecordMatcher {
     ) -> Result<RecordMatch, &'static str> {
         let message = &lookup.message;
         match self {
-            Self::Reference { reference, id } => {
+            Self::Reference {
+                reference,
+                id,
+                in_message_id,
+            } => {
                 let key = message.send_key.to_string();
                 if reference.query(record).is_empty() {
                     return Err("a record without the field that `reference` names");
                 }
-                if !first(reference, record).is_some_and(|found| found.eq_ignore_ascii_case(&key)) {
+                let found = first(reference, record).unwrap_or_default();
+                let found = match found.split_once('@').filter(|_| *in_message_id) {
+                    Some((local, _)) => local.strip_prefix('<').unwrap_or(local),
+                    None => &found,
+                };
+                if !found.eq_ignore_ascii_case(&key) {
                     return Ok(RecordMatch::Unrelated);
                 }
                 Ok(RecordMatch::Ours(

@@ -24,6 +24,7 @@ pub(super) static MESSAGE: LazyLock<Vec<&str>> = LazyLock::new(|| {
         "metadata",
         "expires_at",
         "expires_at_unix",
+        "is_unicode",
     ];
     [
         &["send_key", "to", "to_digits"][..],
@@ -32,6 +33,9 @@ pub(super) static MESSAGE: LazyLock<Vec<&str>> = LazyLock::new(|| {
     ]
     .concat()
 });
+
+/// The variable of `send` that contains a secret: the webhook URL with its token.
+pub(super) const RECEIPTS_URL: &[&str] = &["receipts_url"];
 
 /// The time range of a lookup or a listing.
 pub(super) const TIMES: &[&str] = &["after", "before", "after_unix", "before_unix"];
@@ -302,6 +306,7 @@ fn explain(error: &Error) -> String {
 fn sample() -> Value {
     let names = MESSAGE
         .iter()
+        .chain(RECEIPTS_URL)
         .chain(TIMES)
         .chain(PAGES)
         .map(|name| match *name {

@@ -8,13 +8,18 @@ use minijinja::Value;
 
 use crate::domain::attachment::Attachment;
 use crate::domain::notification::Kind;
+use crate::domain::segments::is_gsm;
 use crate::provider::{LookupQuery, Message};
 
 /// An attachment, and its bytes in base64.
 pub(super) type EncodedFile<'a> = (&'a Attachment, String);
 
 /// The variables of a message. Missing fields are undefined, so that a template cannot silently send an empty subject.
-pub(super) fn of_message(message: &Message<'_>, files: &[EncodedFile<'_>]) -> Value {
+pub(super) fn of_message(
+    message: &Message<'_>,
+    files: &[EncodedFile<'_>],
+    receipts_url: Option<String>,
+) -> Value {
     let attachments = files.iter().map(|(attachment, content)| {
         let fields = [
             ("filename", Some(&*attachment.filename)),
@@ -27,7 +32,8 @@ pub(super) fn of_message(message: &Message<'_>, files: &[EncodedFile<'_>]) -> Va
     });
     let attachments =
         (!files.is_empty()).then(|| ("attachments", Value::from(attachments.collect::<Vec<_>>())));
-    Value::from_pairs(pairs(message).chain(attachments))
+    let receipts_url = receipts_url.map(|url| ("receipts_url", Value::from(url)));
+    Value::from_pairs(pairs(message).chain(attachments).chain(receipts_url))
 }
 
 /// The variables of a lookup: the message's, and the time range.
@@ -82,6 +88,7 @@ fn pairs(message: &Message<'_>) -> impl Iterator<Item = (&'static str, Value)> {
         Kind::Sms => Some(("to_digits", Value::from(message.to.trim_start_matches('+')))),
         Kind::Email => None,
     };
+    let sms = (content.text.as_deref()).filter(|_| message.kind == Kind::Sms);
     let named = |texts: &BTreeMap<String, String>| {
         let texts = texts.iter();
         Value::from_pairs(texts.map(|(name, value)| (name.as_str(), value.as_str())))
@@ -90,6 +97,7 @@ fn pairs(message: &Message<'_>) -> impl Iterator<Item = (&'static str, Value)> {
         Some(("send_key", Value::from(message.send_key.to_string()))),
         Some(("to", Value::from(message.to))),
         to_digits,
+        sms.map(|text| ("is_unicode", Value::from(!is_gsm(text)))),
         Some(("headers", named(&content.headers))),
         Some(("metadata", named(&content.metadata))),
         message

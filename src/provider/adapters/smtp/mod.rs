@@ -1,4 +1,5 @@
-//! SMTP to any relay. No deduplication and no log, but a stable Message-ID lets recipients detect duplicates.
+//! SMTP to any relay. No deduplication, but a stable Message-ID lets recipients detect duplicates, and a relay with an
+//! HTTP search can be asked for it.
 //!
 //! Source: RFC 5321. The outcome is only unknown between the final dot and its reply (section 4.5.3.2.6, RFC 1047).
 
@@ -17,16 +18,20 @@ use std::time::Duration;
 
 use url::Url;
 
+use super::http::ConfiguredLookup;
 use super::status::enhanced_code;
-use crate::domain::capability::Capability;
+use crate::domain::capability::{Capability, Lookup};
 use crate::domain::notification::Kind;
 use crate::domain::outcome::{NotSent, Outcome};
+use crate::domain::scope_header::ScopeHeader;
 use crate::provider::attachments::AttachmentLimits;
 use crate::provider::base_url::{PLAIN_HTTP_ERROR, is_transport_allowed};
 use crate::provider::email::EmailFeature;
 use crate::provider::service::Service;
 use crate::provider::settings::{AdapterSetup, CommonSettings};
-use crate::provider::{Adapter, Message, RenderError, Request, Response, Transport};
+use crate::provider::{
+    Adapter, LookupQuery, LookupStep, Message, RenderError, Request, Response, Transport,
+};
 use crate::section::{Section, values};
 
 use auth::SmtpAuth;
@@ -43,13 +48,15 @@ pub(crate) const SERVICE: Service = Service {
     carries: &[Kind::Email],
     capability: Some(Capability::NONE),
     remark: "A relay may take minutes to confirm an email that it has accepted (RFC 5321 allows ten). A longer \
-             `request_timeout` leaves fewer messages in doubt.",
+             `request_timeout` leaves fewer messages in doubt. A relay with an HTTP search can be given a `lookup`.",
     read,
 };
 
 struct Smtp {
     url: Url,
     relay: SmtpRelay,
+    capability: Capability,
+    log: Option<ConfiguredLookup>,
 }
 
 fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup {
@@ -84,17 +91,35 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
             .map_err(|error| section.error("url", error))
             .ok()
     });
-    AdapterSetup::new(Capability::NONE, || {
+    let lookup = section.section("lookup");
+    let lookup = lookup.map(|lookup| ConfiguredLookup::read_for_relay(lookup, common));
+    let (look_up, log) = match lookup {
+        None => (Lookup::None, None),
+        Some(Some((look_up, log))) => (look_up, Some(log)),
+        Some(None) => {
+            return AdapterSetup {
+                capability: None,
+                adapter: None,
+            };
+        }
+    };
+    let capability = Capability {
+        look_up,
+        ..Capability::NONE
+    };
+    AdapterSetup::new(capability, || {
         Some(Arc::new(Smtp {
             url: url?,
             relay: SmtpRelay::new(connector?),
+            capability,
+            log,
         }))
     })
 }
 
 impl Adapter for Smtp {
     fn capability(&self) -> Capability {
-        Capability::NONE
+        self.capability
     }
 
     fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {
@@ -150,6 +175,18 @@ impl Adapter for Smtp {
             _ => response.undocumented(""),
         };
         outcome.with_error_code(enhanced_code(first_word).unwrap_or_default())
+    }
+
+    fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
+        match &self.log {
+            Some(log) => log.next_step(lookup, responses),
+            None => LookupStep::failed("no lookup is configured"),
+        }
+    }
+
+    /// The relay can be any vendor's.
+    fn is_hidden_by(&self, _header: ScopeHeader, _value: &str) -> bool {
+        self.log.is_some()
     }
 
     fn transport(&self) -> Option<&dyn Transport> {

@@ -3,11 +3,13 @@
 mod dialects;
 mod hostile;
 mod injection;
+mod kannel;
 mod listing;
 mod lookup;
 mod manual;
 mod proof;
 mod receipts;
+mod relay;
 mod requests;
 mod rules;
 mod secrets;

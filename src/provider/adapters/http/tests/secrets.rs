@@ -27,7 +27,7 @@ fn a_secret_can_be_a_form_or_json_field_and_is_not_hashed() {
         // The hash survives a rotation, and cannot be used to guess the password.
         assert_ne!(request.hash(), with(HELD).hash());
         let hashed = request.without_secrets.as_deref().expect("it has a secret");
-        let hashed = std::str::from_utf8(hashed).expect("UTF-8");
+        let hashed = body(hashed);
         assert!(
             hashed.contains("PASSWORD") && !hashed.contains("secret"),
             "{hashed}"

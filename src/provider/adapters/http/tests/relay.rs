@@ -1,0 +1,89 @@
+//! The `lookup` of an SMTP relay.
+
+use serde_json::json;
+
+use super::*;
+use crate::domain::email::ExtendedEmail;
+use crate::domain::scope_header::ScopeHeader;
+use crate::provider::log::hiding_header;
+
+const RELAY: &str = "[providers.p]\nkind = 'smtp'\nurl = 'smtps://relay.example'\n\
+    auth = { user = 'nuncio', password = 'hush' }\n";
+
+const GATEWAY: &str = "[providers.p]\nkind = 'http'\n[providers.p.send]\n\
+    url = 'https://p.example/{{ to }}/{{ send_key }}'\nanswers = [{ id = '$.id', means = 'accepted' }]\n";
+
+const LOOKUP: &str = "[providers.p.lookup]\nby = 'reference'\nurl = 'https://p.example/?q={{ send_key }}'\n\
+    records = '$'\nreference = '$.ref'\nsettle = '1m'\nretention = '1d'\n";
+
+fn provider(parts: &[&str]) -> Provider {
+    let providers = parse(&parts.concat());
+    providers
+        .unwrap_or_else(|errors| panic!("{errors}"))
+        .remove(0)
+}
+
+#[test]
+fn only_a_relays_reference_may_be_a_message_id_that_begins_with_the_send_key() {
+    let [relay, gateway] = [RELAY, GATEWAY].map(|kind| provider(&[kind, LOOKUP]));
+    for (reference, at_relay, at_gateway) in [
+        ("KEY", true, true),
+        ("KEY@example.com", true, false),
+        ("<KEY@example.com>", true, false),
+        ("reply-KEY@example.com", false, false),
+        ("KEY0@example.com", false, false),
+        ("other@KEY", false, false),
+        ("", false, false),
+    ] {
+        let records = json!([{"ref": reference.replace("KEY", KEY)}]).to_string();
+        for (provider, expected) in [(&relay, at_relay), (&gateway, at_gateway)] {
+            let result = look_up(&*provider.adapter, &response(200, &[], &records));
+            assert_ne!(result, LookupResult::Absent, "{reference}");
+            let is_found = matches!(result, LookupResult::Found(_));
+            assert_eq!(is_found, expected, "{reference}");
+        }
+    }
+}
+
+#[test]
+fn a_relays_lookup_has_only_its_own_credentials_and_changes_no_template() {
+    for (auth, expected) in [("", false), ("auth = { bearer = 'env:TOKEN' }", true)] {
+        let relay = provider(&[RELAY, LOOKUP, auth]);
+        let step = relay.adapter.look_up(&question(&content("hi")), &[]);
+        let request = step.into_request().expect("a request");
+        assert_eq!(request.credentials.is_some(), expected);
+        assert_eq!(
+            relay.template.as_json(),
+            provider(&[RELAY]).template.as_json()
+        );
+    }
+}
+
+#[test]
+fn a_relay_is_not_searched_by_recipient() {
+    let toml = RELAY.to_owned() + &LOOKUP.replace("'reference'", "'recipient'");
+    let errors = parse(&toml).err().expect("invalid").to_string();
+    assert!(
+        errors.contains("1 error") && errors.contains("Message-ID"),
+        "{errors}"
+    );
+}
+
+#[test]
+fn the_applications_message_id_hides_an_email_only_from_a_relays_lookup() {
+    let own = Content {
+        extended: Some(Box::new(ExtendedEmail {
+            message_id: Some("<1@shop.example>".into()),
+            ..ExtendedEmail::default()
+        })),
+        ..content("hi")
+    };
+    for (parts, expected) in [
+        (&[RELAY, LOOKUP][..], Some(ScopeHeader::MessageId)),
+        (&[RELAY], None),
+        (&[GATEWAY, LOOKUP], None),
+    ] {
+        assert_eq!(hiding_header(&provider(parts), &own), expected);
+        assert_eq!(hiding_header(&provider(parts), &content("hi")), None);
+    }
+}
