@@ -14,7 +14,7 @@ use tokio::process::Child;
 use tokio::task::JoinSet;
 
 use super::wait::wait_until;
-use super::{environment, group, tools};
+use super::{HttpClient, environment, group, tools};
 
 /// An email that Mailpit has accepted.
 #[derive(Clone, Debug)]
@@ -81,6 +81,15 @@ impl Mailpit {
     /// The emails accepted so far, oldest first.
     pub fn received(&self) -> Vec<Received> {
         self.received.lock().expect("not poisoned").clone()
+    }
+
+    /// The To address of each of the newest 1,000 emails, also of those whose reply was lost.
+    pub async fn stored_recipients(&self) -> Vec<String> {
+        let url = format!("http://{}/api/v1/messages?limit=1000", self.http);
+        let list = HttpClient::new().get(&url).await.json();
+        let emails = list["messages"].as_array().expect("a list of emails");
+        let to = emails.iter().map(|one| one["To"][0]["Address"].as_str());
+        to.map(|to| to.expect("an address").to_owned()).collect()
     }
 }
 

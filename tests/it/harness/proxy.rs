@@ -47,6 +47,22 @@ struct Controls {
     statement: Option<(Option<TrapAction>, Arc<str>)>,
     /// Whether clients use the Postgres protocol.
     postgres: bool,
+    /// The text that ends a request, and what to lose of each.
+    losses: Option<(&'static str, LossPlan)>,
+}
+
+/// What to lose of the request with this index, counted from 0 over all connections.
+type LossPlan = fn(u64) -> Option<Loss>;
+
+/// A fault of [`Proxy::lose`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The connection is closed before the server has the end of the request.
+    Request,
+    /// The connection is closed when the server responds.
+    Response,
+    /// The response is held until [`Proxy::release`].
+    HeldResponse,
 }
 
 /// Where a connection to Postgres is cut around a statement. To the client both look the same.
@@ -82,6 +98,8 @@ struct Shared {
     /// The number of responses that traps have caught.
     caught: AtomicU64,
     from_clients: AtomicU64,
+    /// The requests that [`Proxy::lose`] has seen.
+    requests: AtomicU64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -115,6 +133,7 @@ impl Proxy {
             release: 0,
             statement: None,
             postgres,
+            losses: None,
         });
         let stop = CancellationToken::new();
         let shared = Arc::new(Shared::default());
@@ -197,6 +216,17 @@ impl Proxy {
         self.controls.send_modify(|controls| {
             controls.statement = Some((Some(TrapAction::Hold), text.into()))
         });
+    }
+
+    /// Applies `plan` to every request that ends with `end`. A client must wait for each response.
+    pub fn lose(&self, end: &'static str, plan: LossPlan) {
+        self.controls
+            .send_modify(|controls| controls.losses = Some((end, plan)));
+    }
+
+    /// The requests since [`Proxy::lose`], including the lost ones.
+    pub fn requests(&self) -> u64 {
+        self.shared.requests.load(Ordering::Acquire)
     }
 
     /// How often a trap has caught something.
@@ -300,7 +330,7 @@ struct Pump {
 impl Pump {
     async fn run(mut self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
         let mut buffer = vec![0; 64 * 1024];
-        let mut tail = Vec::new();
+        let (mut tail, mut request_tail) = (Vec::new(), Vec::new());
         let mut frontend = Frontend::default();
         while let Ok(read @ 1..) = from.read(&mut buffer).await {
             let bytes = &buffer[..read];
@@ -309,7 +339,9 @@ impl Pump {
                     .from_clients
                     .fetch_add(read as u64, Ordering::AcqRel);
                 self.match_text_trap(&mut tail, bytes);
-                if self.match_statement_trap(&mut frontend, bytes) {
+                if self.match_statement_trap(&mut frontend, bytes)
+                    || self.loses_request(&mut request_tail, bytes)
+                {
                     self.shared.caught.fetch_add(1, Ordering::AcqRel);
                     return;
                 }
@@ -375,17 +407,40 @@ impl Pump {
         sprung == Some(None)
     }
 
-    /// Triggers a trap if the client has just sent its text, which may span two reads.
+    /// Whether to cut now, before the end of a request reaches the server. The other direction handles responses.
+    fn loses_request(&self, tail: &mut Vec<u8>, bytes: &[u8]) -> bool {
+        let losses = self.watched.borrow().losses;
+        let Some((_, plan)) = losses.filter(|(end, _)| has_text(tail, bytes, end.as_bytes()))
+        else {
+            return false;
+        };
+        let then = match plan(self.shared.requests.fetch_add(1, Ordering::AcqRel)) {
+            None => return false,
+            Some(Loss::Request) => return true,
+            Some(Loss::Response) => TrapAction::Cut,
+            Some(Loss::HeldResponse) => TrapAction::Hold,
+        };
+        self.triggered.send_replace(Some(then));
+        false
+    }
+
+    /// Triggers a trap if the client has just sent its text.
     fn match_text_trap(&self, tail: &mut Vec<u8>, bytes: &[u8]) {
         let Some((text, then)) = self.watched.borrow().trap.clone() else {
             return;
         };
-        tail.extend_from_slice(bytes);
-        if tail.windows(text.len()).any(|window| *window == *text) {
+        if has_text(tail, bytes, &text) {
             self.controls.send_modify(|controls| controls.trap = None);
             self.triggered.send_replace(Some(then));
         }
-        let keep = tail.len().min(text.len() - 1);
-        tail.drain(..tail.len() - keep);
     }
+}
+
+/// Whether `bytes` complete `text`, which may span two reads. `tail` keeps the end of the previous ones.
+fn has_text(tail: &mut Vec<u8>, bytes: &[u8], text: &[u8]) -> bool {
+    tail.extend_from_slice(bytes);
+    let is_found = tail.windows(text.len()).any(|window| window == text);
+    let keep = tail.len().min(text.len() - 1);
+    tail.drain(..tail.len() - keep);
+    is_found
 }

@@ -23,6 +23,7 @@ pub mod infobip;
 mod listing;
 mod mailgun;
 pub mod postmark;
+mod real_servers;
 mod reconcile;
 mod record_owners;
 mod resend;

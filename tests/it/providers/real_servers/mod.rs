@@ -1,0 +1,5 @@
+//! At-most-once against servers that others wrote, judged by what they received.
+
+mod kannel;
+mod mailpit;
+mod scenario;
