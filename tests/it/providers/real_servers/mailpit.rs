@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use nuncio::domain::phase::Phase::{Parked, Sent};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::scenario::{CHANNEL, MESSAGES, Protocol::Smtp, Scenario, channel, message};
 use crate::harness::{Loss, Mailpit, Proxy, Row, World, wait_until};
@@ -19,6 +19,15 @@ async fn start(settle: &str) -> (Mailpit, String) {
         .replace("127.0.0.1:8026", &mailpit.http.to_string())
         .replace("settle = \"1m\"", &format!("settle = {settle:?}"));
     (mailpit, provider)
+}
+
+/// It has the application's Message-ID if its key begins with "own".
+fn email(key: &str) -> Value {
+    let mut email = message(Smtp, key);
+    if key.starts_with("own") {
+        email["headers"] = json!({"Message-ID": format!("<{key}@shop.example>")});
+    }
+    email
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,11 +62,7 @@ async fn an_email_with_its_own_message_id_is_neither_proved_absent_nor_a_control
     let publisher = world.publisher(&config).await;
     let keys = ["own-lost", "lost", "own-1", "own-2", "own-3", "control"];
     for key in keys {
-        let mut email = message(Smtp, key);
-        if key.starts_with("own") {
-            email["headers"] = json!({"Message-ID": format!("<{key}@shop.example>")});
-        }
-        publisher.json(CHANNEL, &email).await;
+        publisher.json(CHANNEL, &email(key)).await;
         let has_outcome = |row: &Row| row.phase == Sent || row.doubt_since.is_some();
         (world.wait_for_row("has an outcome", CHANNEL, key, has_outcome)).await;
     }
@@ -79,4 +84,34 @@ async fn an_email_with_its_own_message_id_is_neither_proved_absent_nor_a_control
     let history = world.history(CHANNEL, "own-lost").await;
     let names_cause = history.iter().any(|it| it.detail.contains("Message-ID"));
     assert!(names_cause, "{history:#?}");
+}
+
+#[tokio::test]
+async fn an_email_with_its_own_message_id_is_still_missed_in_a_log_file() {
+    let ((mailpit, provider), world) = tokio::join!(start("1s"), World::new());
+    let channel = channel(Smtp, &provider).provider_at(mailpit.smtp);
+    let config = world.config().channel(channel);
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    for key in ["logged", "own"] {
+        publisher.json(CHANNEL, &email(key)).await;
+    }
+    world.wait_until_terminal(2).await;
+    worker.stop().await;
+    let age =
+        "update entry set accepted_at = accepted_at - $1, first_request_at = first_request_at - $1,
+        last_request_at = least(last_request_at, now()) - $1";
+    let age = sqlx::query(age).bind(Duration::from_secs(1200));
+    age.execute(&world.database.pool).await.unwrap();
+
+    let row = world.row(CHANNEL, "logged").await;
+    let at = row.last_request_at.unwrap().to_rfc3339();
+    let line = format!("{},{},{at}", row.provider_id.unwrap(), row.recipient);
+    let path = world.file(&config).with_extension("csv");
+    std::fs::write(&path, format!("Id,To,SentDate\n{line}\n")).unwrap();
+    let file = ["--file", path.to_str().unwrap(), "--proof-complete"];
+    let arguments = [&["--full", "--since", "1h", "--json"][..], &file].concat();
+    let ended = world.reconcile(&config, &arguments).await;
+    let report: Value = serde_json::from_str(&ended.stdout).expect(&ended.stderr);
+    assert_eq!(report["providers"][0]["counts"]["missing"], 1, "{report}");
 }
