@@ -19,6 +19,7 @@ use super::consumer::QueueConsumer;
 use super::subscription::{ReceivedDelivery, Subscription};
 use crate::domain::breaker::Availability;
 use crate::intake::batch::MAX_BATCH_BYTES;
+use crate::intake::peek::PeekedFields;
 use crate::intake::raw::RawMessage;
 use crate::worker::lane::{Lane, Route};
 use crate::worker::slots::Slots;
@@ -297,6 +298,13 @@ impl<'a> ConsumerSession<'a> {
             Route::Probe(_) => 1,
             Route::Available(_) | Route::Unavailable(_) => self.batch_len(MAX_BATCH),
         };
+        // They are stored at once, and the poller postpones them without waiting for the rate.
+        let waiting = self.subscription.waiting.iter().take(max);
+        let closed = waiting.take_while(|one| awaits_window(lane, &one.message));
+        if let closed @ 1.. = closed.count() {
+            let deliveries = self.subscription.waiting.drain(..closed).collect();
+            return DeliveryBatch::new(deliveries, None).ok_or(SessionEnd::Over);
+        }
         let slots = lane.take_slots_for(max, self.stop);
         let max_hold = self.max_hold();
         let received = self
@@ -404,6 +412,12 @@ impl<'a> ConsumerSession<'a> {
     fn channel(&self) -> &'a str {
         &self.consumer.lane.channel.name
     }
+}
+
+/// Whether the message is for a paced channel whose send window seems closed.
+fn awaits_window(lane: &Lane, message: &RawMessage) -> bool {
+    let zone = || PeekedFields::read(&message.body).ok()?.time_zone();
+    lane.paced_window().is_some() && lane.is_paced_window_closed(zone())
 }
 
 /// Closes the AMQP channel if the ledger stays unavailable, so that other workers get its deliveries. Claims in flight

@@ -9,6 +9,7 @@ use super::decode::json::parse;
 use super::decode::recipients::Mailboxes;
 use super::decode::string_map::Scalar;
 use super::decode::{MAX_BODY_BYTES, Rejection, stream_key};
+use crate::time_zone::TimeZone;
 
 /// The unvalidated fields that route and identify a message.
 #[derive(Debug, Default, Deserialize)]
@@ -32,6 +33,8 @@ pub struct PeekedFields<'a> {
     #[serde(borrow)]
     send_at: Option<&'a RawValue>,
     #[serde(borrow)]
+    time_zone: Option<&'a RawValue>,
+    #[serde(borrow)]
     /// The message of a CloudEvent.
     pub data: Option<&'a RawValue>,
 }
@@ -52,6 +55,12 @@ impl PeekedFields<'_> {
     #[must_use]
     pub fn channel(&self) -> Option<String> {
         Self::text(self.channel)
+    }
+
+    /// The `time_zone` field, if it names a zone.
+    #[must_use]
+    pub fn time_zone(&self) -> Option<TimeZone> {
+        TimeZone::named(&Self::text(self.time_zone)?)
     }
 
     /// The `key` field.

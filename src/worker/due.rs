@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::closed_window::ClosedWindowSearch;
 use super::dispatch::dispatch;
 use super::due_uploads::DueSelection;
 use super::lane::{Lane, Route};
@@ -15,7 +16,7 @@ use super::read_ahead::ReadAhead;
 use super::slots::Slots;
 use crate::domain::breaker::Availability;
 use crate::domain::notification::Kind;
-use crate::ledger::transition::due::DueQuery;
+use crate::ledger::transition::due::{DuePage, DueQuery};
 use crate::ledger::{Ledger, LedgerError};
 use crate::reconnect::Reconnect;
 use crate::telemetry::metrics::result;
@@ -46,6 +47,7 @@ struct UnconfirmedClaim {
 #[derive(Default)]
 struct DueBacklog {
     read_ahead: ReadAhead,
+    closed_window: ClosedWindowSearch,
     /// See [`DueSelection::waiting`].
     waiting: Option<Upload>,
     /// When small rows were last searched for behind the uploads.
@@ -165,12 +167,10 @@ async fn pass(
     if awaits_queue(lane).await? {
         return Ok(false);
     }
-    let unavailable = || -> Vec<&str> {
-        let each = channel.providers.iter().zip(lane.availabilities());
-        let unavailable =
-            each.filter(|(_, availability)| *availability == Availability::Unavailable);
-        unavailable.map(|(provider, _)| &*provider.name).collect()
-    };
+    if postpone(lane, ledger, &mut backlog.closed_window, stop, unconfirmed).await? {
+        return Ok(true);
+    }
+    let unavailable = || lane.unavailable_providers();
     let only = match probe_since {
         None => {
             backlog
@@ -220,29 +220,72 @@ async fn pass(
     if awaits_queue(lane).await? {
         return Ok(false);
     }
-    let token = ledger.token();
-    let started = Instant::now();
-    let due = DueQuery {
-        channel: &channel.name,
-        unavailable: &unavailable(),
-        lease: channel.lease,
-        suppression: channel.suppression(),
-        in_order: channel.ordering.is_some(),
-        only: only.as_deref(),
-        // A row may become due between the check above and the claim.
-        skips_reschedulable: lane.watermark.is_catching_up(),
-        limit: slots.count(),
-        token,
-    };
-    let claimed = ledger.claim_due(&due).await;
-    let page = claimed.inspect_err(|_| unconfirmed.push(UnconfirmedClaim { token, started }))?;
     let wanted = slots.count();
+    let (page, started) = claim(lane, ledger, only.as_deref(), wanted, unconfirmed).await?;
     let full = (has_more || wanted < max) && page.claimed.len() + page.finalized.len() == wanted;
     if !is_probe {
         backlog.read_ahead.advance(&page, full);
     }
     // An expired row made no request, so the probe is still due.
     let no_probe = is_probe && page.claimed.is_empty() && !page.finalized.is_empty();
+    dispatch(lane, ledger, page.claimed, started, slots).await;
+    backlog.waiting = selection.waiting.filter(|_| full);
+    Ok(full || no_probe || is_read_ahead)
+}
+
+/// Claims the rows whose send window is closed, without waiting for the rate. Returns whether there were any.
+async fn postpone(
+    lane: &Lane,
+    ledger: &Ledger,
+    search: &mut ClosedWindowSearch,
+    stop: &CancellationToken,
+    unconfirmed: &mut Vec<UnconfirmedClaim>,
+) -> Result<bool, LedgerError> {
+    let closed = search.run(lane, &lane.unavailable_providers()).await?;
+    let (mut left, mut found, searched_at) = (&closed[..], false, Instant::now());
+    while !left.is_empty() && !stop.is_cancelled() {
+        let taking = lane.take_unpaced_slots(left.len().min(MAX_CLAIM));
+        let Some(slots) = stop.run_until_cancelled(taking).await.flatten() else {
+            break;
+        };
+        // Search again: the window may have opened.
+        if found && searched_at.elapsed() > POLL_INTERVAL {
+            break;
+        }
+        let (ids, rest) = left.split_at(slots.count());
+        let (page, started) = claim(lane, ledger, Some(ids), ids.len(), unconfirmed).await?;
+        found |= page.claimed.len() + page.finalized.len() > 0;
+        dispatch(lane, ledger, page.claimed, started, slots).await;
+        left = rest;
+    }
+    Ok(found)
+}
+
+/// Claims up to `limit` rows and counts them. Also returns when the claim began.
+async fn claim(
+    lane: &Lane,
+    ledger: &Ledger,
+    only: Option<&[Uuid]>,
+    limit: usize,
+    unconfirmed: &mut Vec<UnconfirmedClaim>,
+) -> Result<(DuePage, Instant), LedgerError> {
+    let channel = &lane.channel;
+    let token = ledger.token();
+    let started = Instant::now();
+    let due = DueQuery {
+        channel: &channel.name,
+        unavailable: &lane.unavailable_providers(),
+        lease: channel.lease,
+        suppression: channel.suppression(),
+        in_order: channel.ordering.is_some(),
+        only,
+        // A row may become due between `awaits_queue` and the claim.
+        skips_reschedulable: lane.watermark.is_catching_up(),
+        limit,
+        token,
+    };
+    let claimed = ledger.claim_due(&due).await;
+    let page = claimed.inspect_err(|_| unconfirmed.push(UnconfirmedClaim { token, started }))?;
     let due = page.claimed.iter().map(|_| "due");
     let finalized = page.finalized.iter().map(|row| row.phase.as_str());
     for what in due.chain(finalized) {
@@ -256,9 +299,7 @@ async fn pass(
     {
         lane.streams.schedule_check(stream);
     }
-    dispatch(lane, ledger, page.claimed, started, slots).await;
-    backlog.waiting = selection.waiting.filter(|_| full);
-    Ok(full || no_probe || is_read_ahead)
+    Ok((page, started))
 }
 
 /// Waits for slots for the selected rows. `None` on shutdown.

@@ -171,6 +171,13 @@ impl Lane {
         .collect()
     }
 
+    /// The names of the channel's unavailable providers.
+    pub(super) fn unavailable_providers(&self) -> Vec<&str> {
+        let each = self.channel.providers.iter().zip(self.availabilities());
+        let unavailable = each.filter(|(_, it)| *it == Availability::Unavailable);
+        unavailable.map(|(provider, _)| &*provider.name).collect()
+    }
+
     /// Where a new notification would go.
     #[must_use]
     pub fn route(&self) -> Route {
@@ -281,6 +288,13 @@ impl Lane {
             self.fill_up(&mut slots.permits, max);
         }
         Some(slots)
+    }
+
+    /// Like [`Lane::take_slots`], without reservations: for claims that will make no request.
+    pub(super) async fn take_unpaced_slots(&self, max: usize) -> Option<Slots> {
+        let mut permits = self.slots.clone().acquire_owned().await.ok()?;
+        self.fill_up(&mut permits, max);
+        Some(Slots::new(permits, None))
     }
 
     /// Adds free slots without waiting.

@@ -4,6 +4,7 @@ pub(crate) mod admission;
 pub mod attachments;
 pub mod breakers;
 mod budget;
+mod closed_window;
 mod dispatch;
 pub mod due;
 mod due_uploads;

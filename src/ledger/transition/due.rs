@@ -12,6 +12,7 @@ use crate::domain::phase::{Phase, transition};
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::claim::content::{Undecodable, read_for_sending};
 use crate::ledger::{Ledger, LedgerError, count, seconds, to_deadline, to_usize};
+use crate::time_zone::TimeZone;
 
 /// A due row that this process has just claimed.
 #[derive(Debug)]
@@ -298,6 +299,17 @@ impl Ledger {
         );
         let due = self.fetch_one(query).await?;
         Ok(to_usize(due))
+    }
+
+    /// The time zone that each of these notifications has of its own.
+    pub async fn own_time_zones(
+        &self,
+        ids: &[Uuid],
+    ) -> Result<Vec<(Uuid, Option<TimeZone>)>, LedgerError> {
+        let query = sqlx::query!("select id, content from entry where id = any($1)", ids);
+        let rows = self.fetch_all(query).await?.into_iter();
+        let zones = rows.map(|row| (row.id, read_for_sending(&row.content).0.time_zone));
+        Ok(zones.collect())
     }
 
     /// Picks the due row with which to probe an unavailable provider, and returns its attempt count. It is the least

@@ -9,7 +9,7 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::{config, delivered, execute, message};
-use crate::harness::{Channel, Supports, World, recipient, wait_until};
+use crate::harness::{Channel, Config, Supports, World, recipient, wait_until};
 
 /// A window that is closed in UTC for five more hours, and open now six hours to the east. Also returns its opening.
 fn closed_window() -> (String, DateTime<Utc>) {
@@ -124,6 +124,80 @@ async fn a_message_in_doubt_is_neither_replayed_nor_resent_outside_the_window() 
         let worker = world.start(&by_day).await;
         assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
         assert_eq!(delivered(&world).await, 1);
+        worker.stop().await;
+    }
+}
+
+/// One request per minute, so postponements that waited for their turns would take hours.
+fn paced(world: &World, settings: &str) -> Config {
+    let mut channel = Channel::new("sms", AtLeastOnce, Supports::Replay).setting(settings);
+    channel.provider_extra = "rate = \"60/h\"".into();
+    world.config().channel(channel)
+}
+
+async fn wait_until_postponed(world: &World, count: usize) {
+    let soon = Utc::now() + TimeDelta::hours(4);
+    wait_until("all are postponed", async || {
+        let mut rows = world.rows().await;
+        rows.retain(|row| row.phase == Queued && row.due_at > Some(soon) && row.attempt == 1);
+        (rows.len() == count).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn arrivals_outside_their_window_are_postponed_without_waiting_for_the_rate() {
+    let (closed, _) = closed_window();
+    let open = closed.replace("UTC", "Etc/GMT-6");
+    for (window, fields) in [(closed, json!({})), (open, json!({ "time_zone": "UTC" }))] {
+        let world = World::new().await;
+        let config = paced(&world, &window);
+        let worker = world.start(&config).await;
+        let publisher = world.publisher(&config).await;
+        // More than the prefetch, several times over.
+        for n in 0..400 {
+            publisher
+                .json("sms", &message(&format!("k{n}"), fields.clone()))
+                .await;
+        }
+        wait_until_postponed(&world, 400).await;
+        let explained = world.nuncio(&config, &["explain", "k399"]).await;
+        assert!(
+            explained.stdout.contains("`send_window` to open"),
+            "{explained:?}"
+        );
+        assert_eq!(delivered(&world).await, 0);
+        worker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn due_streams_are_postponed_behind_a_paced_backlog_whose_window_is_open() {
+    for ordering in ["latest", "strict"] {
+        let world = World::new().await;
+        let config = paced(
+            &world,
+            &format!("{}\nordering = {ordering:?}", closed_window().0),
+        );
+        let worker = world.start(&config).await;
+        let publisher = world.publisher(&config).await;
+        let later = Utc::now() + TimeDelta::hours(1);
+        for n in 0..260 {
+            let zone = if n < 250 { "Etc/GMT-6" } else { "UTC" };
+            let fields =
+                json!({ "time_zone": zone, "send_at": later, "stream": format!("s{n}"), "seq": 1 });
+            publisher
+                .json("sms", &message(&format!("{zone}/{n}"), fields))
+                .await;
+        }
+        wait_until("all are scheduled", async || {
+            let rows = world.rows().await;
+            (rows.iter().filter(|row| row.due_at.is_some()).count() == 260).then_some(())
+        })
+        .await;
+        let due = "update entry set due_at = now() - case when key like 'UTC%' then interval '0s' else '1 min' end";
+        execute(&world, due).await;
+        wait_until_postponed(&world, 10).await;
         worker.stop().await;
     }
 }
