@@ -333,7 +333,20 @@ async fn command(cli: Cli) -> ExitCode {
             }
         }
         Command::Demo(args) => demo::run(&args).await,
-        Command::Plan(args) => print(&plan::run(&args)),
+        Command::Plan(mut args) => {
+            let Some(name) = args.channel.clone() else {
+                return print(&plan::run(&args));
+            };
+            with_config(config::load_for_preview(&cli.config, &env), async |all| {
+                let Some(channel) = all.channels.iter().find(|it| *it.name == *name) else {
+                    let known = all.names.channels.join(", ");
+                    return fail(&format!("there is no channel {name:?}; one of: {known}"), 1);
+                };
+                args.configure(channel);
+                print(&plan::run(&args))
+            })
+            .await
+        }
         Command::Providers(args) => match args.command {
             None => print(&provider_list::run(args.json)),
             Some(providers::ProvidersCommand::Try(args)) => on_ledger!(providers::try_now, &args),

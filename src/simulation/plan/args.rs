@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use serde::Serialize;
 
 use super::catalogue::{CatalogueEntry, catalogue};
 use super::decision::Prices;
@@ -12,10 +13,15 @@ use super::probability::Probability;
 use super::simulation::RunInputs;
 use super::situation::Situation;
 use super::sweep::Sweep;
+use crate::config::Channel;
 use crate::domain::{
     capability::{Dedupe, Lookup},
+    controls::AbsenceTrust,
     schedule::Resends,
 };
+
+/// The most attempts that the model follows.
+const MAX_TRIES: u32 = 64;
 
 const LOSSES: &str = "Losses and attempts";
 const PROMISES: &str = "Provider features";
@@ -45,6 +51,14 @@ pub enum PlanSection {
 /// and a parked message cost you. Rates are written as 0.001 or 0.1%.
 #[derive(Args, Clone, Debug)]
 pub struct PlanArgs {
+    /// Take the limits of this channel and the features of its first provider from the configuration. Other options
+    /// override them
+    #[arg(long, value_name = "NAME", conflicts_with = "provider")]
+    pub channel: Option<String>,
+
+    #[arg(skip)]
+    pub(super) configured: Option<ConfiguredChannel>,
+
     /// Share of requests lost on the way to the provider. In your own data: attempts that ended in
     /// doubt and turned out not to have been sent
     #[arg(long, value_name = "SHARE", default_value = "0.1%", help_heading = LOSSES)]
@@ -64,14 +78,14 @@ pub struct PlanArgs {
     #[arg(long, value_name = "SHARE", default_value = "50%", help_heading = LOSSES)]
     pub crash_after_send: Probability,
 
-    /// Maximum attempts per message, including replays
-    #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=64), help_heading = LOSSES)]
-    pub tries: u32,
+    /// Maximum attempts per message, including replays [default: 8]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_TRIES)), help_heading = LOSSES)]
+    pub tries: Option<u32>,
 
     /// With at-least-once, how often a message in doubt may be sent again; see the channel's setting
-    /// of that name
-    #[arg(long, value_name = "N", default_value_t = Resends::DEFAULT.max, help_heading = LOSSES)]
-    pub max_possible_duplicates: u32,
+    /// of that name [default: 3]
+    #[arg(long, value_name = "N", help_heading = LOSSES)]
+    pub max_possible_duplicates: Option<u32>,
 
     /// Use the documented features of this provider for --dedupe and --look-up
     #[arg(long, value_name = "NAME", value_parser = provider, help_heading = PROMISES)]
@@ -98,13 +112,13 @@ pub struct PlanArgs {
     pub foreign_match: Probability,
 
     /// How long after an attempt the resolver acts on it: the lease or longer. The shorter it is, the more replays fit
-    /// into the provider's idempotency window
-    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration, help_heading = PROMISES)]
-    pub act_after: Duration,
+    /// into the provider's idempotency window [default: 1m]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = PROMISES)]
+    pub act_after: Option<Duration>,
 
-    /// How much of the idempotency window must remain for a replay: the request timeout or more
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration, help_heading = PROMISES)]
-    pub margin: Duration,
+    /// How much of the idempotency window must remain for a replay: the request timeout or more [default: 10s]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = PROMISES)]
+    pub margin: Option<Duration>,
 
     /// Price of a message that never arrives
     #[arg(long, value_name = "PRICE", default_value = "1", value_parser = price, help_heading = PRICES)]
@@ -170,7 +184,36 @@ pub struct PlanArgs {
     pub windows: Vec<Duration>,
 }
 
+/// What `--channel` found, apart from the values of other options.
+#[derive(Clone, Debug, Serialize)]
+pub struct ConfiguredChannel {
+    pub name: String,
+    pub policy: String,
+    pub provider: String,
+    #[serde(skip)]
+    trust_absence: AbsenceTrust,
+}
+
 impl PlanArgs {
+    /// Fills the options that were not given from the channel's settings.
+    pub fn configure(&mut self, channel: &Channel) {
+        let provider = &channel.providers[0];
+        let capability = provider.adapter.capability();
+        self.dedupe.get_or_insert(capability.dedupe);
+        self.look_up.get_or_insert(capability.look_up);
+        self.tries.get_or_insert(channel.max_sends.min(MAX_TRIES));
+        self.max_possible_duplicates
+            .get_or_insert(channel.resends.max);
+        self.act_after.get_or_insert(channel.lease);
+        self.margin.get_or_insert(provider.request_timeout);
+        self.configured = Some(ConfiguredChannel {
+            name: channel.name.to_string(),
+            policy: channel.policy.to_string(),
+            provider: provider.name.to_string(),
+            trust_absence: provider.trust_absence,
+        });
+    }
+
     pub(super) fn situation(&self) -> Situation {
         let (dedupe, lookup) = self.provider.map_or((Dedupe::None, Lookup::None), |known| {
             (known.dedupe, known.lookup)
@@ -184,10 +227,12 @@ impl PlanArgs {
             crash_after_send: self.crash_after_send,
             late_log: self.late_log,
             foreign_match: self.foreign_match,
-            tries: self.tries,
-            max_possible_duplicates: self.max_possible_duplicates,
-            act_after: self.act_after,
-            margin: self.margin,
+            tries: self.tries.unwrap_or(8),
+            max_possible_duplicates: self.max_possible_duplicates.unwrap_or(Resends::DEFAULT.max),
+            act_after: self.act_after.unwrap_or(Duration::from_secs(60)),
+            margin: self.margin.unwrap_or(Duration::from_secs(10)),
+            trust_absence: (self.configured.as_ref())
+                .map_or(AbsenceTrust::Checked, |it| it.trust_absence),
         }
     }
 
@@ -205,7 +250,7 @@ impl PlanArgs {
         RunInputs {
             seed: self.seed,
             messages: self.messages,
-            tries: self.tries,
+            tries: situation.tries,
             request_loss: situation.request_lost(),
             answer_loss: situation.response_lost(),
         }

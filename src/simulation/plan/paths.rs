@@ -11,7 +11,7 @@ use super::probability::Probability;
 use super::situation::Situation;
 use crate::domain::{
     capability::{Capability, Dedupe, ReceiptSupport},
-    controls::{AbsenceTrust, ControlResult},
+    controls::ControlResult,
     outcome::{Doubt, LookupResult},
     policy::Policy,
     resolve::{Case, Evidence, Verdict, resolve},
@@ -205,7 +205,7 @@ fn decide(
         replay_exhausted: false,
         other_scope: false,
         hidden_by: None,
-        trust_absence: AbsenceTrust::Checked,
+        trust_absence: situation.trust_absence,
         is_first_request: false,
         provider_in_trouble: false,
         // The faults are independent, so other messages are accepted and logged meanwhile.

@@ -86,8 +86,11 @@ fn question(report: &PlanReport) -> String {
         ),
         None => format!("{}, {}.", dedupe(at.dedupe), lookup(at.lookup)),
     };
+    let named = report.channel.as_ref().map_or_else(String::new, |it| {
+        format!("{}, now {} through {}: ", it.name, it.policy, it.provider)
+    });
     let losses = format!(
-        "{} of requests and {} of responses lost; the worker dies in {} of attempts; up to {} attempts.",
+        "{named}{} of requests and {} of responses lost; the worker dies in {} of attempts; up to {} attempts.",
         percent(at.request_loss),
         percent(at.answer_loss),
         percent(at.crash),

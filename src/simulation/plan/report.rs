@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::{
-    args::PlanArgs,
+    args::{ConfiguredChannel, PlanArgs},
     catalogue::CatalogueEntry,
     decision::{Comparison, PolicyDecision, Prices, compare_capabilities, decide},
     formulas::Formulas,
@@ -39,6 +39,9 @@ pub const ASSUMPTIONS: [&str; 8] = [
 pub struct PlanReport {
     /// The assumptions behind the numbers.
     pub assumptions: [&'static str; 8],
+    /// The channel that was named.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub channel: Option<ConfiguredChannel>,
     /// The known provider that was named, before any override.
     pub provider: Option<CatalogueEntry>,
     /// The channel, overrides included.
@@ -91,6 +94,7 @@ impl PlanReport {
         };
         Self {
             assumptions: ASSUMPTIONS,
+            channel: args.configured.clone(),
             provider: args.provider,
             situation,
             prices,

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::notation::as_text;
 use super::probability::Probability;
+use crate::domain::controls::AbsenceTrust;
 use crate::domain::{
     capability::{Dedupe, Lookup},
     policy::Policy,
@@ -43,6 +44,9 @@ pub struct Situation {
     /// How much of the window must be left for a replay: the request timeout or more.
     #[serde(serialize_with = "as_text")]
     pub margin: Duration,
+    /// Whether a search of the log that finds nothing proves that nothing was sent.
+    #[serde(skip)]
+    pub trust_absence: AbsenceTrust,
 }
 
 impl Situation {
@@ -68,6 +72,7 @@ impl Situation {
             max_possible_duplicates: u32::MAX,
             act_after: Duration::from_secs(60),
             margin: Duration::from_secs(10),
+            trust_absence: AbsenceTrust::Checked,
         }
     }
 
