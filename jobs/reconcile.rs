@@ -137,6 +137,12 @@ async fn reconcile(
     };
     report.backlog = resolver.backlog().await?;
     report.orphaned = resolver.orphans().await?;
+    let channels = Vec::from_iter(resolver.channels.keys().map(ToString::to_string));
+    for counts in resolver.ledger.channel_counts(&channels).await? {
+        report.remaining.claimed += counts.in_flight;
+        report.remaining.in_doubt += counts.in_doubt;
+        report.remaining.parked += counts.parked;
+    }
     Ok(report)
 }
 

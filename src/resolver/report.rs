@@ -35,9 +35,38 @@ pub struct ResolverReport {
     pub orphaned: Vec<Orphans>,
     /// What is still due for a check.
     pub backlog: Vec<Backlog>,
+    /// What remains on the configured channels after the pass.
+    pub remaining: RemainingRows,
     /// Resends that exceeded `resolver.max_resends`.
     #[serde(skip)]
     pub(super) held_back: usize,
+}
+
+/// Notifications whose outcome is not known.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct RemainingRows {
+    /// Claimed, with a lease that has not ended.
+    pub claimed: i64,
+    pub in_doubt: i64,
+    pub parked: i64,
+}
+
+impl fmt::Display for RemainingRows {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let lines = [
+            (
+                self.claimed,
+                "still claimed by a worker. If it died, repeat this once the channel's `lease` has ended.",
+            ),
+            (self.in_doubt, "in doubt, and waiting for the next check."),
+            (
+                self.parked,
+                "parked for an operator: `nuncio list --stuck`.",
+            ),
+        ];
+        let mut lines = lines.iter().filter(|(rows, _)| *rows > 0);
+        lines.try_for_each(|(rows, state)| write!(f, "\n{rows} {state}"))
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -129,10 +158,7 @@ impl fmt::Display for ResolverReport {
                 true => "",
                 false => " on the configured channels",
             };
-            write!(
-                f,
-                "Nothing{more} to settle{whose}. Parked notifications need an operator: `nuncio list --stuck`."
-            )?;
+            write!(f, "Nothing{more} to settle{whose}.{}", self.remaining)?;
             return self.write_remaining(f);
         }
         let mut table = table(["channel", "decision", "rows"]);

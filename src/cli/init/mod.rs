@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 
-use self::providers::{PROVIDERS, ProviderTemplate, SANDBOX};
+use self::providers::{PROVIDERS, ProviderTemplate, SANDBOX, WITHOUT_DEDUPE};
 use super::exit::{COULD_NOT_RUN, NOT_CHANGED};
 use super::{fail, print};
 use crate::domain::country;
@@ -53,6 +53,16 @@ const SMTP: &str = "\
 # [intake.smtp]
 # listen = \"127.0.0.1:2525\"
 # channel = \"email-transactional\"   # for clients that do not log in
+";
+
+const RECEIPTS_AND_CONSOLE: &str = "\
+# Delivery receipts, bounces and opt-outs from providers: docs/guides/receipts.md
+# [receipts]
+# url = \"https://hooks.example.com\"   # the public URL of a TLS proxy for 127.0.0.1:8081
+
+# The web console: docs/operations/console.md
+# [console]
+# listen = \"127.0.0.1:8083\"
 ";
 
 /// Write a first configuration for your providers.
@@ -128,10 +138,14 @@ fn render(args: &InitArgs) -> String {
             .any(sends_email)
             .then(|| SMTP.to_owned()),
     );
+    parts.push(RECEIPTS_AND_CONSOLE.to_owned());
     for kind in [Kind::Sms, Kind::Email] {
         parts.extend(channels::render(kind, args));
     }
     parts.extend(args.provider.iter().map(|provider| provider.render()));
+    if (args.provider.iter()).any(|provider| provider.name == SANDBOX) {
+        parts.push(WITHOUT_DEDUPE.to_owned());
+    }
     parts.join("\n")
 }
 
@@ -232,9 +246,21 @@ mod tests {
             let config = config::parse("nuncio.toml", &text, &env);
             let config = config.unwrap_or_else(|errors| panic!("{errors}\n{text}"));
             assert_eq!(config.warnings, [""; 0], "{text}");
+            let enabled = [
+                "[receipts]",
+                "url = \"https://hooks",
+                "[console]",
+                "listen = \"127.0.0.1:8083",
+            ]
+            .iter()
+            .fold(text.clone(), |text, line| {
+                text.replace(&format!("# {line}"), line)
+            });
+            let enabled = config::parse("nuncio.toml", &enabled, &env).expect("valid");
+            assert!(enabled.receipts.is_some() && enabled.console.is_some());
             assert!(text.contains("\ndecode_ce_headers = true"));
             assert_eq!(config.broker.is_enabled(), !no_broker, "{text}");
-            assert!(matches!(config.channels.len(), 3 | 6), "{text}");
+            assert!(matches!(config.channels.len(), 3 | 6 | 7), "{text}");
             assert!(config.suppression_key.is_some(), "{text}");
             let without_key = |name: &str| env(name).filter(|_| name != "NUNCIO_SUPPRESSION_KEY");
             let keyless = config::parse("nuncio.toml", &text, &without_key).expect("valid");
@@ -262,7 +288,8 @@ mod tests {
             ));
             for channel in &config.channels {
                 let may_drop = channel.limits.per_recipient.is_some();
-                assert_eq!(may_drop, !channel.name.ends_with("transactional"), "{text}");
+                let is_limited = ["codes", "marketing"].map(|it| channel.name.ends_with(it));
+                assert_eq!(may_drop, is_limited.contains(&true), "{text}");
                 let body = match channel.kind {
                     Kind::Sms => r#"{"key":"k","to":"+442079460018","text":"a"}"#,
                     Kind::Email => r#"{"key":"k","to":"ann@example.org","subject":"a","text":"a"}"#,

@@ -96,6 +96,38 @@ settle = "5m"
 retention = "30d"
 "#;
 
+/// A channel and a provider for the tutorial's crash.
+pub(super) const WITHOUT_DEDUPE: &str = r#"# For the tutorial: like most SMS providers, this one sends a repeated request again, so only its log settles doubt.
+# The times are too short for a real provider.
+[channels.sms-no-dedupe]
+kind = "sms"
+providers = ["sandbox-no-dedupe"]
+policy = "at-most-once"
+lease = "16s"
+
+[providers.sandbox-no-dedupe]
+kind = "http"
+request_timeout = "10s"
+
+[providers.sandbox-no-dedupe.send]
+url = "http://127.0.0.1:8025/send"
+json = { reference = "{{ send_key }}", to = "{{ to }}", text = "{{ text }}" }
+not_processed = [429, 503]
+answers = [
+  { json = { "$.status" = "accepted" }, id = "$.id", means = "accepted" },
+  { status = 400, json = { "$.status" = "refused" }, error_code = "$.code", means = "refused" },
+]
+
+[providers.sandbox-no-dedupe.lookup]
+by = "reference"
+url = "http://127.0.0.1:8025/log?reference={{ send_key }}"
+records = "$.records"
+reference = "$.reference"
+id = "$.id"
+settle = "2s"
+retention = "30d"
+"#;
+
 pub(super) const PROVIDERS: &[ProviderTemplate] = &[
     ProviderTemplate::new("aws-sms", SMS, AWS),
     ProviderTemplate::new(

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Output;
+use std::time::Duration;
 
 use nuncio::domain::phase::Phase::{Queued, Sent, Suppressed};
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -110,7 +111,11 @@ async fn the_tutorial_works_as_written() {
             "nuncio sandbox &" => {}
             "nuncio run &" => {
                 let generated = std::fs::read_to_string(directory.join("nuncio.toml"));
-                let config = isolate(&world, &generated.expect("written"));
+                // A slow machine must not outlast the request or the lease.
+                let generated = (generated.expect("written"))
+                    .replace("request_timeout = \"10s\"", "request_timeout = \"20s\"")
+                    .replace("lease = \"16s\"", "lease = \"10m\"");
+                let config = isolate(&world, &generated);
                 let mut worker = world.spawn(&config, &[]);
                 let line = worker.wait_for_log("listening for notifications").await;
                 let (_, address) = line.split_once("address=").expect("a logged address");
@@ -122,6 +127,8 @@ async fn the_tutorial_works_as_written() {
                     ("USER", "ann".to_owned()),
                 ];
             }
+            "kill -9 %2; wait %2" => running.take().expect("a worker").kill().await,
+            "sleep 16" => world.advance_time(Duration::from_secs(660)).await,
             "kill %2; wait %2" => {
                 running.take().expect("a worker").stop().await;
             }
@@ -133,6 +140,7 @@ async fn the_tutorial_works_as_written() {
         ("login/1", Sent, 1),
         ("login/2", Sent, 1),
         ("login/3", Suppressed, 1),
+        ("crash/1", Sent, 1),
         ("invoice/", Sent, 1),
         ("sale/eve", Queued, 1),
         ("sale/ann", Suppressed, 1),
@@ -152,7 +160,7 @@ async fn the_tutorial_works_as_written() {
         holds.then_some(())
     })
     .await;
-    assert_eq!(world.sandbox.summary().await["sent"], 11);
+    assert_eq!(world.sandbox.summary().await["sent"], 12);
     running.expect("a worker").stop().await;
 }
 
@@ -215,6 +223,41 @@ async fn the_generated_config_runs_without_a_suppression_key_until_one_was_used(
         "{ended:?}"
     );
     assert_eq!(world.nuncio(&config, &["check"]).await.code, Some(1));
+}
+
+#[tokio::test]
+async fn plan_takes_the_settings_of_a_channel_unless_options_override_them() {
+    let world = World::new().await;
+    let directory = directory(&world);
+    shell(&directory, "nuncio init --provider sandbox", &[]).await;
+    let plan = async |options: &str| {
+        let output = shell(&directory, &format!("nuncio plan --json {options}"), &[]).await;
+        let mut plan: serde_json::Value = serde_json::from_slice(&output.stdout).expect(options);
+        plan.as_object_mut().expect("an object").remove("channel");
+        plan
+    };
+    let limits = "--tries 20 --margin 10s";
+    let codes =
+        format!("{limits} --act-after 30s --dedupe replay:24h --look-up by-reference:5m,30d");
+    assert_eq!(plan("--channel sms-codes").await, plan(&codes).await);
+    assert_eq!(
+        plan("--channel sms-no-dedupe --look-up none").await,
+        plan(&format!("{limits} --act-after 16s")).await
+    );
+
+    let trusting = plan("--channel sms-no-dedupe").await;
+    let distrust = "sed -i '/^request_timeout/a trust_absence = \"never\"' nuncio.toml";
+    shell(&directory, distrust, &[]).await;
+    assert_ne!(
+        plan("--channel sms-no-dedupe").await["decision"],
+        trusting["decision"]
+    );
+    let unknown = shell(&directory, "nuncio plan --channel sms", &[]).await;
+    let error = String::from_utf8_lossy(&unknown.stderr);
+    assert!(
+        !unknown.status.success() && error.contains("sms-codes"),
+        "{unknown:?}"
+    );
 }
 
 #[tokio::test]
