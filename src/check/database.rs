@@ -40,7 +40,7 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) -> Result<()
         .map_err(|e| e.to_string())?;
     match ledger.open_suppression_list().await {
         Err(error) if error.is_schema_missing() => {
-            report.warnings.push(error.to_string());
+            report.warnings.push(LedgerError::NO_SCHEMA.into());
             return Ok(());
         }
         Err(LedgerError::WrongSuppressionSecret) => {

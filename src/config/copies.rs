@@ -21,7 +21,15 @@ pub fn max_copies(channel: &Channel) -> u32 {
 pub fn describe_copies(channel: &Channel) -> Vec<String> {
     let providers = channel.providers.iter();
     let mut lines = describe_counted_copies(channel);
-    lines.extend(providers.filter_map(|one| describe_log_risk(one, channel.max_sends)));
+    for provider in providers {
+        let Some(risk) = describe_log_risk(provider, channel.max_sends) else {
+            continue;
+        };
+        if provider.trust_absence != AbsenceTrust::Never {
+            lines[0] = lines[0].replacen("worst case:", "worst case with an accurate log:", 1);
+        }
+        lines.push(risk);
+    }
     lines
 }
 

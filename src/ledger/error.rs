@@ -68,6 +68,9 @@ pub enum LedgerError {
 }
 
 impl LedgerError {
+    /// The explanation of an error for which [`Self::is_schema_missing`] holds.
+    pub const NO_SCHEMA: &str = "the database has no ledger for this version of nuncio yet: `nuncio run` or `nuncio migrate` sets it up";
+
     /// Whether the error is transient, so that a retry may succeed.
     #[must_use]
     pub fn is_transient(&self) -> bool {
@@ -176,9 +179,7 @@ fn describe(error: &sqlx::Error) -> String {
             "a sequence is behind its table, as after a move by logical replication: run `nuncio migrate` as the schema's owner ({error})"
         )
     } else if lacks_schema(error) {
-        format!(
-            "the database has no ledger for this version of nuncio yet: `nuncio run` or `nuncio migrate` sets it up ({error})"
-        )
+        format!("{} ({error})", LedgerError::NO_SCHEMA)
     } else {
         format!("database error: {error}")
     }
