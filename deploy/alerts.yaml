@@ -210,6 +210,20 @@ groups:
           summary: "A send limit or a blocked range has dropped messages on channel {{ $labels.channel }}"
           runbook_url: runbook.md#task-a-limit-drops-messages
 
+      - alert: NuncioIntakeRefused
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="intake_refused"}) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "Messages for channel {{ $labels.channel }} were refused over HTTP or SMTP"
+          runbook_url: runbook.md#task-messages-are-refused-at-intake
+
+      - alert: NuncioPruneOverdue
+        expr: max by (cluster, namespace, job, code, level) (nuncio_health_finding{code="prune_overdue"}) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "Notifications have outlasted retention.keep by more than a week"
+          runbook_url: runbook.md#task-retention
+
       - alert: NuncioReceiptsRejected
         expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="receipts_rejected"}) > 0
         for: 5m

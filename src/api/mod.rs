@@ -8,6 +8,7 @@ mod in_flight;
 mod key_query;
 mod post;
 mod problem;
+mod refusals;
 mod request_body;
 mod request_metrics;
 mod status;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
+use axum::middleware::from_fn_with_state;
 use axum::routing::{any, get};
 
 use self::body_budget::BodyBudget;
@@ -26,6 +28,7 @@ use self::callers::Callers;
 use self::in_flight::InFlightKeys;
 use self::request_metrics::measured;
 use crate::config::intake::IntakeConfig;
+use crate::intake::refusals::RefusalLog;
 use crate::intake::submit::Submissions;
 use crate::ledger::Ledger;
 use crate::telemetry::metrics::http::{ByOperation, HttpMetrics};
@@ -41,6 +44,7 @@ pub struct Api {
     pub(crate) channels: BTreeMap<Arc<str>, Submissions>,
     in_flight: Arc<InFlightKeys>,
     pub(crate) body_budget: BodyBudget,
+    pub(crate) refusals: Arc<RefusalLog>,
     decode_ce_headers: bool,
 }
 
@@ -58,6 +62,7 @@ impl Api {
             channels,
             in_flight: Arc::default(),
             body_budget,
+            refusals: Arc::default(),
             decode_ce_headers: config.decode_ce_headers,
         }
     }
@@ -89,6 +94,7 @@ impl Api {
         for (route, handlers) in routes {
             router = router.route(route, measured(route, handlers, metrics));
         }
-        router.with_state(self)
+        let refusals = from_fn_with_state(self.refusals.clone(), refusals::record);
+        router.layer(refusals).with_state(self)
     }
 }

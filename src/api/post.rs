@@ -4,20 +4,22 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::header::LOCATION;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use chrono::{DateTime, Utc};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use super::callers::ApiCaller;
 use super::in_flight::MAX_WAIT;
 use super::problem::Problem;
+use super::refusals::Problems;
 use super::request_body::{self, ParsedBody, PostedMessage};
 use super::{Api, headers};
 use crate::domain::copies::rank;
@@ -78,16 +80,60 @@ pub(super) async fn post(
     body: Body,
 ) -> Result<Response, Problem> {
     let caller = api.callers.authenticate(&headers)?;
+    let channel = query.channel.as_deref();
+    let received = receive(api, &caller, channel, &headers, body).await;
+    let (mut results, is_array) = received.map_err(|mut problem| {
+        problem.caller = Some(caller.name.clone());
+        problem.on_channel(
+            request_body::resolve_channel(&caller, channel)
+                .ok()
+                .as_ref(),
+        )
+    })?;
+    let mut problems = Vec::new();
+    for result in &mut results {
+        match result {
+            MessageResult::Accepted(accepted) => {
+                accepted.status = is_array.then_some(StatusCode::ACCEPTED.as_u16());
+            }
+            MessageResult::Rejected(problem) => {
+                problem.caller = Some(caller.name.clone());
+                problems.push(problem.clone());
+            }
+        }
+    }
+    if is_array {
+        let problems = Extension(Problems(problems));
+        return Ok((problems, Json(ArrayResponse { results })).into_response());
+    }
+    match results.pop().ok_or_else(Problem::ledger_unavailable)? {
+        MessageResult::Rejected(problem) => Err(problem),
+        MessageResult::Accepted(body) => {
+            let location = [(LOCATION, format!("/v1/notifications/{}", body.id))];
+            let replayed = body.duplicate.then_some([("idempotent-replayed", "true")]);
+            Ok((StatusCode::ACCEPTED, location, replayed, Json(body)).into_response())
+        }
+    }
+}
+
+/// The result of each message, and whether the body is an array. An error applies to the whole request.
+async fn receive(
+    api: Arc<Api>,
+    caller: &ApiCaller,
+    channel: Option<&str>,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<(Vec<MessageResult>, bool), Problem> {
     let body = timeout(TIMEOUT, api.body_budget.read(body)).await;
     let (body, mut permit) = body.map_err(|_| {
         let detail = format!("the body did not arrive within {} s", TIMEOUT.as_secs());
         Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
     })??;
-    let envelope = headers::envelope(&headers, api.decode_ce_headers)?;
-    let encoding = headers::content_encoding(&headers);
+    let envelope = headers::envelope(headers, api.decode_ce_headers)?;
+    let encoding = headers::content_encoding(headers);
     let text = api.body_budget.unpack(&mut permit, body, encoding)?;
     let ParsedBody { items, is_array } =
-        request_body::parse(&api, &caller, query.channel.as_deref(), &envelope, &text)?;
+        request_body::parse(&api, caller, channel, &envelope, &text)?;
     drop(text);
     let counts = items
         .iter()
@@ -100,25 +146,9 @@ pub(super) async fn post(
         drop(permit);
         results
     });
-    let mut results = match timeout(TIMEOUT, task).await {
-        Ok(Ok(results)) => results?,
-        Ok(Err(_)) | Err(_) => return Err(Problem::ledger_unavailable()),
-    };
-    if is_array {
-        for result in &mut results {
-            if let MessageResult::Accepted(accepted) = result {
-                accepted.status = Some(StatusCode::ACCEPTED.as_u16());
-            }
-        }
-        return Ok(Json(ArrayResponse { results }).into_response());
-    }
-    match results.pop().ok_or_else(Problem::ledger_unavailable)? {
-        MessageResult::Rejected(problem) => Err(problem),
-        MessageResult::Accepted(body) => {
-            let location = [(LOCATION, format!("/v1/notifications/{}", body.id))];
-            let replayed = body.duplicate.then_some([("idempotent-replayed", "true")]);
-            Ok((StatusCode::ACCEPTED, location, replayed, Json(body)).into_response())
-        }
+    match timeout(TIMEOUT, task).await {
+        Ok(Ok(results)) => Ok((results?, is_array)),
+        Ok(Err(_)) | Err(_) => Err(Problem::ledger_unavailable()),
     }
 }
 
@@ -155,13 +185,15 @@ async fn submit(
     let submitted = submitted.map_err(|SubmitError| Problem::ledger_unavailable())?;
     let statuses = statuses(api, submitted.iter().flat_map(|(.., claims)| claims)).await;
     for (submissions, indexes, claims) in submitted {
+        let channel = Some(&submissions.channel);
+        let problem = |rejection| Problem::from(rejection).on_channel(channel);
         for (index, claim) in indexes.into_iter().zip(claims) {
             results[index] = Some(match claim {
                 Ok(taken) => match taken.rejection(submissions.retention) {
                     None => accepted(&taken, &statuses),
-                    Some(rejection) => rejected(&taken, rejection.into()),
+                    Some(rejection) => rejected(&taken, problem(rejection)),
                 },
-                Err(rejection) => MessageResult::Rejected(rejection.into()),
+                Err(rejection) => MessageResult::Rejected(problem(rejection)),
             });
         }
     }

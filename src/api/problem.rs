@@ -1,5 +1,6 @@
 //! Error responses, as RFC 9457 problem details.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
@@ -8,15 +9,19 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 
+use super::refusals::Problems;
 use crate::intake::decode::Rejection;
 
 /// An error response, or the error of one message in an array.
 #[derive(Clone, Debug)]
 pub(super) struct Problem {
-    status: StatusCode,
+    pub(super) status: StatusCode,
     /// A stable code. For an invalid message it equals the quarantine reason.
-    reason: &'static str,
-    detail: String,
+    pub(super) reason: &'static str,
+    pub(super) detail: String,
+    /// Who posted the message, and to which of its channels. Not part of the response.
+    pub(super) caller: Option<Arc<str>>,
+    pub(super) channel: Option<Arc<str>>,
     retry_after: Option<Duration>,
     /// Additional top-level fields.
     extensions: Vec<(&'static str, String)>,
@@ -28,6 +33,8 @@ impl Problem {
             status,
             reason,
             detail: detail.into(),
+            caller: None,
+            channel: None,
             retry_after: None,
             extensions: Vec::new(),
         }
@@ -36,6 +43,18 @@ impl Problem {
     pub(super) fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.extensions.push((name, value.into()));
         self
+    }
+
+    pub(super) fn on_channel(mut self, channel: Option<&Arc<str>>) -> Self {
+        self.channel = channel.cloned();
+        self
+    }
+
+    /// Whether repeating the request would not help.
+    pub(super) fn is_permanent(&self) -> bool {
+        self.status.is_client_error()
+            && self.status != StatusCode::REQUEST_TIMEOUT
+            && self.retry_after.is_none()
     }
 
     fn retry_after(mut self, wait: Duration) -> Self {
@@ -120,6 +139,7 @@ impl IntoResponse for Problem {
             let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
             headers.insert(RETRY_AFTER, HeaderValue::from(seconds.max(1)));
         }
+        response.extensions_mut().insert(Problems(vec![self]));
         response
     }
 }

@@ -101,7 +101,9 @@ fn item(
     text: &[u8],
 ) -> Result<PostedMessage, Problem> {
     let named = envelope.message_id.as_deref();
-    let outer = PeekedFields::read(text)?;
+    let outer = PeekedFields::read(text).map_err(|rejection| {
+        Problem::from(rejection).on_channel(resolve_channel(caller, channel).ok().as_ref())
+    })?;
     let is_event = envelope.content_type.as_deref() == Some("application/cloudevents+json");
     let inner = outer.data.filter(|_| is_event);
     let peeked = match inner {
@@ -109,14 +111,16 @@ fn item(
         None => outer,
     };
     let key = peeked.key();
+    let provided = peeked.channel().filter(|name| !name.is_empty());
+    let channel = resolve_channel(caller, provided.as_deref().or(channel));
     if let (Some(named), Some(key)) = (named, peeked.own_key())
         && named != key
     {
         let detail = "the Idempotency-Key header differs from the field \"key\"";
-        return Err(Problem::bad_key(detail).with("field", "key"));
+        let problem = Problem::bad_key(detail).with("field", "key");
+        return Err(problem.on_channel(channel.as_ref().ok()));
     }
-    let provided = peeked.channel().filter(|name| !name.is_empty());
-    let channel = resolve_channel(caller, provided.as_deref().or(channel))?;
+    let channel = channel?;
     let key = named.map(str::to_owned).or(key);
     let limit = api
         .channels

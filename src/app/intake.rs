@@ -97,6 +97,8 @@ impl RunningProcess {
             return;
         };
         let api = Arc::new(Api::new(config, self.ledger.clone(), submissions));
+        let (ledger, stop) = (self.ledger.clone(), self.background_stop.clone());
+        self.spawn_background(api.refusals.clone().keep_flushing(ledger, stop));
         let certificate = intake.certificate.map(|certificate| {
             let (served, renewals) = ServedCertificate::new(certificate, self.stop.clone());
             self.spawn_background(renewals);

@@ -153,6 +153,7 @@ fn read(mut file: Section<'_, '_>) -> ParsedSections {
     let resolver = process::resolver(&mut file);
     let (suppression_key, stop_keywords) = process::suppression(&mut file);
     let retention = retention::retention(&mut file);
+    names.keep = Some(retention.keep);
     let log = process::log(&mut file);
     let receipts = process::receipts(&mut file);
     let events = events::events(&mut file).map(|events| EventsConfig {

@@ -1,6 +1,7 @@
 //! The names of channels, providers and outboxes. They are read without any secret, so every command has them.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use rlibphonenumber::Region;
 use toml_span::Value;
@@ -48,6 +49,8 @@ pub struct ConfiguredNames {
     pub capabilities: HashMap<String, Capability>,
     /// The providers whose log is reconciled continuously.
     pub reconciled: Vec<String>,
+    /// `retention.keep`.
+    pub keep: Option<Duration>,
     /// What the send gate enforces on each channel.
     pub gates: HashMap<String, GateSettings>,
 }
@@ -66,8 +69,8 @@ pub struct GateSettings {
 }
 
 impl ConfiguredNames {
-    /// Reads all but `capabilities` and `gates`, before any section is consumed. Ignores values of the wrong type, which
-    /// the full parse reports.
+    /// Reads all but `capabilities`, `keep` and `gates`, before any section is consumed. Ignores values of the wrong
+    /// type, which the full parse reports.
     pub(super) fn read(file: &Section<'_, '_>) -> Self {
         let mut names = Self::default();
         for (name, channel) in entries(file, "channels") {

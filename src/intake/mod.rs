@@ -18,6 +18,7 @@ mod place;
 pub mod prepare;
 pub mod quarantined_key;
 pub mod raw;
+pub mod refusals;
 pub mod submit;
 pub mod summary;
 

@@ -79,6 +79,9 @@ impl SmtpServer {
                 break closing;
             }
         };
+        if let Closing(Some(reply)) = &closing {
+            session.record_refusal(reply, false);
+        }
         connection.close(closing).await;
     }
 
@@ -102,6 +105,7 @@ impl SmtpServer {
                     Ok(email) => self.commit(&channel.name, transaction, email).await,
                     Err(reply) => reply,
                 };
+                session.record_refusal(&reply, true);
                 connection.reply(&reply);
                 connection.restart_shutdown_timer();
             }

@@ -12,6 +12,8 @@ pub(super) struct Reply {
     pub(super) code: u16,
     /// The enhanced status code. The greeting, the reply to EHLO and intermediate replies have none.
     pub(super) status: &'static str,
+    /// The reason of a [`Rejection`].
+    rejection: Option<&'static str>,
     lines: Vec<Cow<'static, str>>,
 }
 
@@ -21,6 +23,7 @@ impl Reply {
         Self {
             code,
             status,
+            rejection: None,
             lines,
         }
     }
@@ -32,6 +35,24 @@ impl Reply {
     pub(super) fn with_line(mut self, text: impl Into<Cow<'static, str>>) -> Self {
         self.lines.push(text.into());
         self
+    }
+
+    /// The reason code and the text, if the reply refuses something. The codes follow those of the HTTP API.
+    pub(super) fn refusal(&self) -> Option<(&'static str, &str)> {
+        let reason = match self.status {
+            // The second closes an idle connection.
+            status if self.code < 400 || status == "4.4.2" => return None,
+            "4.3.0" => "ledger",
+            "4.3.1" | "4.3.2" => "busy",
+            "4.5.3" => "too_many_recipients",
+            "4.7.1" => "rate",
+            "5.1.3" => "bad_recipient",
+            "5.1.7" => "bad_sender",
+            "5.3.4" => "too_large",
+            "5.7.0" | "5.7.8" | "5.7.11" => "unauthorized",
+            _ => "bad_command",
+        };
+        Some((self.rejection.unwrap_or(reason), self.lines.first()?))
     }
 
     /// Only printable ASCII is kept, so that no text can forge a reply.
@@ -64,7 +85,10 @@ impl From<Rejection> for Reply {
             "too_large" => (552, "5.3.4"),
             _ => (554, "5.6.0"),
         };
-        Self::new(code, status, format!("{reason}: {detail}"))
+        Self {
+            rejection: Some(reason),
+            ..Self::new(code, status, format!("{reason}: {detail}"))
+        }
     }
 }
 

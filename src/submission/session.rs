@@ -15,6 +15,7 @@ use crate::api::callers::ApiCaller;
 use crate::config::Channel;
 use crate::domain::notification::Kind;
 use crate::domain::recipient;
+use crate::intake::refusals::Refusal;
 
 /// Recipients per transaction: the minimum of RFC 5321, 4.5.3.1.8.
 const MAX_RECIPIENTS: usize = 100;
@@ -80,15 +81,34 @@ impl<'a> Session<'a> {
         let result = self.execute(line);
         self.refused.take_if(|_| self.transaction.is_none());
         result.unwrap_or_else(|reply| {
-            let is_rcpt = line
-                .get(..4)
-                .is_some_and(|verb| verb.eq_ignore_ascii_case(b"RCPT"));
-            if let Some(refused) = self.refused.as_mut().filter(|_| is_rcpt) {
+            let is = |verb| {
+                line.get(..4)
+                    .is_some_and(|it| it.eq_ignore_ascii_case(verb))
+            };
+            if let Some(refused) = self.refused.as_mut().filter(|_| is(b"RCPT")) {
                 refused.record(reply.code);
             }
+            // A pipelining client gets 503 for the commands that follow a refused one.
+            self.record_refusal(&reply, (is(b"MAIL") || is(b"RCPT")) && reply.code != 503);
             self.errors += u32::from(reply.status.starts_with("5.5."));
             Step::Reply(reply)
         })
+    }
+
+    /// Records the reply if it is a refusal. `is_about_email`: it refuses an email or a recipient, not just a command.
+    pub(super) fn record_refusal(&self, reply: &Reply, is_about_email: bool) {
+        let Some((reason, detail)) = reply.refusal() else {
+            return;
+        };
+        let refusal = Refusal {
+            protocol: "smtp",
+            code: reply.code,
+            reason,
+            caller: self.caller.as_ref().map(|caller| caller.name.clone()),
+            channel: self.channel.as_ref().map(|channel| channel.name.clone()),
+            loses_message: is_about_email && reply.code >= 500,
+        };
+        self.server.api.refusals.record(refusal, detail);
     }
 
     fn execute(&mut self, line: &[u8]) -> Result<Step, Reply> {

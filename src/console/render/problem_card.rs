@@ -25,6 +25,8 @@ pub fn checks(has_broker: bool) -> Vec<&'static str> {
         "budgets, and backlogs that will expire",
         "messages that expired or were dropped by a limit",
         "the last reconciliation",
+        "messages refused over HTTP or SMTP",
+        "overdue pruning",
     ];
     all.extend(has_broker.then_some("queues and dead letters in RabbitMQ"));
     all
@@ -161,6 +163,8 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         }
         FindingCode::Quarantined => ("View quarantine", "/quarantine".into()),
         FindingCode::BrokerUnreachable
+        | FindingCode::IntakeRefused
+        | FindingCode::PruneOverdue
         | FindingCode::EventsLate
         | FindingCode::DatabaseReadOnly
         | FindingCode::SecondLedger

@@ -98,8 +98,12 @@ codes! {
         Paused = "paused",
         /// Messages were quarantined recently.
         Quarantined = "quarantined",
+        /// Many messages were refused over HTTP or SMTP.
+        IntakeRefused = "intake_refused",
         /// A destination does not accept events.
         EventsLate = "events_late",
+        /// Notifications are kept for much longer than `retention.keep`.
+        PruneOverdue = "prune_overdue",
     }
 }
 

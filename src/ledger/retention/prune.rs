@@ -59,6 +59,23 @@ impl Ledger {
         self.fetch_optional(query).await
     }
 
+    /// Whether any notification has been final for `age`. It reads only the 1,000 that were accepted last before then.
+    pub async fn has_prunable(&self, age: Duration) -> Result<bool, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select exists (
+                select from (
+                    select id, phase, due_at, owner, settled_at from entry
+                    where accepted_at < $1 order by accepted_at desc limit 1000) e
+                where case when is_batch_claim(phase, due_at)
+                    then exists (
+                        select from acceptance a where a.token = e.owner and e.id = any(a.ids) and a.at < $1 offset 0)
+                    else settled_at < $1 and phase not in ('queued', 'sending', 'parked') end
+             ) as "found!""#,
+            self.prune_cutoff(age).await?,
+        );
+        self.fetch_one(query).await
+    }
+
     /// Advances the pruning horizon to `age` ago plus `margin`. Call it before deleting. For events before the horizon, a
     /// missing key proves nothing, even if retention is extended later.
     ///

@@ -7,6 +7,7 @@ pub(crate) mod database;
 pub mod evidence;
 pub mod expiry;
 pub mod health;
+pub mod intake_refusals;
 pub mod losses;
 pub mod missing_template;
 pub mod orphans;

@@ -4,7 +4,7 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
-use super::{StatusSnapshot, database, evidence, losses, outboxes, pumping};
+use super::{StatusSnapshot, database, evidence, intake_refusals, losses, outboxes, pumping};
 use crate::config::ConfiguredNames;
 use crate::domain::capability::ReceiptSupport;
 use crate::domain::health::rates::{self, RateFinding, Sample};
@@ -152,6 +152,8 @@ const fn runbook(code: FindingCode) -> &'static str {
         FindingCode::ReceiptsRejected => "runbook.md#task-receipts-are-missing",
         FindingCode::Paused => "runbook.md#task-pause-a-channel",
         FindingCode::Quarantined => "runbook.md#task-messages-in-quarantine",
+        FindingCode::IntakeRefused => "runbook.md#task-messages-are-refused-at-intake",
+        FindingCode::PruneOverdue => "runbook.md#task-retention",
         FindingCode::EventsLate => "runbook.md#task-events-are-delayed",
     }
 }
@@ -209,6 +211,8 @@ impl StatusSnapshot {
                 .iter()
                 .map(evidence::unreliable_log),
         );
+        all.extend((self.health.intake_refusals.iter()).filter_map(intake_refusals::finding));
+        all.extend(self.health.is_prune_overdue.then(overdue_prune));
         let stale = (self.health.counted_until).filter(|at| now - *at > STATS_STALE_AFTER);
         all.extend(stale.map(|at| stale_stats(at, now)));
         all
@@ -387,6 +391,16 @@ fn stale_stats(counted_until: DateTime<Utc>, now: DateTime<Utc>) -> HealthFindin
         "nuncio workers".to_owned(),
     ];
     HealthFinding::new(FindingCode::StatsStale, Level::Warning, text)
+}
+
+fn overdue_prune() -> HealthFinding {
+    let text = [
+        "Old notifications are not being deleted",
+        "Some have outlasted `retention.keep` by more than a week. Run `nuncio prune` daily. It keeps those whose events still wait.",
+        "nuncio prune --dry-run",
+    ];
+    let text = text.map(str::to_owned);
+    HealthFinding::new(FindingCode::PruneOverdue, Level::Warning, text)
 }
 
 /// A value for `--since` that includes `since`, with a margin for the time it takes to run the command.

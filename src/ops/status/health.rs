@@ -1,5 +1,7 @@
 //! The data on which the delivery health rules decide.
 
+use std::time::Duration;
+
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::StatusSnapshot;
@@ -15,9 +17,13 @@ use crate::ledger::claim::quota::BudgetUsage;
 use crate::ledger::control::log_controls::MissingControl;
 use crate::ledger::status::evidence::EvidenceStatus;
 use crate::ledger::status::expiry::ChannelExpiry;
+use crate::ledger::status::intake_refusals::ChannelRefusals;
 use crate::ledger::status::losses::Loss;
 use crate::ledger::status::ranges::DenseRange;
 use crate::ledger::{Ledger, LedgerError};
+
+/// How long prunable rows may outlast `retention.keep`: enough for a weekly job.
+const PRUNE_GRACE: Duration = Duration::from_secs(7 * 86_400);
 
 /// Recent outcomes and reconciliations of the configured channels and providers.
 #[derive(Default)]
@@ -38,6 +44,9 @@ pub(crate) struct HealthData {
     pub dense_ranges: Vec<DenseRange>,
     pub outboxes: Vec<OutboxStatus>,
     pub missing_controls: Vec<MissingControl>,
+    /// Only the channels that have any.
+    pub intake_refusals: Vec<ChannelRefusals>,
+    pub is_prune_overdue: bool,
 }
 
 impl HealthData {
@@ -58,6 +67,11 @@ impl HealthData {
             dense_ranges: ledger.dense_ranges(&names.sms_channels).await?,
             outboxes: ledger.outbox_statuses(&names.outboxes).await?,
             missing_controls: ledger.missing_controls(&names.providers).await?,
+            intake_refusals: ledger.intake_refusals(&names.channels).await?,
+            is_prune_overdue: match names.keep {
+                Some(keep) => ledger.has_prunable(keep + PRUNE_GRACE).await?,
+                None => false,
+            },
             now: Some(recent.now),
             cohorts: recent.cohorts,
             counted_until: recent.counted_until,

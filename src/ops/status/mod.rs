@@ -8,6 +8,7 @@ pub(crate) mod database;
 mod evidence;
 pub(crate) mod findings;
 pub(crate) mod health;
+mod intake_refusals;
 mod interruptions;
 mod losses;
 pub(crate) mod outages;

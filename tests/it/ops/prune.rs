@@ -4,6 +4,7 @@ use nuncio::cli::jobs::prune::PruneArgs;
 use nuncio::config::Retention;
 use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
 use nuncio::ledger::query::filter::Filter;
 use nuncio::ledger::transition::Move;
@@ -13,6 +14,7 @@ use sqlx::AssertSqlSafe;
 use uuid::Uuid;
 
 use super::harness::{Harness, args, on_a_fresh_ledger};
+use crate::harness::{Channel, Supports, World};
 
 /// Backdates a row's acceptance, and its settlement if it is final.
 async fn backdate(h: &Harness, id: Uuid, days: u32) {
@@ -208,4 +210,30 @@ fn request_templates_are_kept_as_long_as_notifications() {
             1
         );
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_outlast_the_retention_by_a_week_have_a_finding_until_they_are_pruned() {
+    let world = World::new().await;
+    let h = super::health::harness(&world);
+    h.ledger.migrate().await.unwrap();
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
+    let is_reported = async || {
+        let list = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
+        super::health::findings(&list.stdout).contains(&"warning prune_overdue - 0".to_owned())
+    };
+    backdate(&h, h.parked("parked", Doubt::Timeout).await, 130).await;
+    let sent = h.sent("sent").await;
+    backdate(&h, sent, 96).await;
+    assert!(!is_reported().await);
+    backdate(&h, sent, 98).await;
+    assert!(is_reported().await);
+    run(&h, &[]).await;
+    assert!(!is_reported().await);
+    h.resolve(&["parked", "--attempt", "1", "--close"]).await;
+    assert!(!is_reported().await);
+    backdate(&h, World::reference("sms", "parked"), 130).await;
+    assert!(is_reported().await);
 }

@@ -2,6 +2,7 @@
 
 mod commit;
 mod limits;
+mod refusals;
 mod tls;
 
 use base64::Engine as _;

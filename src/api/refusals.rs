@@ -1,0 +1,50 @@
+//! Passes error responses to the [`RefusalLog`].
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::header::ORIGIN;
+use axum::http::{Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::Response;
+
+use super::problem::Problem;
+use crate::intake::refusals::{Refusal, RefusalLog};
+
+/// An extension of a response: its problem, or those of the messages in its array.
+#[derive(Clone)]
+pub(super) struct Problems(pub(super) Vec<Problem>);
+
+pub(super) async fn record(
+    State(log): State<Arc<RefusalLog>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_post = request.method() == Method::POST;
+    // Without tokens, any web page can make a browser post here.
+    let is_browser = request.headers().contains_key(ORIGIN);
+    let mut response = next.run(request).await;
+    let status = response.status();
+    let problems = match response.extensions_mut().remove::<Problems>() {
+        // The normal response to a query for an unknown key.
+        _ if status == StatusCode::NOT_FOUND && !is_post => Vec::new(),
+        Some(Problems(problems)) => problems,
+        None if status.is_client_error() => {
+            let detail = "the path, the method or the query is invalid";
+            vec![Problem::new(status, "bad_request", detail)]
+        }
+        None => Vec::new(),
+    };
+    for problem in problems {
+        let refusal = Refusal {
+            protocol: "http",
+            code: problem.status.as_u16(),
+            reason: problem.reason,
+            loses_message: problem.is_permanent() && !is_browser,
+            caller: problem.caller,
+            channel: problem.channel,
+        };
+        log.record(refusal, &problem.detail);
+    }
+    response
+}

@@ -1,0 +1,61 @@
+//! The finding about messages that were refused over HTTP and SMTP.
+
+use super::findings::HealthFinding;
+use crate::domain::health::{FindingCode, Level};
+use crate::ledger::status::intake_refusals::ChannelRefusals;
+use crate::output::format::number;
+
+/// A few invalid messages are part of a healthy day: fewer than this, or than [`MIN_PERCENT`] of those submitted.
+const MIN_REFUSED: u64 = 3;
+const MIN_PERCENT: u64 = 1;
+
+pub(super) fn finding(refusals: &ChannelRefusals) -> Option<HealthFinding> {
+    let (channel, count) = (&refusals.channel, refusals.refused());
+    let total = count + refusals.accepted;
+    if count < MIN_REFUSED || count * 100 < total * MIN_PERCENT {
+        return None;
+    }
+    let reasons = refusals.reasons.iter();
+    let reasons = Vec::from_iter(reasons.map(|(reason, n)| format!("{} {reason}", number(*n))));
+    let text = [
+        format!("{} refused at intake on {channel}", number(count)),
+        format!(
+            "Of {} messages within the last day, these were refused over HTTP or SMTP and not stored: {}. Search the log of the intake processes for \"refused at intake\".",
+            number(total),
+            reasons.join(", ")
+        ),
+        "nuncio workers".to_owned(),
+    ];
+    let finding = HealthFinding::new(FindingCode::IntakeRefused, Level::Warning, text);
+    Some(HealthFinding {
+        cause: refusals.reasons.first().map(|(reason, _)| reason.clone()),
+        since: Some(refusals.since),
+        total,
+        ..finding.on_channel(channel, count)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusals_are_reported_from_three_and_one_percent() {
+        for (too_large, accepted, is_reported) in [
+            (1, 0, false),
+            (2, 0, true),
+            (2, 297, true),
+            (2, 298, false),
+            (9_999, 990_000, true),
+            (9_998, 990_000, false),
+        ] {
+            let refusals = ChannelRefusals {
+                channel: "mail".to_owned(),
+                reasons: vec![("too_large".into(), too_large), ("bad_key".into(), 1)],
+                accepted,
+                since: chrono::DateTime::UNIX_EPOCH,
+            };
+            assert_eq!(finding(&refusals).is_some(), is_reported, "{refusals:?}");
+        }
+    }
+}
