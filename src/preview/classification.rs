@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::config::Channel;
-use crate::domain::attribution::{Hint, RUN_LENGTH};
+use crate::domain::attribution::{Attribution, Hint, RUN_LENGTH};
 use crate::domain::breaker::{Availability, HealthSignal, TripCause, health_signal};
 use crate::domain::outcome::{Doubt, NotSent, Outcome, describe, label};
 use crate::domain::phase::Phase;
@@ -111,6 +111,13 @@ fn next(channel: &Channel, provider: &Provider, outcome: &Outcome) -> Vec<String
     let providers = &channel.providers;
     let index = providers.iter().position(|used| used.name == provider.name);
     let another = || route::after(&vec![Availability::Available; providers.len()], index?);
+    let hint = Hint::of(outcome);
+    let outcome = &match hint {
+        Some(Hint::Route) => {
+            Attribution::Message.apply(outcome.clone(), false, another().is_some())
+        }
+        Some(_) | None => outcome.clone(),
+    };
     let attempt = Attempt {
         number: 1,
         sends: 1,
@@ -154,7 +161,7 @@ fn next(channel: &Channel, provider: &Provider, outcome: &Outcome) -> Vec<String
         )),
         HealthSignal::Healthy | HealthSignal::Failure | HealthSignal::NoSignal => {}
     }
-    if matches!(Hint::of(outcome), Some(Hint::Sender | Hint::Ambiguous)) {
+    if matches!(hint, Some(Hint::Sender | Hint::Ambiguous)) {
         next.push(format!(
             "the same refusal for {RUN_LENGTH} recipients in a row can make {name} unavailable"
         ));

@@ -7,6 +7,8 @@
 //! | timeout, reset or truncated response after the first byte was written | [`RequestFailure::Unknown`] |
 //! | a complete response with any status | [`Response`], which the adapter classifies |
 
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -15,6 +17,7 @@ use futures_util::future::BoxFuture;
 use thiserror::Error;
 
 use super::base_url::is_loopback;
+use super::settings::REQUEST_TIMEOUT;
 use super::token::HadNoEffect;
 use super::{Credentials, Request, Response};
 use crate::domain::outcome::{Doubt, NotSent, Outcome};
@@ -26,8 +29,9 @@ pub const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 /// texts in escaped Unicode.
 pub const MAX_PAGE_BYTES: usize = 16 * 1024 * 1024;
 
-/// Shorter than any request timeout, so that an unreachable provider yields "not sent" instead of a doubt.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The part of a request's time for DNS, connecting and TLS. It ends first, so that an unreachable provider yields "not
+/// sent" instead of a doubt. Of the default 10 s, it outlasts the 5 s after which a resolver asks its next name server.
+const CONNECT_PERCENT: u32 = 60;
 
 /// Close idle connections before the provider does: a close that races with our write leaves a doubt. Most servers
 /// close after 60 to 75 s, some after 5 s. A shorter time costs more TLS handshakes.
@@ -112,10 +116,16 @@ pub trait Transport: Send + Sync {
 /// Sends requests. Clones share their connections.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// Uses `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY`, except for hosts in `NO_PROXY`.
-    proxied: reqwest::Client,
-    /// For loopback hosts. A proxy would resolve them to itself, and would only learn our credentials.
-    direct: reqwest::Client,
+    /// Built on first use, because reqwest has these settings per client.
+    pools: Arc<Mutex<HashMap<PoolSettings, reqwest::Client>>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct PoolSettings {
+    connect_timeout: Duration,
+    /// For loopback hosts. A proxy would resolve them to itself, and would only learn our credentials. Other requests
+    /// use `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY`, except for hosts in `NO_PROXY`.
+    is_direct: bool,
 }
 
 impl Client {
@@ -126,21 +136,36 @@ impl Client {
     pub fn new() -> Result<Self, ClientBuildError> {
         // Fails harmlessly if the crypto provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        Ok(Self {
-            proxied: Self::builder().build()?,
-            direct: Self::builder().no_proxy().build()?,
-        })
+        let client = Self {
+            pools: Arc::default(),
+        };
+        client.pool(REQUEST_TIMEOUT, false)?;
+        Ok(client)
     }
 
-    fn builder() -> reqwest::ClientBuilder {
-        reqwest::Client::builder()
+    fn pool(&self, limit: Duration, is_direct: bool) -> reqwest::Result<reqwest::Client> {
+        let settings = PoolSettings {
+            connect_timeout: connect_timeout(limit),
+            is_direct,
+        };
+        let mut pools = self.pools.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(pool) = pools.get(&settings) {
+            return Ok(pool.clone());
+        }
+        let builder = reqwest::Client::builder()
             .redirect(reqwest::redirect::Policy::none())
             .retry(reqwest::retry::never())
-            .connect_timeout(CONNECT_TIMEOUT)
+            .connect_timeout(settings.connect_timeout)
             .pool_idle_timeout(POOL_IDLE)
             .pool_max_idle_per_host(usize::MAX)
             .tcp_nodelay(true)
-            .user_agent(concat!("nuncio/", env!("CARGO_PKG_VERSION")))
+            .user_agent(concat!("nuncio/", env!("CARGO_PKG_VERSION")));
+        let pool = match is_direct {
+            true => builder.no_proxy().build()?,
+            false => builder.build()?,
+        };
+        pools.insert(settings, pool.clone());
+        Ok(pool)
     }
 
     /// Makes one request that has no side effects, within `limit` in total.
@@ -209,12 +234,19 @@ impl Client {
     ) -> impl Future<Output = Result<reqwest::Response, RequestFailure>> {
         let mut request = request.into_reqwest();
         *request.timeout_mut() = Some(limit);
-        let client = match is_loopback(request.url()) {
-            true => &self.direct,
-            false => &self.proxied,
-        };
-        let sent = client.execute(request);
-        sent.map_err(move |error| failure(error, limit))
+        let pool = self.pool(limit, is_loopback(request.url()));
+        let sent = std::future::ready(pool.map(|pool| pool.execute(request)));
+        sent.try_flatten()
+            .map_err(move |error| failure(error, limit))
+    }
+}
+
+/// Rounded to seconds, or below one second to quarters, so that requests with similar limits share their connections.
+fn connect_timeout(limit: Duration) -> Duration {
+    let share = limit / 100 * CONNECT_PERCENT;
+    match share.as_secs() {
+        0 => Duration::from_millis(u64::from(share.subsec_millis() / 250 * 250).max(50)),
+        _ => Duration::from_secs_f64(share.as_secs_f64().round()),
     }
 }
 
@@ -272,4 +304,22 @@ pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
         innermost = inner;
     }
     innermost.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_connect_timeout_grows_with_the_request_timeout_and_ends_before_it() {
+        let millis = |limit| connect_timeout(Duration::from_millis(limit)).as_millis();
+        assert_eq!(
+            [1000, 2000, 9990, 10_000, 30_000].map(millis),
+            [500, 1000, 6000, 6000, 18_000]
+        );
+        for limit in (100..60_000).step_by(10) {
+            assert!(millis(limit) * 5 <= u128::from(limit) * 4, "{limit} ms");
+            assert!(millis(limit) <= millis(limit + 10), "{limit} ms");
+        }
+    }
 }

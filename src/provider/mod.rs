@@ -91,11 +91,6 @@ impl Message<'_> {
             RenderError::Message("neither the message nor its channel has a `from`".into())
         })
     }
-
-    fn has_own_sender(&self) -> bool {
-        let own = self.content.from.as_deref();
-        own.is_some() && own != self.default_from
-    }
 }
 
 /// A mailbox as `{email, name}`, the format of several services.
@@ -358,7 +353,7 @@ impl Provider {
             })
         }));
         Ok(Request {
-            own_sender: message.has_own_sender(),
+            own_sender: mailbox::overrides(message.content.from.as_deref(), message.default_from),
             ..request.unwrap_or(Err(RenderError::Panicked))?
         })
     }

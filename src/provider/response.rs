@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::retry_after::retry_after;
 use crate::domain::attribution::names_recipient;
-use crate::domain::outcome::{Doubt, NotSent, Outcome, UnclassifiedResponse};
+use crate::domain::outcome::{Blame, Doubt, NotSent, Outcome, UnclassifiedResponse};
 use crate::domain::sanitize::{sanitize, sanitize_lines};
 
 /// In characters. Real ids are shorter; this bounds what a hostile response can store.
@@ -89,21 +89,28 @@ impl Response {
     /// Refused for a reason that the adapter does not know. Unless it names the recipient, it may be the account's.
     #[must_use]
     pub fn refused(&self, detail: &str) -> Outcome {
-        let text = self.text(detail);
-        Outcome::Refused {
-            opted_out: false,
-            ambiguous: !names_recipient(&text),
-            error_code: None,
-            text,
+        match names_recipient(&self.text(detail)) {
+            true => self.invalid(detail),
+            false => self.refusal(Blame::Unknown, detail),
         }
     }
 
     /// Refused for a documented fault of the recipient or the message. Never trips the breaker.
     #[must_use]
     pub fn invalid(&self, detail: &str) -> Outcome {
+        self.refusal(Blame::Message, detail)
+    }
+
+    /// Refused, but another provider may carry it. Never trips the breaker.
+    #[must_use]
+    pub fn unroutable(&self, detail: &str) -> Outcome {
+        self.refusal(Blame::Route, detail)
+    }
+
+    fn refusal(&self, blames: Blame, detail: &str) -> Outcome {
         Outcome::Refused {
             opted_out: false,
-            ambiguous: false,
+            blames,
             error_code: None,
             text: self.text(detail),
         }
@@ -114,18 +121,18 @@ impl Response {
     pub fn opted_out(&self, detail: &str) -> Outcome {
         Outcome::Refused {
             opted_out: true,
-            ambiguous: false,
+            blames: Blame::Message,
             error_code: None,
             text: self.text(detail),
         }
     }
 
-    /// The sender is not allowed. A sender set by the message is the message's fault. The channel's sender may be
-    /// refused for every message, or only for this destination.
+    /// The sender is not allowed. A message's own sender says nothing about other messages. The channel's sender may
+    /// be refused for every message, or only for this destination.
     #[must_use]
     pub fn bad_sender(&self, detail: &str) -> Outcome {
         match self.own_sender {
-            true => self.invalid(detail),
+            true => self.unroutable(detail),
             false => self.not_sent(NotSent::Unattributed, detail),
         }
     }
@@ -159,6 +166,15 @@ impl Response {
             // Transient: a replay may settle it.
             408 | 425 | 429 | 500.. => self.unknown(Doubt::ServerError, detail),
             _ => self.unknown(Doubt::Unclassified, detail),
+        }
+    }
+
+    /// [`Response::undocumented`], for a service whose 429 means that the request was not processed, whatever its body.
+    #[must_use]
+    pub fn throttled_or_undocumented(&self, detail: &str) -> Outcome {
+        match self.status {
+            429 => self.not_sent(NotSent::Throttled, detail),
+            _ => self.undocumented(detail),
         }
     }
 

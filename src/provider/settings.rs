@@ -45,7 +45,7 @@ impl AdapterSetup {
 }
 
 /// Long enough for a slow gateway.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The default of `reconcile_window`. Nearly all delivery states are final after a day.
 const RECONCILE_WINDOW: Duration = Duration::from_secs(86_400);

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::describe;
 use crate::domain::identity::{generation_of, notification_of};
 use crate::domain::phase::Phase;
-use crate::domain::receipt::{Delivery, Receipt, ReceiptEffect, ReceiptScope};
+use crate::domain::receipt::{ReceiptEffect, ReceiptScope};
 use crate::domain::settle::Source;
 use crate::ledger::receipt::{DeliveryUpdate, IncomingReceipt, ReceiptHistoryEntry, ReceiptTarget};
 use crate::ledger::suppression::{ReceiptSuppression, SuppressionReason};
@@ -91,7 +91,9 @@ impl ReceiptRecorder {
             .iter()
             .filter_map(|of| {
                 // The operator knew of the bounce when resending.
-                let reason = suppression_reason(&of.receipt)
+                let reason = of
+                    .receipt
+                    .suppression_reason()
                     .filter(|reason| *reason != SuppressionReason::Bounced)?;
                 Some(ReceiptSuppression {
                     notification: notification_of(of.receipt.reference?),
@@ -138,6 +140,13 @@ impl ReceiptRecorder {
     pub async fn record(&self, batch: &[IncomingReceipt]) -> Result<Vec<bool>, LedgerError> {
         let ids = self.match_rows(batch).await?;
         let subjects = self.ledger.record_deliveries(&updates(batch, &ids)).await?;
+        let matched = batch.iter().zip(&ids);
+        self.track_routes(
+            matched
+                .filter_map(|(of, id)| Some((of, subjects.get(id.as_ref()?)?)))
+                .collect(),
+        )
+        .await?;
         let mut moves = HashMap::new();
         let mut entries = Vec::new();
         let mut suppressions = Vec::new();
@@ -152,7 +161,7 @@ impl ReceiptRecorder {
             let other = conflicting_provider_id(incoming, subject);
             let result = describe::result(effect, other);
             self.count(incoming, result);
-            suppressions.extend(suppression_reason(&incoming.receipt).map(|reason| {
+            suppressions.extend(incoming.receipt.suppression_reason().map(|reason| {
                 ReceiptSuppression {
                     notification: id,
                     reason,
@@ -240,18 +249,6 @@ fn updates<'r>(batch: &'r [IncomingReceipt], ids: &[Option<Uuid>]) -> Vec<Delive
         }
     }
     updates.into_values().collect()
-}
-
-/// Why the recipient must be suppressed, if at all.
-pub(super) fn suppression_reason(receipt: &Receipt) -> Option<SuppressionReason> {
-    match receipt.delivery {
-        _ if receipt.opted_out => Some(SuppressionReason::OptedOut),
-        Delivery::Complained => Some(SuppressionReason::Complained),
-        Delivery::Bounced => Some(SuppressionReason::Bounced),
-        Delivery::Accepted | Delivery::Forwarded | Delivery::Undelivered | Delivery::Delivered => {
-            None
-        }
-    }
 }
 
 /// The row's provider id, if the receipt has a different one.

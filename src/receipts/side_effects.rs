@@ -1,15 +1,19 @@
-//! Effects of receipts beyond their message: on the provider account and on the suppression list.
+//! Effects of receipts beyond their message: on the provider account, on routing and on the suppression list.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::{DateTime, Utc};
 
-use super::record::{ReceiptRecorder, suppression_reason};
+use super::record::ReceiptRecorder;
+use crate::domain::attribution::RUN_LENGTH;
 use crate::domain::consent::{InboundText, Keyword, ReportOrigin};
 use crate::domain::identity::notification_of;
 use crate::domain::notification::Kind;
-use crate::domain::receipt::{Receipt, ReceiptScope};
-use crate::domain::recipient;
+use crate::domain::receipt::{Delivery, ReceiptScope};
+use crate::domain::route::CountryRoute;
+use crate::domain::{country, recipient};
 use crate::ledger::LedgerError;
-use crate::ledger::receipt::IncomingReceipt;
+use crate::ledger::receipt::{IncomingReceipt, ReceiptTarget};
 use crate::ledger::suppression::{RecipientReport, SuppressionReason};
 
 impl ReceiptRecorder {
@@ -24,7 +28,7 @@ impl ReceiptRecorder {
             let IncomingReceipt { provider, receipt } = incoming;
             match &receipt.beyond {
                 ReceiptScope::Account | ReceiptScope::Sender if unavailable.contains(provider) => {}
-                ReceiptScope::Sender if !self.used_channel_sender(receipt).await? => {}
+                ReceiptScope::Sender if !self.used_channel_sender(incoming).await? => {}
                 ReceiptScope::Account | ReceiptScope::Sender => {
                     if self.ledger.mark_unavailable_by_receipt(provider).await? {
                         tracing::error!(%provider, "the provider accepts messages, but its receipts report an account failure: unavailable for all workers");
@@ -33,7 +37,7 @@ impl ReceiptRecorder {
                 }
                 ReceiptScope::Of(address) => {
                     if let (Some(reason), Some(address)) =
-                        (suppression_reason(receipt), canonical(address))
+                        (receipt.suppression_reason(), canonical(address))
                     {
                         self.ledger
                             .suppress_reported(report(provider, &address, receipt.at), reason)
@@ -50,10 +54,45 @@ impl ReceiptRecorder {
                 ReceiptScope::Inbound(text) => {
                     self.receive_text(provider, text, receipt.at).await?
                 }
-                ReceiptScope::Nothing | ReceiptScope::SentTo(_) => {}
+                ReceiptScope::Nothing | ReceiptScope::Route | ReceiptScope::SentTo(_) => {}
             }
         }
         Ok(())
+    }
+
+    /// Counts the recipients that a provider cannot reach in a country. A delivery there restarts the count, and
+    /// outweighs the failures of its batch, whose order is arbitrary.
+    pub(super) async fn track_routes(
+        &self,
+        matched: Vec<(&IncomingReceipt, &ReceiptTarget)>,
+    ) -> Result<(), LedgerError> {
+        let mut delivered = BTreeSet::new();
+        let mut failed = BTreeMap::<_, BTreeSet<&str>>::new();
+        for (IncomingReceipt { provider, receipt }, row) in matched {
+            let Some(country) = country::of(&row.recipient) else {
+                continue;
+            };
+            let route = || CountryRoute {
+                channel: row.channel.clone(),
+                provider: provider.to_string(),
+                country: country.to_owned(),
+            };
+            if receipt.delivery == Delivery::Delivered {
+                delivered.insert(route());
+            } else if receipt.delivery.is_failure() && receipt.beyond == ReceiptScope::Route {
+                failed.entry(route()).or_default().insert(&row.recipient);
+            }
+        }
+        failed.retain(|route, _| !delivered.contains(route));
+        for (route, recipients) in failed {
+            for recipient in recipients.into_iter().take(RUN_LENGTH as usize) {
+                self.ledger.record_route_failure(&route, recipient).await?;
+            }
+        }
+        match delivered.is_empty() {
+            true => Ok(()),
+            false => self.ledger.clear_route_failures(&delivered).await,
+        }
     }
 
     /// Applies STOP and START, and passes other texts to the application. The providers confirm keywords themselves.
@@ -116,7 +155,7 @@ impl ReceiptRecorder {
         for incoming in unknown {
             let receipt = &incoming.receipt;
             let (ReceiptScope::SentTo(address), Some(reason)) =
-                (&receipt.beyond, suppression_reason(receipt))
+                (&receipt.beyond, receipt.suppression_reason())
             else {
                 continue;
             };
@@ -140,11 +179,13 @@ impl ReceiptRecorder {
     }
 
     /// Whether the message used the channel's default sender, as later messages will.
-    async fn used_channel_sender(&self, receipt: &Receipt) -> Result<bool, LedgerError> {
-        match receipt.reference {
+    async fn used_channel_sender(&self, incoming: &IncomingReceipt) -> Result<bool, LedgerError> {
+        match incoming.receipt.reference {
             Some(reference) => {
                 let id = notification_of(reference);
-                self.ledger.uses_channel_sender(id).await
+                self.ledger
+                    .uses_channel_sender(id, &incoming.provider)
+                    .await
             }
             None => Ok(false),
         }

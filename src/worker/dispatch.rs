@@ -124,7 +124,12 @@ async fn prepare(
     let turn = providers
         .iter()
         .position(|provider| attempt > 1 && *provider.name == *row.provider);
-    let next = route::next(&lane.availabilities_for(&row.notification), turn, in_doubt);
+    // Under a later key, a failover or an operator has chosen the provider.
+    let availabilities = match row.generation {
+        1 => lane.preferred_for(&row.notification),
+        _ => lane.availabilities_for(&row.notification),
+    };
+    let next = route::next(&availabilities, turn, in_doubt);
     let current = turn.filter(|turn| in_doubt || providers[*turn].serves(&row.notification));
     let first = || lane.channel.first_provider_for(&row.notification);
     let index = next.or(current).unwrap_or_else(first);

@@ -41,6 +41,17 @@ pub(super) async fn finish(
         let availabilities = lane.availabilities_for(notification);
         another = route::after(&availabilities, index);
         first = channel.first_provider_for(notification).min(index);
+        // An avoided provider is the last resort after a refusal, but not while a spare is only slow.
+        let preferred = lane.preferred_for(notification);
+        if preferred != availabilities
+            && !matches!(
+                cause,
+                NotSent::Unattributed | NotSent::Unavailable | NotSent::Unrenderable
+            )
+        {
+            another = route::after(&preferred, index);
+            first = route::next(&preferred, None, false).map_or(first, |first| first.min(index));
+        }
         // The channel keeps claiming for its other providers, so this row must back off.
         if *cause == NotSent::Unavailable
             && !claim.in_doubt

@@ -20,6 +20,7 @@ use crate::config::{Channel, Retention};
 use crate::domain::breaker::Availability;
 use crate::domain::gate::Path;
 use crate::domain::notification::Notification;
+use crate::domain::route;
 use crate::domain::stream::{Gaps, Ordering};
 use crate::ledger::Ledger;
 use crate::ledger::claim::ClaimTerms;
@@ -169,6 +170,16 @@ impl Lane {
             false => Availability::Unavailable,
         })
         .collect()
+    }
+
+    /// Like [`Lane::availabilities_for`], with the providers to avoid as unavailable if there is a spare.
+    #[must_use]
+    pub fn preferred_for(&self, notification: &Notification) -> Vec<Availability> {
+        let is_avoided = |index: usize| {
+            self.breakers
+                .is_avoided(&self.channel.providers[index], notification)
+        };
+        route::prefer(self.availabilities_for(notification), is_avoided)
     }
 
     /// The names of the channel's unavailable providers.

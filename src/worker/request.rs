@@ -6,7 +6,7 @@ use std::time::Instant;
 use futures_util::FutureExt as _;
 
 use crate::domain::notification::Notification;
-use crate::domain::outcome::{Doubt, Outcome, UnclassifiedResponse};
+use crate::domain::outcome::{Blame, Doubt, Outcome, UnclassifiedResponse};
 use crate::domain::sanitize::{redact_message, sanitize};
 use crate::ledger::suppression::SuppressionReason;
 use crate::provider::client::Client;
@@ -123,7 +123,7 @@ pub(crate) fn suppression_reason(
             opted_out: true, ..
         } => Some(SuppressionReason::OptedOut),
         Outcome::Refused {
-            ambiguous: false,
+            blames: Blame::Message,
             error_code: Some(code),
             ..
         } if provider.adapter.is_hard_bounce(code) => Some(SuppressionReason::Bounced),

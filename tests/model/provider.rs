@@ -1,7 +1,7 @@
 //! The provider, or both providers if the channel has two: stored idempotency keys, delivered messages and possible
 //! responses.
 
-use nuncio::domain::outcome::{Doubt, LookupResult, NotSent, Outcome};
+use nuncio::domain::outcome::{Blame, Doubt, LookupResult, NotSent, Outcome};
 
 use crate::scenario::{
     Assumption, Deduplication, Log, MAX_TRANSIT, MAX_TRANSIT_ABANDONED, Scenario,
@@ -65,7 +65,7 @@ impl Observed {
             },
             Self::Refused => Outcome::Refused {
                 opted_out: false,
-                ambiguous: false,
+                blames: Blame::Message,
                 error_code: None,
                 text,
             },

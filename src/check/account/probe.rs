@@ -1,10 +1,12 @@
 //! Sends one test message and collects the evidence, with the functions that workers use.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use tokio::time::{Instant, sleep};
+use uuid::Uuid;
 
 use super::assessment::{Assessment, Assumption, Verdict};
 use super::message::TestMessage;
@@ -13,6 +15,7 @@ use super::watch::{MAX_INTERVAL, Observation, Polled, Watcher};
 use crate::domain::capability::ReceiptSupport;
 use crate::domain::matching::MAX_CLOCK_SKEW;
 use crate::domain::outcome::{Doubt, LookupResult, NotSent, Outcome};
+use crate::domain::receipt::Delivery;
 use crate::ledger::Ledger;
 use crate::ledger::reconcile::test_messages::TestMessageIds;
 use crate::output::terminal::print_stderr;
@@ -35,6 +38,9 @@ const MAX_PAGES: u32 = 100;
 /// The limit for receipts that have no reference, and therefore no `within`.
 const RECEIPT_LIMIT: Duration = Duration::from_secs(15 * 60);
 
+/// How soon a final delivery status is expected. It is awaited for twice as long, and some carriers never report one.
+const FINAL_STATUS_LIMIT: Duration = Duration::from_secs(30);
+
 /// The test of one provider.
 pub(super) struct Probe<'a> {
     pub message: &'a TestMessage<'a>,
@@ -51,6 +57,22 @@ struct Sent {
     requested_at: DateTime<Utc>,
     /// The time of the response, from which its age counts.
     at: Instant,
+    /// The highest delivery status in its receipts and the listing, with the provider's error code.
+    status: RefCell<Option<(Delivery, Option<String>)>>,
+}
+
+impl Sent {
+    fn observe(&self, status: Option<(Delivery, Option<String>)>) {
+        self.status.replace_with(|known| known.take().max(status));
+    }
+
+    /// Whether it has a delivery status that is not final.
+    fn is_under_way(&self) -> bool {
+        matches!(
+            *self.status.borrow(),
+            Some((Delivery::Accepted | Delivery::Forwarded, _))
+        )
+    }
 }
 
 impl Probe<'_> {
@@ -77,6 +99,7 @@ impl Probe<'_> {
             provider_id: provider_id.clone(),
             requested_at,
             at: Instant::now(),
+            status: RefCell::default(),
         };
         let repeat = match capability.dedupe.window() {
             Some(_) => Some((self.send(true).await, Instant::now())),
@@ -109,7 +132,33 @@ impl Probe<'_> {
                 }
             }
         };
-        vec![judge.accepted(), log, listing, repeated_key, receipt]
+        if sent.is_under_way() {
+            self.await_final_status(&sent, receipt.seconds.is_some())
+                .await;
+        }
+        let accepted = judge.accepted(sent.status.take());
+        vec![accepted, log, listing, repeated_key, receipt]
+    }
+
+    /// The first receipt or record often says only that the message is under way.
+    async fn await_final_status(&self, sent: &Sent, has_receipt: bool) {
+        let names = (
+            Some(self.message.notification.id),
+            sent.provider_id.as_deref(),
+        );
+        let poll = async || {
+            let found = match has_receipt {
+                true => self.poll_receipt(sent, names).await?,
+                false => self.poll_listing(sent, false).await?,
+            };
+            Ok(if sent.is_under_way() {
+                Vec::new()
+            } else {
+                found
+            })
+        };
+        self.watch("delivery status", sent.at, FINAL_STATUS_LIMIT, poll)
+            .await;
     }
 
     async fn send(&self, is_repeat: bool) -> Outcome {
@@ -282,6 +331,9 @@ impl Probe<'_> {
                     false => record.provider_id == sent.provider_id,
                 };
                 is_named |= is_identified;
+                if is_identified {
+                    sent.observe(record.delivery.map(|it| (it, record.error_code)));
+                }
                 if is_identified || record.text.as_ref() == Some(&self.message.text) {
                     ids.insert(record.provider_id.unwrap_or_else(|| send_key.to_string()));
                 }
@@ -330,12 +382,7 @@ impl Probe<'_> {
             ReceiptSupport::ById => by_id,
             ReceiptSupport::ByReference { .. } => (Some(self.message.notification.id), None),
         };
-        let find = async |(id, provider_id)| {
-            let age = sent.at.elapsed() + provider.request_timeout + MAX_INTERVAL;
-            let found = (self.ledger).find_unmatched_receipt(&provider.name, id, provider_id, age);
-            let found = found.await.map_err(|error| error.to_string())?;
-            Polled::Ok(found.iter().map(ToString::to_string).collect())
-        };
+        let find = async |names| self.poll_receipt(sent, names).await;
         let limit = support.settle_within().unwrap_or(RECEIPT_LIMIT);
         let seen = self.watch("receipt", sent.at, limit, async || find(required).await);
         let seen = seen.await;
@@ -350,6 +397,20 @@ impl Probe<'_> {
             self.metrics.receipts_refused.get_or_create(&label).get() > 0
         });
         self.judge().receipt(&seen, lacks_reference, rejected)
+    }
+
+    /// The delivery status in the receipts that have this notification id or provider id.
+    async fn poll_receipt(
+        &self,
+        sent: &Sent,
+        (id, provider_id): (Option<Uuid>, Option<&str>),
+    ) -> Polled {
+        let provider = self.message.provider;
+        let age = sent.at.elapsed() + provider.request_timeout + MAX_INTERVAL;
+        let found = (self.ledger).find_unmatched_receipt(&provider.name, id, provider_id, age);
+        let found = found.await.map_err(|error| error.to_string())?;
+        sent.observe(found.clone());
+        Ok(found.iter().map(|(it, _)| it.to_string()).collect())
     }
 
     async fn watch(

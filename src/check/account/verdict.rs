@@ -6,6 +6,7 @@ use super::assessment::{Assessment, Assumption, Verdict};
 use super::watch::Observation;
 use crate::domain::capability::{Dedupe, ReceiptSupport};
 use crate::domain::outcome::{Doubt, NotSent, Outcome, describe, label};
+use crate::domain::receipt::Delivery;
 use crate::section::values::format_duration;
 
 /// The error of a listing that could be read, but not to its end.
@@ -31,16 +32,33 @@ pub(super) struct Judge<'a> {
 }
 
 impl Judge<'_> {
-    pub(super) fn accepted(&self) -> Assessment {
-        let detail = format!("as channel {} sends it", self.channel);
+    /// `status` is the last that the provider has reported, with its error code.
+    pub(super) fn accepted(&self, status: Option<(Delivery, Option<String>)>) -> Assessment {
+        let mut detail = format!("as channel {} sends it", self.channel);
+        match status {
+            Some((delivery, code)) if delivery.is_failure() => {
+                let code = code.map_or("no code".into(), |code| format!("code {code}"));
+                return self.rejected(&format!(
+                    "the provider then reported it as `{delivery}`, with {code}"
+                ));
+            }
+            Some((Delivery::Delivered, _)) => {}
+            Some(_) | None => detail += ". No delivery was reported, so check that it arrived",
+        }
         Assumption::Accepted.is(Verdict::Confirmed, detail)
+    }
+
+    fn rejected(&self, summary: &str) -> Assessment {
+        Assumption::Accepted.contradicted(
+            format!("{summary}. Check the account, the sender and the recipient"),
+            vec![self.table(), format!("channels.{}.from", self.channel)],
+        )
     }
 
     /// All assessments, after any other outcome of the first request.
     pub(super) fn not_accepted(&self, outcome: &Outcome) -> Vec<Assessment> {
         use Assumption::{Accepted, Listing, Log, Receipt, RepeatedKey};
         let (summary, quote) = summarize(outcome);
-        let sender = format!("channels.{}.from", self.channel);
         let first = match outcome {
             Outcome::Accepted { .. } => Accepted.contradicted(
                 "the provider reports a new key as a duplicate",
@@ -50,10 +68,7 @@ impl Judge<'_> {
             | Outcome::NotSent {
                 cause: NotSent::Account | NotSent::Unattributed | NotSent::Unreachable,
                 ..
-            } => Accepted.contradicted(
-                format!("{summary}. Check the account, the sender and the recipient"),
-                vec![self.table(), sender],
-            ),
+            } => self.rejected(&summary),
             Outcome::Unknown {
                 cause: Doubt::Unclassified,
                 ..

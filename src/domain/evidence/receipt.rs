@@ -5,7 +5,7 @@ use std::fmt;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::consent::InboundText;
+use crate::domain::consent::{InboundText, SuppressionReason};
 use crate::domain::phase::Phase;
 
 /// The delivery status of an accepted message. A later variant replaces an earlier one, never the reverse, whatever the
@@ -86,12 +86,38 @@ pub struct Receipt {
 }
 
 impl Receipt {
+    /// Why the recipient must be suppressed, if at all.
+    ///
+    /// An email that a provider drops after an earlier bounce or complaint is only undelivered, so that no rate counts
+    /// that event again. Its code tells, since unmatched receipts and log records store nothing else.
+    #[must_use]
+    pub fn suppression_reason(&self) -> Option<SuppressionReason> {
+        match (
+            self.delivery,
+            self.error_code.as_deref().unwrap_or_default(),
+        ) {
+            _ if self.opted_out => Some(SuppressionReason::OptedOut),
+            (Delivery::Complained, _)
+            | (
+                Delivery::Undelivered,
+                "spam_reporting_address"
+                | "suppress-complaint"
+                | "Complaint/OnAccountSuppressionList",
+            ) => Some(SuppressionReason::Complained),
+            (Delivery::Bounced, _)
+            | (
+                Delivery::Undelivered,
+                "bounced_address" | "suppress-bounce" | "Permanent/OnAccountSuppressionList",
+            ) => Some(SuppressionReason::Bounced),
+            (_, _) => None,
+        }
+    }
+
     /// Adds the address that the provider reports, if this receipt names our message and suppresses its recipient.
     #[must_use]
     pub fn sent_to(mut self, address: Option<&str>) -> Self {
-        let suppresses = self.opted_out || self.delivery >= Delivery::Bounced;
         if let Some(address) = address
-            && suppresses
+            && self.suppression_reason().is_some()
             && self.reference.is_some()
             && self.beyond == ReceiptScope::Nothing
         {
@@ -109,6 +135,8 @@ pub enum ReceiptScope {
     Account,
     /// As above, because of the message's sender.
     Sender,
+    /// The provider cannot deliver from this sender to the recipient's country: see [`crate::domain::route::prefer`].
+    Route,
     /// The status concerns an unidentified message to this address.
     Of(String),
     /// The message went to this address. Used only if a restore has lost its row.

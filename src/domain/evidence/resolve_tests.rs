@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::*;
 use crate::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
 use crate::domain::controls::AbsenceTrust;
-use crate::domain::outcome::NotSent;
+use crate::domain::outcome::{Blame, NotSent};
 use crate::domain::receipt::Delivery;
 use crate::domain::schedule::Resends;
 
@@ -110,7 +110,7 @@ fn unknown(cause: Doubt, seconds: Option<u64>) -> Evidence {
 fn refused(opted_out: bool) -> Evidence {
     Evidence::Replay(Outcome::Refused {
         opted_out,
-        ambiguous: false,
+        blames: Blame::Message,
         error_code: None,
         text: String::new(),
     })

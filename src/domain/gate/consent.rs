@@ -119,6 +119,14 @@ impl ConsentRules {
         channel.consent.scope(channel.kind, reason)
     }
 
+    /// The sender of a channel's messages at a provider, unless they have their own.
+    #[must_use]
+    pub fn default_sender(&self, channel: &str, provider: &str) -> Option<&str> {
+        let channel = self.channels.iter().find(|one| *one.name == *channel)?;
+        let (_, sender) = (channel.senders.iter()).find(|(name, _)| **name == *provider)?;
+        sender.as_deref()
+    }
+
     /// The scopes of an opt-out that names no message: those of every channel that it may refer to.
     #[must_use]
     pub fn opt_out_scopes(

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use chrono::{DateTime, Utc};
 
 use super::consent::ConsentRules;
+use crate::domain::recipient::without_rcs_prefix;
 
 /// The keywords of the FCC's rule and of the major providers, without spaces and punctuation.
 const STOP_WORDS: &[&str] = &[
@@ -114,7 +115,7 @@ impl InboundText {
     pub fn new(id: Option<&str>, from: &str, to: Option<&str>, text: &str) -> Self {
         Self {
             id: id.map(str::to_owned),
-            from: from.to_owned(),
+            from: without_rcs_prefix(from).to_owned(),
             to: to.map(str::to_owned),
             service: None,
             text: text.to_owned(),

@@ -150,6 +150,12 @@ pub fn sender_key(sender: &str) -> String {
     }
 }
 
+/// Whether a message's `from` is another sender than the default. A display name does not make it one.
+#[must_use]
+pub fn overrides(from: Option<&str>, default: Option<&str>) -> bool {
+    from.is_some() && from.map(sender_key) != default.map(sender_key)
+}
+
 /// Whether a list has this sender, however it is written.
 #[must_use]
 pub fn has_sender(senders: &[String], sender: &str) -> bool {

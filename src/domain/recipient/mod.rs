@@ -17,6 +17,7 @@ use super::notification::Kind;
 use bare::{bare, bare_for};
 pub use phone::{
     is_mobile_number, is_premium_rate, is_valid_number, load_plans, parts, phone, region,
+    without_rcs_prefix,
 };
 
 /// The canonical form of a recipient: E.164 for a phone number, [`mailbox::address`] for email.

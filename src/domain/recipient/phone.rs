@@ -54,6 +54,12 @@ pub fn phone(number: &str, default_region: Option<Region>) -> Result<String, &'s
     }
 }
 
+/// The number in Twilio's `rcs:+44…`. It upgrades SMS to RCS by itself, and replies then arrive that way.
+#[must_use]
+pub fn without_rcs_prefix(address: &str) -> &str {
+    address.strip_prefix("rcs:").unwrap_or(address)
+}
+
 /// Country code and the digits after it, of a number in canonical form.
 #[must_use]
 pub fn parts(canonical: &str) -> Option<(String, &str)> {

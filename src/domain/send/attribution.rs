@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::outcome::{NotSent, Outcome};
+use super::outcome::{Blame, NotSent, Outcome};
 
 /// Different recipients with an equal refusal, and no acceptance in between, that make a run. Up to one fewer fail
 /// before an unknown account fault is recognized. A shorter run would often be chance.
@@ -33,8 +33,8 @@ pub enum Hint {
     Sender,
     /// The message, for no reason that is known to be its own.
     Ambiguous,
-    /// The size of the message, which another provider may allow.
-    Size,
+    /// The message, at this provider only.
+    Route,
 }
 
 impl Hint {
@@ -51,12 +51,13 @@ impl Hint {
                 ..
             } => Some(Self::Sender),
             Outcome::Refused {
-                ambiguous: true, ..
+                blames: Blame::Unknown,
+                ..
             } => Some(Self::Ambiguous),
             Outcome::Refused {
-                error_code: Some(code),
+                blames: Blame::Route,
                 ..
-            } if code == super::error_code::TOO_LARGE => Some(Self::Size),
+            } => Some(Self::Route),
             Outcome::Accepted { .. }
             | Outcome::Refused { .. }
             | Outcome::NotSent { .. }
@@ -132,7 +133,7 @@ pub fn attribute(hint: Hint, history: &RefusalHistory, is_probe: bool) -> Attrib
         }
         Hint::Ambiguous => Attribution::Isolated,
 
-        Hint::Size => Attribution::Message,
+        Hint::Route => Attribution::Message,
     }
 }
 
@@ -147,7 +148,7 @@ impl Attribution {
             Outcome::NotSent { text, .. } if is_final => Outcome::Refused {
                 opted_out: false,
                 // The response blamed the sender or the account, so its code says nothing about the recipient.
-                ambiguous: true,
+                blames: Blame::Unknown,
                 error_code: super::error_code::in_response_text(&text),
                 text: format!("{text} (the provider accepts other messages)"),
             },

@@ -151,6 +151,7 @@ pub fn pause(times: u32, retry_after: Option<Duration>, schedule: &Schedule) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::domain::outcome::Blame;
 
     fn not_sent(cause: NotSent) -> HealthSignal {
         health_signal(&Outcome::NotSent {
@@ -164,7 +165,7 @@ mod tests {
     fn a_refused_message_is_healthy_and_a_refused_account_trips_the_breaker() {
         let refused = Outcome::Refused {
             opted_out: false,
-            ambiguous: false,
+            blames: Blame::Message,
             error_code: None,
             text: String::new(),
         };

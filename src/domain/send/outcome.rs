@@ -24,8 +24,8 @@ pub enum Outcome {
     Refused {
         /// The recipient has opted out.
         opted_out: bool,
-        /// The reason is not known to be the recipient or the message: see [`super::attribution`].
-        ambiguous: bool,
+        /// What the response blames: see [`super::attribution`].
+        blames: Blame,
         /// See [`super::error_code`].
         error_code: Option<String>,
         /// The provider's message, sanitized and truncated.
@@ -49,6 +49,17 @@ pub enum Outcome {
         /// The provider's or the network's message, sanitized and truncated.
         text: String,
     },
+}
+
+/// What a refusal is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blame {
+    /// The recipient or the message. So does a fraud or spam guard, which another provider must not bypass.
+    Message,
+    /// This provider cannot carry the message, but another may: its destination, its own sender or its size.
+    Route,
+    /// Nothing recognizable, so it may be the account.
+    Unknown,
 }
 
 /// Defines an enum of codes with their names in the ledger and the metrics.
@@ -230,7 +241,7 @@ impl Outcome {
     pub fn of_replay(self, dedupe: &Dedupe) -> Self {
         match self {
             Self::Refused {
-                ambiguous: true,
+                blames: Blame::Unknown,
                 text,
                 ..
             } => Self::NotSent {

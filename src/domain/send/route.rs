@@ -3,7 +3,38 @@
 //! Invariant 11: another provider only when the earlier attempts certainly had no effect. Providers are identified by
 //! their index in the channel.
 
+use std::time::Duration;
+
 use super::breaker::Availability;
+
+/// How long a route is avoided after receipts for a [run](super::attribution::RUN_LENGTH) of recipients have blamed it.
+/// Each return to it may lose messages, until their receipts arrive.
+pub const AVOIDED_FOR: Duration = Duration::from_secs(5 * 60);
+
+/// A channel's SMS to one country through one provider.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CountryRoute {
+    pub channel: String,
+    pub provider: String,
+    /// See [`crate::domain::country`].
+    pub country: String,
+}
+
+/// Treats the providers to avoid as unavailable, unless that would leave none.
+#[must_use]
+pub fn prefer(
+    providers: Vec<Availability>,
+    is_avoided: impl Fn(usize) -> bool,
+) -> Vec<Availability> {
+    let mut preferred = providers.clone();
+    for index in (0..providers.len()).filter(|index| is_avoided(*index)) {
+        preferred[index] = Availability::Unavailable;
+    }
+    match next(&preferred, None, false) {
+        Some(_) => preferred,
+        None => providers,
+    }
+}
 
 /// The provider for a notification's next request; `None` while none may be used.
 ///
@@ -64,6 +95,23 @@ mod tests {
             next(&[Available, Available, Unavailable], Some(2), false),
             Some(0)
         );
+    }
+
+    #[test]
+    fn an_avoided_provider_is_used_only_without_a_spare_or_in_doubt() {
+        let first_avoided =
+            |providers: &[Availability]| prefer(providers.to_vec(), |index| index == 0);
+        for (providers, expected) in [
+            (&[Available, Available][..], Some(1)),
+            (&[Available, ProbeDue], Some(1)),
+            (&[Available, Unavailable], Some(0)),
+            (&[Available], Some(0)),
+            (&[Unavailable, Unavailable], None),
+        ] {
+            assert_eq!(next(&first_avoided(providers), None, false), expected);
+            assert_ne!(next(&first_avoided(providers), Some(0), true), Some(1));
+        }
+        assert_eq!(prefer(vec![Available; 2], |_| true), [Available; 2]);
     }
 
     #[test]

@@ -175,6 +175,7 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::domain::outcome::Blame;
 
     fn attempt(sends: u32, in_doubt: bool) -> Attempt {
         Attempt {
@@ -201,7 +202,7 @@ mod tests {
     fn refused(opted_out: bool) -> Outcome {
         Outcome::Refused {
             opted_out,
-            ambiguous: false,
+            blames: Blame::Message,
             error_code: None,
             text: String::new(),
         }

@@ -19,6 +19,7 @@ use crate::domain::export_summary::{CellCounts, ExportSummary};
 use crate::domain::log_record::LogRecord;
 use crate::domain::matching::{MAX_CLOCK_SKEW, plain};
 use crate::domain::receipt::Delivery;
+use crate::domain::recipient::without_rcs_prefix;
 use crate::import::sheet::headings::{is_digits, squash};
 use crate::import::sheet::rows::{SheetRow, is_rounded};
 use crate::provider::listing::{ExportCells, ExportedStatus, LogListing, LogPage};
@@ -300,7 +301,7 @@ impl<'a> ExportStream<'a> {
         let Some((sender, text)) = self.inbound else {
             return Ok(None);
         };
-        let (sender, at) = (row.cell(sender), self.time(row)?);
+        let (sender, at) = (without_rcs_prefix(row.cell(sender)), self.time(row)?);
         // Such as an email address or `whatsapp:+44…`.
         if sender.contains(char::is_alphabetic) && !is_rounded(sender) {
             return Ok(None);

@@ -116,5 +116,6 @@ fn inbound_texts_are_read_even_without_outbound_texts_or_lines() {
         };
         assert_eq!(all.inbound, [expected]);
         assert_eq!((summary.skipped.inbound, summary.unreadable), (2, 1));
+        assert_eq!(read(&text.replace("whatsapp:", "rcs:")).0.inbound.len(), 2);
     }
 }

@@ -8,6 +8,8 @@ use uuid::Uuid;
 use super::blocks::{self, BlockedRange};
 use super::pauses::{Pause, PauseTarget};
 use crate::domain::breaker::{RECEIPT_DETAIL, RECEIPT_TRIP_PAUSE, TripCause};
+use crate::domain::mailbox;
+use crate::domain::route::CountryRoute;
 use crate::ledger::claim::content::read_content;
 use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 
@@ -31,13 +33,14 @@ pub struct UnavailableProvider {
     pub now: DateTime<Utc>,
 }
 
-/// Unavailable providers, active pauses and blocked ranges.
+/// Unavailable providers, active pauses, blocked ranges and avoided routes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AvailabilitySnapshot {
     /// Ordered by name. Includes paused providers, so that they count as unavailable everywhere.
     pub unavailable: Vec<UnavailableProvider>,
     pub pauses: Vec<Pause>,
     pub blocks: Vec<BlockedRange>,
+    pub avoided: Vec<CountryRoute>,
 }
 
 impl Ledger {
@@ -58,6 +61,9 @@ impl Ledger {
                (select distinct on (part, name) part, name, reason, paused_by, since, until, 0, now(), 0, 0
                 from pause where ended_at is null and coalesce(until > now(), true)
                 order by part, name, since desc)
+               union all
+               select 'route', provider, channel, country, last_at, avoided_until, 0, now(), 0, 0
+               from failing_route where avoided_until > now()
                order by 1, 2"#
         );
         let mut found = AvailabilitySnapshot::default();
@@ -88,6 +94,13 @@ impl Ledger {
                         since: row.since,
                         by: row.detail,
                         reason: row.why,
+                    });
+                }
+                Some(None) if row.part.as_deref() == Some("route") => {
+                    found.avoided.push(CountryRoute {
+                        channel: row.why,
+                        provider: row.name,
+                        country: row.detail,
                     });
                 }
                 // Written by a later release.
@@ -148,12 +161,13 @@ impl Ledger {
         Ok(self.execute(query).await? == 1)
     }
 
-    /// Whether a notification has no sender of its own, and so uses its channel's.
-    pub async fn uses_channel_sender(&self, id: Uuid) -> Result<bool, LedgerError> {
-        let query = sqlx::query_scalar!("select content from entry where id = $1", id);
-        let content = self.fetch_optional(query).await?;
-        Ok(content.is_some_and(|content| {
-            read_content(&content).is_ok_and(|content| content.from.is_none())
+    /// Whether a notification has the sender that its channel uses at this provider by default.
+    pub async fn uses_channel_sender(&self, id: Uuid, provider: &str) -> Result<bool, LedgerError> {
+        let query = sqlx::query!("select channel, content from entry where id = $1", id);
+        Ok(self.fetch_optional(query).await?.is_some_and(|row| {
+            let default = self.consent().default_sender(&row.channel, provider);
+            read_content(&row.content)
+                .is_ok_and(|content| !mailbox::overrides(content.from.as_deref(), default))
         }))
     }
 

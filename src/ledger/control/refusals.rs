@@ -169,7 +169,8 @@ impl Ledger {
     /// Safe to retry after an error.
     pub async fn prune_refusals(&self) -> Result<bool, LedgerError> {
         let query = sqlx::query!(
-            "with runs as (delete from refusal_run where last_at < now() - interval '1 day')
+            "with runs as (delete from refusal_run where last_at < now() - interval '1 day'),
+                routes as (delete from failing_route where last_at < now() - interval '1 day')
              delete from refusal where ctid = any(array(
                 select ctid from refusal where last_at < now() - interval '1 day' limit 10000))"
         );

@@ -42,6 +42,8 @@ pub struct DeliveryUpdate<'r> {
 /// A row's state after a receipt was recorded.
 #[derive(Clone, Debug)]
 pub struct ReceiptTarget {
+    pub channel: String,
+    pub recipient: String,
     /// The fencing token for a resulting transition.
     pub attempt: u32,
     pub phase: Phase,
@@ -146,7 +148,7 @@ impl Ledger {
                     from (select strpos(o.recipient, '@') > 0
                         and o.phase not in ('failed', 'suppressed') as can_defer) kind) f
                 where n.id = u.id
-                returning n.id, n.attempt, n.provider, n.provider_id, n.delivery, n.delivery_at, u.code,
+                returning n.id, n.channel, n.recipient, n.attempt, n.provider, n.provider_id, n.delivery, n.delivery_at, u.code,
                     f.failure is not null and n.delivery = u.delivery and n.delivery_at = coalesce(u.at, now())
                         and o.delivery is distinct from u.delivery as has_failed,
                     case when is_batch_claim(n.phase, n.due_at) and exists (
@@ -162,7 +164,8 @@ impl Ledger {
                     case when delivery <> 'forwarded' or code <> 'deferred' then code end
                 from updated where has_failed
             )
-            select id as "id!", attempt as "attempt!", provider as "provider!", provider_id,
+            select id as "id!", channel as "channel!", recipient as "recipient!",
+                attempt as "attempt!", provider as "provider!", provider_id,
                 phase as "phase!: Phase", in_doubt as "in_doubt!", held as "held!"
             from updated
             "#,
@@ -178,6 +181,8 @@ impl Ledger {
         let rows = self.fetch_all(query).await?;
         let targets = rows.into_iter().map(|row| {
             let target = ReceiptTarget {
+                channel: row.channel,
+                recipient: row.recipient,
                 attempt: count(row.attempt),
                 phase: row.phase,
                 in_doubt: row.in_doubt,

@@ -105,16 +105,20 @@ impl Ledger {
     }
 
     /// The highest status among a provider's unmatched receipts that have this notification id or provider id, and
-    /// arrived within `age`.
+    /// arrived within `age`. With its error code.
     pub async fn find_unmatched_receipt(
         &self,
         provider: &str,
         id: Option<Uuid>,
         provider_id: Option<&str>,
         age: Duration,
-    ) -> Result<Option<Delivery>, LedgerError> {
-        let query = sqlx::query_scalar!(
-            r#"select max(delivery) as "delivery: Delivery" from receipt
+    ) -> Result<Option<(Delivery, Option<String>)>, LedgerError> {
+        let query = sqlx::query!(
+            r#"select delivery as "delivery: Delivery", (
+                   select min(code) from receipt_error e
+                   where message = coalesce(r.notification_id::text, r.provider_id)
+                       and e.provider = r.provider and e.delivery = r.delivery::text) as code
+               from receipt r
                where provider = $1 and (notification_id = $2 or provider_id = $3)
                    and received_at > now() - make_interval(secs => $4)"#,
             provider,
@@ -122,7 +126,8 @@ impl Ledger {
             provider_id,
             seconds(age),
         );
-        self.fetch_one(query).await
+        let rows = self.fetch_all(query).await?;
+        Ok(rows.into_iter().map(|row| (row.delivery, row.code)).max())
     }
 
     /// Deletes receipts that have now been matched.

@@ -101,14 +101,20 @@ impl Adapter for AwsSms {
                 response.opted_out(&detail)
             }
             // An unverified number while the account is in the sandbox, or a blocked country or number.
-            ("ConflictException", reason) if reason.starts_with("DESTINATION_") => {
+            ("ConflictException" | "ValidationException", reason)
+                if reason.starts_with("DESTINATION_") =>
+            {
                 response.invalid(&detail)
             }
             // This kind of sender is not allowed in that country.
             (
                 "ValidationException",
-                "INVALID_IDENTITY_FOR_DESTINATION_COUNTRY" | "SENDER_ID_NOT_SUPPORTED",
-            ) => response.invalid(&detail),
+                "INTERNATIONAL_SENDING_NOT_SUPPORTED"
+                | "INVALID_IDENTITY_FOR_DESTINATION_COUNTRY"
+                | "SENDER_ID_NOT_SUPPORTED",
+            ) => response.unroutable(&detail),
+            // The account has no sender for that country, or none at all.
+            (_, "NO_ORIGINATION_IDENTITIES_FOUND") => response.bad_sender(&detail),
             (
                 "ValidationException",
                 "SENDER_ID_NOT_REGISTERED" | "SENDER_ID_REQUIRES_REGISTRATION",
@@ -125,12 +131,12 @@ impl Adapter for AwsSms {
             {
                 response.bad_sender(&detail)
             }
-            // No sender at all, an unknown configuration set, or the spending limit.
+            // An unknown configuration set, or the spending limit.
             (
                 "ConflictException" | "ResourceNotFoundException" | "ServiceQuotaExceededException",
                 _,
             ) => response.not_sent(NotSent::Account, &detail),
-            _ => response.undocumented(&detail),
+            _ => response.throttled_or_undocumented(&detail),
         };
         outcome.with_error_code(match &*error.reason {
             "" => &error.name,

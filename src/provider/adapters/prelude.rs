@@ -32,6 +32,9 @@ pub(super) use crate::section::{Section, values};
 /// The name of the tag, variable or parameter that carries the send key.
 pub(super) const REFERENCE: &str = "ref";
 
+/// The subtype of a bounce or complaint with which SES, and Resend on top of it, drop an email after an earlier one.
+pub(super) const SUPPRESSION_LIST: &str = "OnAccountSuppressionList";
+
 /// Receipts that carry the send key, if `enabled`. The first one is awaited for 15 minutes; each adapter says how soon
 /// its vendor sends it.
 pub(super) const fn receipts_by_reference(enabled: bool) -> ReceiptSupport {

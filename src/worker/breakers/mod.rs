@@ -7,7 +7,7 @@
 //! its first claim and then once a second. A local trip applies at once and is written with one statement.
 //!
 //! The same poll reads operators' pauses. A paused provider has a row like an unavailable one; a paused channel has no
-//! route to any provider. It also reads the blocked number ranges.
+//! route to any provider. It also reads the blocked number ranges, and the routes that receipts blame.
 
 mod pauses;
 mod refusals;
@@ -25,9 +25,12 @@ pub use self::state::BreakerPermit;
 use self::state::{BreakerState, BreakerTransition, Trip};
 use crate::domain::attribution::RUN_DETAIL;
 use crate::domain::breaker::{Availability, HealthSignal, TripCause, health_signal};
+use crate::domain::country;
 use crate::domain::destination::in_range;
 use crate::domain::error_code::response_status;
+use crate::domain::notification::Notification;
 use crate::domain::outcome::{NotSent, Outcome, label};
+use crate::domain::route::CountryRoute;
 use crate::domain::schedule::Schedule;
 use crate::ledger::control::blocks::BlockedRange;
 use crate::ledger::control::pauses::PauseTarget;
@@ -54,6 +57,7 @@ pub struct Breakers {
     states: Mutex<HashMap<Arc<str>, BreakerState>>,
     pauses: PauseCache,
     blocks: RwLock<Vec<BlockedRange>>,
+    avoided: RwLock<Vec<CountryRoute>>,
     pauses_read_at: Mutex<Option<Instant>>,
     acceptances: AcceptanceBuffer,
 }
@@ -68,6 +72,7 @@ impl Breakers {
             states: Mutex::default(),
             pauses: PauseCache::default(),
             blocks: RwLock::default(),
+            avoided: RwLock::default(),
             pauses_read_at: Mutex::default(),
             acceptances: AcceptanceBuffer::default(),
         }
@@ -102,6 +107,28 @@ impl Breakers {
     pub fn is_blocked(&self, recipient: &str) -> bool {
         let blocks = self.blocks.read().unwrap_or_else(PoisonError::into_inner);
         (blocks.iter()).any(|block| in_range(recipient, &block.prefix))
+    }
+
+    /// Whether receipts show that the provider does not deliver the notification's channel to its country.
+    #[must_use]
+    pub fn is_avoided(&self, provider: &Provider, notification: &Notification) -> bool {
+        let avoided = self.avoided.read().unwrap_or_else(PoisonError::into_inner);
+        avoided.iter().any(|route| {
+            *route.provider == *provider.name
+                && *route.channel == *notification.channel
+                && country::of(&notification.to) == Some(&route.country)
+        })
+    }
+
+    fn set_avoided(&self, routes: Vec<CountryRoute>) {
+        let mut avoided = self.avoided.write().unwrap_or_else(PoisonError::into_inner);
+        for route in routes.iter().filter(|route| !avoided.contains(route)) {
+            tracing::warn!(
+                provider = %route.provider, channel = %route.channel, country = %route.country,
+                "receipts report that the sender cannot reach this country: the channel prefers its other providers, if it has any"
+            );
+        }
+        *avoided = routes;
     }
 
     /// A moment before the pauses and blocks were last read.
@@ -267,6 +294,7 @@ impl Breakers {
         let rows = found.unavailable;
         let changes = self.pauses.read(&found.pauses);
         *self.blocks.write().unwrap_or_else(PoisonError::into_inner) = found.blocks;
+        self.set_avoided(found.avoided);
         *self
             .pauses_read_at
             .lock()

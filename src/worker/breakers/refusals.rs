@@ -90,7 +90,7 @@ impl Breakers {
             tracing::warn!(provider = %provider.name, %error, "cannot record a refusal; the message will be retried");
             match hint {
                 Hint::Account => (Attribution::Account, Vec::new()),
-                Hint::Sender | Hint::Ambiguous | Hint::Size => (Attribution::Undecided, Vec::new()),
+                Hint::Sender | Hint::Ambiguous | Hint::Route => (Attribution::Undecided, Vec::new()),
             }
         });
         let cause = match attribution {

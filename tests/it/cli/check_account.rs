@@ -204,6 +204,61 @@ async fn a_receipt_is_confirmed_through_a_running_workers_listener() {
 }
 
 #[tokio::test]
+async fn a_message_that_is_reported_undelivered_is_contradicted_with_the_code() {
+    let world = migrated(Settings::default()).await;
+    let plan = FaultPlan {
+        undelivered: vec!["+44,code=30034".parse().unwrap()],
+        ..FaultPlan::default()
+    };
+    world.sandbox.plan(plan).await;
+    let by_listing = world.config().channel(channel(Supports::Lookup, LONG));
+    let by_receipt = world
+        .config()
+        .channel(channel(Supports::Nothing, LONG))
+        .receipts();
+    let mut worker = world.start_with_roles(&by_receipt, "receipts").await;
+    world.sandbox.post_receipts_to(&mut worker, "sms").await;
+    for config in [by_receipt, by_listing] {
+        let report = Report::of(&world, &config, &[]).await;
+        report.assert_contradicts("accepted", "providers.sms");
+        let detail = report.get("accepted")["detail"].as_str().unwrap();
+        assert!(detail.contains("30034"), "{detail}");
+    }
+}
+
+#[tokio::test]
+async fn a_failure_that_follows_the_first_receipt_is_awaited() {
+    let world = migrated(Settings::default()).await;
+    let accept = post(async || json!({"status": "accepted", "id": "1"}).to_string());
+    let address = serve(Router::new().route("/send", accept)).await;
+    let channel = channel(Supports::Nothing, LONG).provider_at(address);
+    let config = world.config().channel(channel).receipts();
+    let mut running = Running::start(&world, &config, &["--wait", "1h"]);
+    let report = async |delivery: &str| {
+        let insert = "insert into receipt (notification_id, provider, delivery, opted_out, said)
+                      select $1, 'sms', $2::delivery, false, ''";
+        let key = sqlx::query_scalar("select send_key from test_message");
+        let key: uuid::Uuid = key.fetch_one(&world.database.pool).await.unwrap();
+        let insert = sqlx::query(insert).bind(nuncio::domain::identity::notification_of(key));
+        insert
+            .bind(delivery)
+            .execute(&world.database.pool)
+            .await
+            .unwrap();
+    };
+    running.prints("waiting for the receipt of sms").await;
+    report("forwarded").await;
+    running
+        .prints("waiting for the delivery status of sms")
+        .await;
+    report("undelivered").await;
+    running
+        .report()
+        .await
+        .assert_contradicts("accepted", "providers.sms");
+}
+
+#[tokio::test]
 async fn a_wrong_receipt_secret_is_contradicted() {
     let world = migrated(Settings::default()).await;
     let config = world
@@ -514,7 +569,8 @@ async fn built_in_adapters_are_verified_and_name_their_own_settings() {
         channel.service = Some(format!(
             "{settings}\ntest_url = \"{url}\"\nsettle = \"{settle}\""
         ));
-        Report::of(&world, &world.config().channel(channel), &[]).await
+        // These logs never report a final status.
+        Report::of(&world, &world.config().channel(channel), &["--wait", "2s"]).await
     };
     let fake = Fake::serve(twilio::twilio).await;
     let settings = "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"twilio_token\"";

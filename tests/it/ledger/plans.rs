@@ -299,7 +299,7 @@ async fn a_stop_keyword_finds_its_recipients_senders_by_index() {
     let world = World::new().await;
     execute(&world, POPULATE).await;
     let mut session = world.database.session().await;
-    let search = statement("select channel, content from entry");
+    let search = statement("and may_have_own_sender(recipient, content)");
     let plan = plan_for(&mut session, &search, |_| "'+44', null".into()).await;
     assert!(plan.to_string().contains("entry_own_sender"), "{plan:#}");
 }

@@ -82,10 +82,6 @@ async fn aws_errors_are_classified_as_message_account_or_transient() {
         (conflict("DESTINATION_PHONE_NUMBER_OPTED_OUT"), "opted_out"),
         (conflict("DESTINATION_PHONE_NUMBER_NOT_VERIFIED"), "refused"),
         (
-            conflict("NO_ORIGINATION_IDENTITIES_FOUND"),
-            "account_refused",
-        ),
-        (
             error(400, "ServiceQuotaExceededException", "MONTHLY_SPEND"),
             "account_refused",
         ),
@@ -118,6 +114,10 @@ async fn aws_errors_are_classified_as_message_account_or_transient() {
     let table = [
         (invalid("originationIdentity"), "account_refused"),
         (invalid("DestinationPhoneNumber"), "refused"),
+        (
+            conflict("NO_ORIGINATION_IDENTITIES_FOUND"),
+            "account_refused",
+        ),
         (
             error(400, "ValidationException", "SENDER_ID_NOT_REGISTERED"),
             "account_refused",

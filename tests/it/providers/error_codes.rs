@@ -1,18 +1,20 @@
-//! The error codes of refusals.
+//! The error codes of refusals, and whom they blame.
 
-use nuncio::domain::outcome::Outcome;
+use nuncio::domain::attribution::Hint;
+use nuncio::domain::outcome::{Outcome, label};
 use serde_json::json;
 
 use super::account::{Account, json_fault};
-use super::fake::Reply;
+use super::fake::{Fake, Reply};
 use super::{aws_sms, bird, brevo, infobip, mailgun, postmark, resend, ses, twilio, vonage_sms};
+
+const SENDGRID: &str = "kind = \"sendgrid\"\napi_key = \"env:KEY\"";
 
 #[tokio::test]
 async fn a_refusal_has_the_vendors_code_or_else_its_http_status() {
     let rejected = json!({ "groupId": 5, "id": 52, "name": "REJECTED_DESTINATION" });
     let blocked = "DESTINATION_COUNTRY_BLOCKED";
     let too_large = "RequestEntityTooLargeException";
-    let sendgrid = "kind = \"sendgrid\"\napi_key = \"env:KEY\"";
     #[rustfmt::skip]
     let table = [
         (twilio::SETTINGS, 400, json!({ "code": 21211 }), "21211"),
@@ -31,7 +33,7 @@ async fn a_refusal_has_the_vendors_code_or_else_its_http_status() {
         (postmark::SETTINGS, 415, json!({}), "http_415"),
         (postmark::SETTINGS, 413, json!("<html>"), "http_413"),
         (mailgun::SETTINGS, 413, json!("<html>"), "http_413"),
-        (sendgrid, 413, json!("<html>"), "http_413"),
+        (SENDGRID, 413, json!("<html>"), "http_413"),
         (brevo::SETTINGS, 400, json!({ "code": "bad_request" }), "bad_request"),
         (resend::SETTINGS, 451, json!({ "name": "security_error" }), "security_error"),
         (ses::SETTINGS, 413, json!({ "__type": too_large }), too_large),
@@ -40,7 +42,7 @@ async fn a_refusal_has_the_vendors_code_or_else_its_http_status() {
         (brevo::SETTINGS, 400, json!({ "code": "invalid_parameter" }), "invalid_parameter"),
         (ses::SETTINGS, 400, json!({ "__type": "MessageRejected" }), "MessageRejected"),
         (mailgun::SETTINGS, 400, json!({ "message": "invalid" }), "http_400"),
-        (sendgrid, 400, json!({ "errors": [] }), "http_400"),
+        (SENDGRID, 400, json!({ "errors": [] }), "http_400"),
     ];
     for (settings, status, body, expected) in table {
         let account = Account::open(|_, _| Reply::text(500, ""), settings).await;
@@ -50,5 +52,64 @@ async fn a_refusal_has_the_vendors_code_or_else_its_http_status() {
             panic!("{expected}: {outcome:?}");
         };
         assert_eq!(error_code.as_deref(), Some(expected), "{outcome:?}");
+    }
+}
+
+/// The hint for attribution, or else the outcome's label.
+fn blame(outcome: &Outcome) -> String {
+    Hint::of(outcome).map_or(label(outcome).into(), |hint| format!("{hint:?}"))
+}
+
+#[tokio::test]
+async fn a_code_blames_the_route_the_account_the_rate_or_the_message() {
+    let aws = |name, reason| json!({ "__type": format!("{name}Exception"), "Reason": reason });
+    let vonage = |status| json!({ "messages": [{ "status": status }] });
+    let infobip = |id| json!({ "messages": [{ "status": { "groupId": 5, "id": id } }] });
+    let resend = |message| json!({ "name": "validation_error", "message": message });
+    #[rustfmt::skip]
+    let table = [
+        (twilio::SETTINGS, 400, json!({ "code": 21612 }), "Route"),
+        (twilio::SETTINGS, 400, json!({ "code": 21657 }), "Route"),
+        (twilio::SETTINGS, 400, json!({ "code": 21408 }), "refused"),
+        (aws_sms::SETTINGS, 400, aws("Validation", "INVALID_IDENTITY_FOR_DESTINATION_COUNTRY"), "Route"),
+        (aws_sms::SETTINGS, 400, aws("Validation", "INTERNATIONAL_SENDING_NOT_SUPPORTED"), "Route"),
+        (aws_sms::SETTINGS, 400, aws("Validation", "SENDER_ID_NOT_SUPPORTED"), "Route"),
+        (aws_sms::SETTINGS, 400, aws("Validation", "DESTINATION_COUNTRY_BLOCKED"), "refused"),
+        (aws_sms::SETTINGS, 400, aws("Conflict", "DESTINATION_COUNTRY_BLOCKED_BY_PROTECT_CONFIGURATION"), "refused"),
+        (aws_sms::SETTINGS, 400, aws("Conflict", "NO_ORIGINATION_IDENTITIES_FOUND"), "Route"),
+        (vonage_sms::SETTINGS, 200, vonage("6"), "Route"),
+        (vonage_sms::SETTINGS, 200, vonage("7"), "refused"),
+        (infobip::SETTINGS, 200, infobip(6), "Route"),
+        (infobip::SETTINGS, 200, infobip(14), "refused"),
+        (mailgun::SETTINGS, 420, json!({ "message": "Domain is not allowed to send: recipient limit exceeded" }), "throttled"),
+        (vonage_sms::SETTINGS, 429, json!("<html>"), "throttled"),
+        (resend::SETTINGS, 429, json!("<html>"), "throttled"),
+        (ses::SETTINGS, 429, json!("<html>"), "throttled"),
+        (aws_sms::SETTINGS, 429, json!("<html>"), "throttled"),
+        (resend::SETTINGS, 400, resend("API key is invalid"), "Account"),
+        (resend::SETTINGS, 400, resend("Invalid `to` field"), "refused"),
+        (resend::SETTINGS, 403, json!({ "message": "This API key is not authorized to send emails from example.com" }), "Route"),
+    ];
+    let fake = Fake::serve(|_, _| Reply::text(500, "")).await;
+    for (settings, status, body, expected) in table {
+        fake.inject(json_fault(status, body));
+        let outcome = Account::new(&fake, settings).send().await;
+        assert_eq!(blame(&outcome), expected, "{outcome:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_display_name_does_not_make_the_channels_sender_a_messages_own() {
+    let unverified = json!({ "errors": [{ "message": "The from address does not match a verified Sender Identity." }] });
+    let fake = Fake::serve(move |_, _| Reply::json(403, unverified.clone())).await;
+    let mut account =
+        Account::with_channel(&fake, "email", "from = \"shop@example.com\"", SENDGRID);
+    for (from, expected) in [
+        (None, "Sender"),
+        (Some("The Shop <Shop@example.com>"), "Sender"),
+        (Some("The Shop <sales@example.com>"), "Route"),
+    ] {
+        account.notification().content.from = from.map(Into::into);
+        assert_eq!(blame(&account.send().await), expected, "{from:?}");
     }
 }

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use nuncio::domain::consent::{Keyword, SuppressionReason};
 use nuncio::domain::receipt::{Receipt, ReceiptScope};
 use nuncio::provider::WebhookError;
 use ring::hmac;
@@ -36,6 +37,10 @@ async fn check(
                     receipt.error_code.as_deref(),
                     receipt.opted_out.then_some("opted_out"),
                     (receipt.beyond == ReceiptScope::Account).then_some("account"),
+                    (receipt.beyond == ReceiptScope::Route).then_some("route"),
+                    (receipt.suppression_reason().map(SuppressionReason::as_str)).filter(
+                        |reason| !receipt.opted_out && *reason != receipt.delivery.as_str(),
+                    ),
                 ]
             });
             assert_eq!(
@@ -81,6 +86,12 @@ async fn every_twilio_status_is_mapped() {
         ("undelivered 30005", "undelivered 30005"),
         ("failed 21610", "undelivered 21610 opted_out"),
         ("failed 30002", "undelivered 30002 account"),
+        ("failed 30037", "undelivered 30037 account"),
+        ("undelivered 30034", "undelivered 30034 route"),
+        ("undelivered 30032", "undelivered 30032 route"),
+        ("failed 21612", "undelivered 21612 route"),
+        ("undelivered 30007", "undelivered 30007"),
+        ("failed 30450", "undelivered 30450"),
         ("receiving, received", ""),
     ];
     check(&table, async |status, code, _| {
@@ -107,10 +118,11 @@ async fn every_infobip_status_is_mapped() {
         ),
         ("4 15 NO_ERROR, 4 29 NO_ERROR", "undelivered STATUS"),
         (
-            "5 6, 5 8, 5 10, 5 11, 5 13, 5 14, 5 18, 5 19, 5 20, 5 21, 5 24, 5 25, 5 51, 5 52",
+            "5 8, 5 10, 5 13, 5 14, 5 18, 5 20, 5 21, 5 24, 5 25, 5 51, 5 52",
             "undelivered STATUS",
         ),
         ("5 12, 5 17", "undelivered STATUS account"),
+        ("5 6, 5 11, 5 19", "undelivered STATUS route"),
         ("5 23", ""),
     ];
     check(&table, async |group, id, error| {
@@ -143,6 +155,10 @@ async fn every_bird_event_is_mapped() {
             "rejected insufficient_balance, failed insufficient_balance",
             "undelivered insufficient_balance account",
         ),
+        (
+            "failed sender_unregistered",
+            "undelivered sender_unregistered route",
+        ),
         ("received", ""),
     ];
     check(&table, async |kind, code, _| {
@@ -163,6 +179,7 @@ async fn every_vonage_status_is_mapped() {
         ("accepted 0, buffered 0, unknown 1", "forwarded"),
         ("delivered 0", "delivered"),
         ("expired 6, failed 6, rejected 6", "undelivered 6"),
+        ("rejected 11", "undelivered 11 route"),
         ("deleted 0", "undelivered"),
     ];
     check(&table, async |status, code, _| {
@@ -237,6 +254,10 @@ async fn every_resend_event_is_mapped() {
             "bounced Transient MailboxFull",
             "undelivered Transient/MailboxFull",
         ),
+        (
+            "bounced Permanent OnAccountSuppressionList",
+            "undelivered Permanent/OnAccountSuppressionList bounced",
+        ),
         ("bounced Undetermined", "undelivered Undetermined"),
         ("failed", "undelivered failed"),
         ("suppressed", "undelivered suppressed"),
@@ -272,8 +293,17 @@ async fn every_sendgrid_event_is_mapped() {
         ("bounce expired", "undelivered expired"),
         (
             "dropped - Spam Reporting Address",
-            "undelivered spam_reporting_address",
+            "undelivered spam_reporting_address complained",
         ),
+        (
+            "dropped - Bounced Address",
+            "undelivered bounced_address bounced",
+        ),
+        (
+            "dropped - Unsubscribed Address",
+            "undelivered unsubscribed_address opted_out",
+        ),
+        ("dropped - Spam Content", "undelivered spam_content"),
         ("spamreport", "complained"),
         ("unsubscribe, group_unsubscribe", "accepted opted_out"),
         ("open, click, group_resubscribe, account_status_change", ""),
@@ -310,7 +340,7 @@ async fn every_mailgun_event_is_mapped_with_its_variables_as_a_string() {
         ("failed permanent bounce", "bounced 5.1.1"),
         (
             "failed permanent suppress-bounce",
-            "bounced suppress-bounce",
+            "undelivered suppress-bounce bounced",
         ),
         (
             "failed permanent suppress-unsubscribe",
@@ -318,7 +348,7 @@ async fn every_mailgun_event_is_mapped_with_its_variables_as_a_string() {
         ),
         (
             "failed permanent suppress-complaint",
-            "undelivered suppress-complaint",
+            "undelivered suppress-complaint complained",
         ),
         ("failed permanent old", "undelivered old"),
         ("rejected", "undelivered"),
@@ -339,7 +369,7 @@ async fn every_mailgun_event_is_mapped_with_its_variables_as_a_string() {
             "event-data": {
                 "event": event, "severity": severity, "reason": reason,
                 "delivery-status": {
-                    "enhanced-code": if reason == "bounce" { "5.1.1" } else { "" },
+                    "enhanced-code": if reason.ends_with("bounce") { "5.1.1" } else { "" },
                     "message": if reason == "espblock" { "421 4.7.28 Slow down" } else { "" }
                 },
                 "user-variables": json!({ "ref": account.reference() }).to_string()
@@ -362,7 +392,14 @@ async fn every_brevo_event_is_mapped() {
         ("soft_bounce 552-5.2.2", "undelivered 5.2.2"),
         ("hard_bounce", "bounced hard_bounce"),
         ("invalid_email", "bounced invalid_email"),
-        ("blocked", "undelivered blocked"),
+        (
+            "blocked, blocked blocked : due to blacklist user",
+            "undelivered blocked",
+        ),
+        (
+            "blocked blocked : due to unsubscribed user",
+            "undelivered blocked opted_out",
+        ),
         ("error", "undelivered error"),
         ("spam, complaint", "complained"),
         ("unsubscribed", "accepted opted_out"),
@@ -371,7 +408,8 @@ async fn every_brevo_event_is_mapped() {
             "",
         ),
     ];
-    check(&table, async |event, reason, _| {
+    check(&table, async |event, reason, rest| {
+        let reason = format!("{reason} {rest}");
         account.post(
             "",
             &[BASIC],
@@ -407,11 +445,59 @@ async fn every_ses_event_is_mapped() {
             "bouncedRecipients"
         };
         let details = json!({
-            "bounceType": kind, "bounceSubType": "General", "complaintFeedbackType": kind,
+            "bounceType": kind, "bounceSubType": (!kind.is_empty()).then_some("General"), "complaintFeedbackType": kind,
             recipients: [{ "emailAddress": "ann@example.org", "status": status }]
         });
         let event = json!({ "eventType": event.replace('_', " "), "bounce": details });
         post_to_topic(&account, &event).await
     })
     .await;
+}
+
+#[tokio::test]
+async fn an_email_that_ses_drops_after_a_bounce_or_complaint_is_neither() {
+    let account = Account::open(sns, ses::SETTINGS).await;
+    let table = [
+        (
+            "Bounce Permanent",
+            "undelivered Permanent/OnAccountSuppressionList bounced",
+        ),
+        (
+            "Complaint",
+            "undelivered Complaint/OnAccountSuppressionList complained",
+        ),
+    ];
+    check(&table, async |event, kind, _| {
+        let name = event.to_lowercase();
+        let details = json!({
+            "bounceType": kind, format!("{name}SubType"): "OnAccountSuppressionList",
+            "bouncedRecipients": [{ "emailAddress": "ann@example.org", "status": "5.1.1" }]
+        });
+        post_to_topic(&account, &json!({ "eventType": event, name: details })).await
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_stop_over_rcs_is_that_numbers_stop() {
+    let account = Account::open(sns, twilio::SETTINGS).await;
+    let fields = [
+        ("SmsStatus", "received"),
+        ("From", "rcs:+447400123456"),
+        ("To", "rcs:shop_agent"),
+        ("Body", "STOP"),
+    ];
+    let signature = twilio::signature(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, "", &fields);
+    let receipts = account.post(
+        "",
+        &[("x-twilio-signature", &signature)],
+        &twilio::form(&fields),
+    );
+    let ReceiptScope::Inbound(text) = &receipts.unwrap()[0].beyond else {
+        panic!("not an inbound text");
+    };
+    assert_eq!(
+        (&*text.from, text.keyword),
+        ("+447400123456", Some(Keyword::Stop))
+    );
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use nuncio::domain::outcome::{NotSent, Outcome, label};
+use nuncio::domain::outcome::{Blame, NotSent, Outcome, label};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::Value;
@@ -147,11 +147,12 @@ async fn only_an_unanswered_end_of_data_causes_doubt() {
         let outcome = account.send().await;
         assert_eq!(label(&outcome), expected, "{to}: {outcome:?}");
         if let Outcome::Refused {
-            ambiguous,
+            blames,
             ref error_code,
             ..
         } = outcome
         {
+            let ambiguous = blames == Blame::Unknown;
             assert_eq!(
                 error_code.as_deref(),
                 Some(if ambiguous { "5.7.1" } else { "5.1.1" })

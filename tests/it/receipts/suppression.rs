@@ -1,10 +1,13 @@
 //! Receipts that suppress their recipient.
 
 use nuncio::domain::phase::Phase::{Sent, Suppressed};
+use nuncio::domain::receipt::Delivery;
 use serde_json::{Value, json};
 
+use super::phases::{receipt, receipt_recorder};
 use super::postmark::{Postmark, TO, event, mail, post_event, receipts_url};
 use crate::harness::{Row, World};
+use crate::ops::harness::on_a_fresh_ledger;
 
 #[tokio::test]
 async fn a_bounce_complaint_or_opt_out_suppresses_until_an_operator_removes_it() {
@@ -56,4 +59,24 @@ async fn a_bounce_complaint_or_opt_out_suppresses_until_an_operator_removes_it()
     assert_eq!(postmark.accepted().len(), kinds.len());
     worker.stop().await;
     assert_eq!(world.count_log_lines(TO), 0, "an address is in a log");
+}
+
+#[test]
+fn a_drop_after_an_earlier_bounce_or_complaint_suppresses_but_stays_undelivered() {
+    for (code, reasons) in [
+        ("bounced_address", &["bounced"][..]),
+        ("suppress-complaint", &["complained"]),
+        ("spam_content", &[]),
+    ] {
+        on_a_fresh_ledger(async |h| {
+            let id = h.sent("k").await;
+            let mut dropped = receipt(Some(id), None, Delivery::Undelivered);
+            dropped.receipt.error_code = Some(code.into());
+            receipt_recorder(&h).receive(&[dropped]).await.unwrap();
+            let listed = sqlx::query_scalar("select reason from suppression");
+            let listed: Vec<String> = listed.fetch_all(&h.pool).await.unwrap();
+            assert_eq!(listed, reasons);
+            assert_eq!(h.row(id).await.delivery, Some(Delivery::Undelivered));
+        });
+    }
 }

@@ -2,12 +2,14 @@
 
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::breaker::TripCause;
+use nuncio::domain::consent::{ChannelConsent, Consent};
 use nuncio::domain::gap::GapSignal;
 use nuncio::domain::identity::notification_id;
 use nuncio::domain::notification::Kind;
 use nuncio::domain::receipt::{Delivery, ReceiptScope};
 use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::ledger::restore::report::DeclaredGap;
+use nuncio::ledger::{Ledger, LedgerSettings};
 
 use super::phases::{receipt, receipt_recorder};
 use crate::ops::harness::{notification, on_a_fresh_ledger};
@@ -125,5 +127,33 @@ fn an_unmatched_complaint_suppresses_only_if_a_gap_could_explain_it() {
             .unwrap();
         assert_eq!(complain(uuid::Uuid::nil()).await, 0, "not a send key");
         assert_eq!(complain(lost).await, 1);
+    });
+}
+
+#[test]
+fn a_sender_is_the_channels_if_it_has_the_same_address() {
+    on_a_fresh_ledger(async |h| {
+        let mut settings = LedgerSettings::from(&*h.url);
+        settings.consent.channels.push(ChannelConsent {
+            name: "mail".into(),
+            kind: Kind::Email,
+            senders: vec![("gateway".into(), Some("shop@example.com".into()))],
+            ignores_suppression: false,
+            consent: Consent::default(),
+        });
+        let ledger = Ledger::open(settings).unwrap();
+        for (from, expected) in [
+            ("The Shop <shop@example.com>", true),
+            ("sales@example.com", false),
+        ] {
+            let mut email = notification("mail", from);
+            email.content.from = Some(from.into());
+            let id = h.accept(email).await;
+            assert_eq!(
+                ledger.uses_channel_sender(id, "gateway").await.unwrap(),
+                expected,
+                "{from}"
+            );
+        }
     });
 }

@@ -283,6 +283,7 @@ fn parse_status(status: &str, error: Option<BirdDeliveryError>) -> Option<Receip
         text: sanitize(&code, 100),
         beyond: match &*code {
             "insufficient_balance" => ReceiptScope::Account,
+            "sender_unregistered" => ReceiptScope::Route,
             _ => ReceiptScope::Nothing,
         },
         ..status_receipt(delivery, &code)

@@ -55,7 +55,9 @@ pub(super) fn parse_status(event: &str, reason: &str) -> Option<Receipt> {
         _ => return None,
     };
     Some(Receipt {
-        opted_out: event == "unsubscribed",
+        // Its other blocks say "blacklist user", which does not tell a bounce from a complaint or an operator's block.
+        opted_out: event == "unsubscribed"
+            || event == "blocked" && reason.contains("unsubscribed user"),
         text: sanitize(reason, 100),
         // An email from an unverified sender is accepted first, and rejected by a later event.
         beyond: match event == "error" && concerns_sender(reason) {

@@ -239,9 +239,10 @@ impl Adapter for Infobip {
             (REJECTED, 11 | 13) => response.bad_sender(&detail),
             // No credit, expired credit, or no route.
             (REJECTED, 12 | 17 | 19) => response.not_sent(NotSent::Account, &detail),
-            // An invalid or unroutable number, one barred by its carrier (10), or a blocked one (14). None of these is
-            // an opt-out.
-            (REJECTED, 6 | 8 | 10 | 14 | 18 | 51 | 52) => response.invalid(&detail),
+            // The account does not cover that network.
+            (REJECTED, 6) => response.unroutable(&detail),
+            // An invalid number, one barred by its carrier (10), or a blocked one (14). None of these is an opt-out.
+            (REJECTED, 8 | 10 | 14 | 18 | 51 | 52) => response.invalid(&detail),
             (REJECTED, _) => response.refused(&detail),
             _ => response.undocumented(&detail),
         };

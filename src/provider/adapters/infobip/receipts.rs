@@ -36,6 +36,8 @@ pub(super) fn parse_status(message: &InfobipMessage<'_>) -> Option<Receipt> {
         beyond: match (status.group_id, status.id) {
             // No credit, or expired credit.
             (REJECTED, 12 | 17) => ReceiptScope::Account,
+            // The network is not covered, the sender is not registered, or there is no route.
+            (REJECTED, 6 | 11 | 19) => ReceiptScope::Route,
             _ => ReceiptScope::Nothing,
         },
         ..status_receipt(delivery, code.unwrap_or(&status.name))

@@ -72,12 +72,13 @@ impl MailgunEvent {
             ("accepted" | "unsubscribed", _) => Delivery::Accepted,
             ("failed", Some("temporary")) => Delivery::Forwarded,
             ("delivered", _) => Delivery::Delivered,
-            ("failed", _) if matches!(reason, "bounce" | "suppress-bounce") => Delivery::Bounced,
+            ("failed", _) if reason == "bounce" => Delivery::Bounced,
             ("failed" | "rejected", _) => Delivery::Undelivered,
             ("complained", _) => Delivery::Complained,
             _ => return None,
         };
         let status = self.delivery_status["enhanced-code"].as_str();
+        let status = status.filter(|_| !reason.starts_with("suppress-"));
         let reply = self.delivery_status["message"].as_str();
         let reply = reply.filter(|_| delivery == Delivery::Forwarded);
         let receipt = Receipt {

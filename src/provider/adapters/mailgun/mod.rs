@@ -207,7 +207,8 @@ impl Adapter for Mailgun {
                 let id = text.as_ref().and_then(|text| text.id.as_deref());
                 response.accepted(id.map(|id| id.trim_matches(['<', '>'])))
             }
-            429 => response.not_sent(NotSent::Throttled, detail),
+            // 420: the domain's limit on recipients per period.
+            420 | 429 => response.not_sent(NotSent::Throttled, detail),
             // The domain may not send (yet); the email is not at fault.
             400 if detail.contains("not allowed to send") => {
                 response.not_sent(NotSent::Account, detail)

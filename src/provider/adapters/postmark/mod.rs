@@ -186,8 +186,7 @@ impl Adapter for Postmark {
         let Some(text) = response.json::<PostmarkResponse<'_>>() else {
             return match response.status {
                 413 => response.invalid(""),
-                429 => response.not_sent(NotSent::Throttled, ""),
-                _ => response.undocumented(""),
+                _ => response.throttled_or_undocumented(""),
             };
         };
         let detail = format!("{} {}", text.error_code, text.message);

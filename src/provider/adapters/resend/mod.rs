@@ -165,8 +165,12 @@ impl Adapter for Resend {
                 .map(|accepted| accepted.id);
             return response.accepted(id.as_deref());
         }
+        // The API key is limited to another domain. This error may have no name.
+        if response.status == 403 && response.text("").contains("authorized to send emails from") {
+            return response.bad_sender("");
+        }
         let Some(error) = response.json::<ResendError>() else {
-            return response.undocumented("");
+            return response.throttled_or_undocumented("");
         };
         let detail = format!("{} {}", error.name, error.message);
         let outcome = match (response.status, &*error.name) {
@@ -178,6 +182,9 @@ impl Adapter for Resend {
             (429, _) => response.not_sent(NotSent::Throttled, &detail),
             (403, "validation_error") if detail.contains("not verified") => {
                 response.bad_sender(&detail)
+            }
+            (400, _) if detail.contains("API key is invalid") => {
+                response.not_sent(NotSent::Account, &detail)
             }
             // An invalid API key, or one without permission.
             (401 | 403, _) => response.not_sent(NotSent::Account, &detail),
@@ -289,8 +296,8 @@ fn parse_status(event: &str, bounce: &Value) -> Option<Receipt> {
         ("sent" | "queued" | "scheduled", _) => Delivery::Accepted,
         ("delivery_delayed", _) => Delivery::Forwarded,
         ("delivered", _) => Delivery::Delivered,
-        ("bounced", Some("Permanent")) => Delivery::Bounced,
-        // A full mailbox, or an unknown reason.
+        ("bounced", Some("Permanent")) if subtype != SUPPRESSION_LIST => Delivery::Bounced,
+        // A full mailbox, an earlier bounce, or an unknown reason.
         ("bounced" | "failed" | "suppressed" | "canceled", _) => Delivery::Undelivered,
         ("complained", _) => Delivery::Complained,
         _ => return None,

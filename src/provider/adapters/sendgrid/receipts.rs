@@ -73,7 +73,7 @@ pub(super) fn parse_status(event: &str, kind: &str, status: &str, reason: &str) 
             .unwrap_or(kind),
     };
     Some(Receipt {
-        opted_out: event.ends_with("unsubscribe"),
+        opted_out: event.ends_with("unsubscribe") || code == "unsubscribed_address",
         text: sanitize(reason, 100),
         ..email_receipt(delivery, code)
     })

@@ -205,7 +205,7 @@ impl Adapter for Ses {
             "BadRequestException" => response.invalid(&message),
             "MessageRejected" => response.refused(&message),
             _ if error.is_invalid_request() => response.refused(&message),
-            _ => response.undocumented(&message),
+            _ => response.throttled_or_undocumented(&message),
         };
         outcome.with_error_code(&error.name)
     }

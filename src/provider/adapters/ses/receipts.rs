@@ -44,7 +44,8 @@ struct SesEventMail {
 struct SesEventDetails {
     timestamp: Option<DateTime<Utc>>,
     bounce_type: String,
-    bounce_sub_type: String,
+    #[serde(rename = "bounceSubType", alias = "complaintSubType")]
+    subtype: Option<String>,
     /// For a bounce, complaint or delay. Our emails have one recipient.
     #[serde(
         rename = "bouncedRecipients",
@@ -78,7 +79,10 @@ impl SesEvent {
     pub(super) fn receipt(self) -> Option<Receipt> {
         let details = self.details;
         let feedback = details.complaint_feedback_type.unwrap_or_default();
+        let subtype = details.subtype.unwrap_or_default();
+        let is_dropped = subtype == SUPPRESSION_LIST;
         let delivery = match (&*self.event_type, &*details.bounce_type) {
+            _ if is_dropped => Delivery::Undelivered,
             ("Send" | "Subscription", _) => Delivery::Accepted,
             ("DeliveryDelay", _) => Delivery::Forwarded,
             ("Delivery", _) => Delivery::Delivered,
@@ -92,14 +96,15 @@ impl SesEvent {
             _ => return None,
         };
         let kind = match &*details.bounce_type {
-            "" => self.event_type.replace(' ', ""),
-            kind => format!("{kind}/{}", details.bounce_sub_type),
+            "" => format!("{}/{subtype}", self.event_type.replace(' ', "")),
+            kind => format!("{kind}/{subtype}"),
         };
         let first = details.recipients.first();
         let status = first.and_then(|one| one.status.as_deref());
         let reply = first.and_then(|one| one.diagnostic_code.as_deref());
         let reply = reply.filter(|_| delivery == Delivery::Forwarded);
         let code = status
+            .filter(|_| !is_dropped)
             .and_then(enhanced_code)
             .unwrap_or(kind.trim_end_matches('/'));
         let tags = self.mail.tags.get(REFERENCE);

@@ -21,6 +21,7 @@ use url::Url;
 use super::http::ConfiguredLookup;
 use super::status::enhanced_code;
 use crate::domain::capability::{Capability, Lookup};
+use crate::domain::error_code::TOO_LARGE;
 use crate::domain::notification::Kind;
 use crate::domain::outcome::{NotSent, Outcome};
 use crate::domain::scope_header::ScopeHeader;
@@ -160,6 +161,9 @@ impl Adapter for Smtp {
                 response.not_sent(NotSent::Throttled, "")
             }
             (400..=499, _) => later(),
+            (500..=599, RejectionScope::Email) if first_word == TOO_LARGE => {
+                response.unroutable("")
+            }
             (500..=599, RejectionScope::Email) if refusal::is_specific(&reply) => {
                 response.invalid("")
             }

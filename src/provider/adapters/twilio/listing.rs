@@ -3,6 +3,7 @@
 use chrono::{NaiveTime, TimeDelta};
 
 use super::{TRIAL, Twilio, TwilioMessage, receipts};
+use crate::domain::recipient::without_rcs_prefix;
 use crate::provider::adapters::paging::*;
 use crate::provider::adapters::prelude::*;
 use crate::provider::listing::SendQueue;
@@ -172,7 +173,7 @@ impl TwilioListItem {
         let segments = scalar(&self.num_segments).parse().ok();
         LogRecord {
             provider_id: clean_id(&self.message.sid),
-            to: self.message.to,
+            to: (self.message.to.as_deref()).map(|to| without_rcs_prefix(to).to_owned()),
             from: self.message.from.or(self.message.messaging_service_sid),
             text: self.message.body.as_deref().and_then(own_text),
             rejected: is_refusal(&status, &code),

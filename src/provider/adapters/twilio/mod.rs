@@ -17,7 +17,7 @@ use url::{Url, form_urlencoded};
 
 use super::prelude::*;
 use crate::domain::matching::is_same_text;
-use crate::domain::recipient::phone;
+use crate::domain::recipient::{phone, without_rcs_prefix};
 use crate::provider::base_url::label;
 use crate::provider::webhook;
 
@@ -191,10 +191,7 @@ impl Adapter for Twilio {
             return response.accepted(sid.as_deref());
         }
         let Some(error) = response.json::<TwilioError>() else {
-            return match response.status {
-                429 => response.not_sent(NotSent::Throttled, ""),
-                _ => response.undocumented(""),
-            };
+            return response.throttled_or_undocumented("");
         };
         let detail = format!("{} {}", error.code, error.message);
         let outcome = match (response.status, error.code) {
@@ -208,11 +205,13 @@ impl Adapter for Twilio {
             // The webhook URL is invalid.
             (400, 21609) => response.not_sent(NotSent::Account, &detail),
             (400, 21610) => response.opted_out(&detail),
+            // This sender cannot reach that network or country.
+            (400, 21612 | 21657) => response.unroutable(&detail),
             // The number is invalid, unreachable, not mobile, not verified or in a disabled region; the text is too long.
             (
                 400,
-                21211 | 21214 | 21217 | 21265 | 21266 | 21268 | 21401 | 21408 | 21608 | 21612
-                | 21614 | 21617 | 21635,
+                21211 | 21214 | 21217 | 21265 | 21266 | 21268 | 21401 | 21408 | 21608 | 21614
+                | 21617 | 21635,
             ) => response.invalid(&detail),
             (400, _) => response.refused(&detail),
             _ => response.undocumented(&detail),
@@ -295,7 +294,7 @@ impl TwilioMessage {
     /// Fails if the record is for another recipient, or incomplete.
     fn matches(&self, lookup: &LookupQuery<'_>) -> Result<bool, &'static str> {
         let message = &lookup.message;
-        if self.to.as_deref() != Some(message.to) {
+        if self.to.as_deref().map(without_rcs_prefix) != Some(message.to) {
             return Err(
                 "the log returned SMS to other recipients: it ignored the recipient filter",
             );

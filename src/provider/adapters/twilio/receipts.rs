@@ -7,6 +7,7 @@ use secrecy::{ExposeSecret, SecretString};
 use url::{Position, Url};
 
 use crate::domain::consent::Keyword;
+use crate::domain::recipient::without_rcs_prefix;
 use crate::provider::adapters::prelude::*;
 use crate::provider::webhook::verify_with_any;
 
@@ -38,7 +39,7 @@ pub(super) fn parse(url: &Url, fields: &[(String, String)]) -> Option<Receipt> {
             field("ErrorCode").unwrap_or_default(),
         )?
     };
-    Some(receipt.sent_to(field("To")))
+    Some(receipt.sent_to(field("To").map(without_rcs_prefix)))
 }
 
 /// Interprets the status and error code of a callback or a log record.
@@ -54,8 +55,12 @@ pub(super) fn parse_status(status: &str, code: &str) -> Option<Receipt> {
         opted_out: code == "21610",
         text: sanitize(code, 100),
         beyond: match code {
-            // Suspended, or out of credit.
-            "30002" => ReceiptScope::Account,
+            // Suspended, out of credit, or barred from sending.
+            "30002" | "30037" => ReceiptScope::Account,
+            // The sender cannot reach that country, or is not registered there yet.
+            "21612" | "21703" | "30024" | "30032" | "30034" | "30035" | "30040" | "30041" => {
+                ReceiptScope::Route
+            }
             _ => ReceiptScope::Nothing,
         },
         ..status_receipt(delivery, code)

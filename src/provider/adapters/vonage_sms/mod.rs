@@ -71,7 +71,7 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
     })
 }
 
-/// `POST /sms/json`. The HTTP status is always 200; each segment has its own status.
+/// `POST /sms/json`. The HTTP status is 200 even for a refusal; each segment has its own status.
 #[derive(Deserialize)]
 struct VonageResponse {
     messages: Vec<VonageSegment>,
@@ -111,7 +111,7 @@ impl Adapter for VonageSms {
         let taken = response.success_json::<VonageResponse>();
         let parts = taken.map(|taken| taken.messages).unwrap_or_default();
         let Some(first) = parts.first() else {
-            return response.undocumented("");
+            return response.throttled_or_undocumented("");
         };
         let Some(refused) = parts.iter().find(|part| part.status != "0") else {
             return response.accepted(first.message_id.as_deref());
@@ -129,8 +129,9 @@ impl Adapter for VonageSms {
             "4" | "8" | "9" | "11" | "14" | "23" | "32" => {
                 response.not_sent(NotSent::Account, &detail)
             }
-            // Unroutable, barred, too long, not on the allowlist, deactivated.
-            "6" | "7" | "12" | "29" | "33" => response.invalid(&detail),
+            "6" => response.unroutable(&detail),
+            // Barred, too long, not on the allowlist, deactivated.
+            "7" | "12" | "29" | "33" => response.invalid(&detail),
             "2" | "3" | "13" | "22" => response.refused(&detail),
             "5" => response.unknown(Doubt::ServerError, &detail),
             _ => response.undocumented(&detail),
@@ -228,6 +229,11 @@ fn parse_status(status: &str, code: &str) -> Option<Receipt> {
     };
     Some(Receipt {
         text: sanitize(code, 100),
+        beyond: match code {
+            // No route, or a sender that is not registered for the US (39) or India.
+            "11" | "39" | "50" | "51" => ReceiptScope::Route,
+            _ => ReceiptScope::Nothing,
+        },
         ..status_receipt(delivery, code)
     })
 }

@@ -133,6 +133,18 @@ async fn dns_and_handshake_failures_are_certainly_not_sent() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stalled_handshake_is_not_sent_even_with_a_short_request_timeout() {
+    let url = format!("https://{}/send", serve(hold).await);
+    let request = nuncio::provider::Request::get(url.parse().unwrap());
+    let limit = std::time::Duration::from_millis(2400);
+    let result = Client::new().unwrap().exchange(request, limit).await;
+    assert!(
+        matches!(result, Err(RequestFailure::NotSent(_))),
+        "{result:?}"
+    );
+}
+
 async fn exchange(url: &str) -> Result<nuncio::provider::Response, RequestFailure> {
     let file = format!(
         "[channels.sms]\nkind = \"sms\"\npolicy = \"at-most-once\"\nproviders = [\"p\"]\n\

@@ -3,4 +3,5 @@
 mod breaker;
 mod refusals;
 mod replays;
+mod routes;
 mod routing;

@@ -21,7 +21,10 @@ const UNKNOWN: u32 = 99_999;
 const TRIPPED: &str = "the provider refuses the account";
 
 /// A Twilio that responds with `code` to the texts for which `refuses` holds.
-async fn twilio(code: u32, refuses: impl Fn(&str) -> bool + Send + Sync + 'static) -> Fake {
+pub(super) async fn twilio(
+    code: u32,
+    refuses: impl Fn(&str) -> bool + Send + Sync + 'static,
+) -> Fake {
     Fake::serve(move |state, request| {
         let (_, text) = request
             .form()
@@ -40,7 +43,7 @@ async fn twilio(code: u32, refuses: impl Fn(&str) -> bool + Send + Sync + 'stati
 }
 
 /// The channels `offers` and `codes`, which share these providers.
-fn config(world: &World, providers: &[&Fake]) -> Config {
+pub(super) fn config(world: &World, providers: &[&Fake]) -> Config {
     let names: Vec<_> = (0..providers.len())
         .map(|index| format!("p{index}"))
         .collect();

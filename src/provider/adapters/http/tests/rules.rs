@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::domain::outcome::{Doubt, NotSent, Outcome};
+use crate::domain::outcome::{Blame, Doubt, NotSent, Outcome};
 
 /// A provider with one rule for each meaning.
 pub(super) const EVERY_MEANING: &str = r#"
@@ -29,7 +29,7 @@ answers = [
 fn refused(opted_out: bool, text: &str) -> Outcome {
     Outcome::Refused {
         opted_out,
-        ambiguous: false,
+        blames: Blame::Message,
         error_code: None,
         text: text.into(),
     }
