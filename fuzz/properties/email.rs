@@ -33,7 +33,8 @@ pub fn hold(input: &[u8]) -> &'static str {
         _ => assert!(again.body == message.body, "reading is not deterministic"),
     }
     if let Err(rejection) = decode(channel(b"email"), &message.body, &message.envelope) {
-        let is_malformed = ["not_json", "wrong_shape", "missing_key"].contains(&rejection.reason);
+        let is_malformed =
+            ["not_json", "wrong_shape", "missing_key", "bad_recipient"].contains(&rejection.reason);
         assert!(!is_malformed, "{rejection:?}");
     }
     "read"

@@ -51,7 +51,7 @@ impl From<&BasicProperties> for Envelope {
                 .or_else(|| moment(*properties.timestamp())),
             traceparent: traceparent.map(ToString::to_string),
             new_since: new_since.and_then(|since| moment(since.as_timestamp())),
-            smtp_recipients: Vec::new(),
+            ..Self::default()
         }
     }
 }

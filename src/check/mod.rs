@@ -5,6 +5,7 @@ mod broker;
 mod certificate;
 mod database;
 mod providers;
+mod submission;
 mod time_zones;
 mod vendors;
 
@@ -97,6 +98,7 @@ pub async fn run(config: &Config, offline: bool) -> CheckReport {
         ..CheckReport::default()
     };
     report.warnings.extend(vendors::warnings(config));
+    report.warnings.extend(submission::warnings(config));
     let erases = (config.channels.iter()).any(|channel| channel.keep_content.is_some());
     let is_reported = (config.warnings.iter()).any(|text| text.starts_with("suppression.key:"));
     if erases && config.suppression_key.is_none() && !is_reported {

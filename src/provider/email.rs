@@ -64,6 +64,12 @@ impl Provider {
         }
     }
 
+    /// Whether it may send an email that has further recipients.
+    #[must_use]
+    pub fn carries_copies(&self) -> bool {
+        self.private_copies || self.adapter.supports(EmailFeature::Mime)
+    }
+
     fn check_features(
         &self,
         content: &Content,
@@ -73,7 +79,7 @@ impl Provider {
         let refuse = |field: &str, reason| Err(RenderError::unsupported(field, reason));
         if let Some(shown) = &extended.shown
             && shown.addresses().next().is_some()
-            && !self.private_copies
+            && !self.carries_copies()
         {
             return refuse(field_of(shown), PRIVATE_COPIES);
         }
@@ -202,6 +208,7 @@ impl<'a> Message<'a> {
         content.extended.as_ref().is_some_and(|extended| {
             extended.shown.is_some()
                 || extended.sender.is_some()
+                || !extended.repeated_headers.is_empty()
                 || extended.calendar.is_some()
                 || content.subject.is_none()
                 || (content.text.is_none() && content.html.is_none())

@@ -129,7 +129,14 @@ impl<'a> Session<'a> {
                 "this is an SMTP server",
             )));
         }
-        let reply = match Request::parse(&mut line.iter()).map_err(syntax_error)? {
+        let request = Request::parse(&mut line.iter());
+        // The path only stands in for a missing From, so one such as cron's `<root>` counts as empty.
+        if matches!(request, Err(Error::InvalidSenderAddress))
+            && let Some((_, parameters)) = text.split_once('>').filter(|it| !it.0.ends_with('<'))
+        {
+            return self.execute(format!("MAIL FROM:<>{parameters}\r\n").as_bytes());
+        }
+        let reply = match request.map_err(syntax_error)? {
             Request::Ehlo { .. } => {
                 self.transaction = None;
                 self.extensions()
@@ -281,9 +288,8 @@ impl<'a> Session<'a> {
         if from.size > data::max_size(&channel) {
             return Err(data::too_large(&channel));
         }
-        let mail_from = as_written(&from.address, line).ok_or(Error::InvalidSenderAddress);
         self.transaction = Some(Transaction {
-            mail_from: mail_from.map_err(syntax_error)?,
+            mail_from: as_written(&from.address, line).unwrap_or_default(),
             recipients: Vec::new(),
             max_body_bytes: channel.max_body_bytes(),
         });

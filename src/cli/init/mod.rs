@@ -49,7 +49,7 @@ listen = \"127.0.0.1:8082\"
 ";
 
 const SMTP: &str = "\
-# For applications that send email by SMTP: docs/guides/smtp.md
+# For applications that send email by SMTP (docs/guides/smtp.md). Also set `auto_submitted = false` on their providers.
 # [intake.smtp]
 # listen = \"127.0.0.1:2525\"
 # channel = \"email-transactional\"   # for clients that do not log in
@@ -238,7 +238,10 @@ mod tests {
                 print: false,
             });
             let with_smtp = text.replace(SMTP, &SMTP.replace("\n# ", "\n"));
+            let with_smtp = with_smtp.replace("# auto_submitted", "auto_submitted");
             let with_smtp = config::parse("nuncio.toml", &with_smtp, &env).expect("valid");
+            let mut providers = with_smtp.channels.iter().flat_map(|it| &it.providers);
+            assert!(providers.all(|it| !it.auto_submitted), "{text}");
             assert_eq!(
                 with_smtp.intake.is_some_and(|intake| intake.smtp.is_some()),
                 text.contains("[channels.email-"),

@@ -7,6 +7,8 @@ pub(super) const SANDBOX: &str = "sandbox";
 const SMS: &[Kind] = &[Kind::Sms];
 const EMAIL: &[Kind] = &[Kind::Email];
 
+const AUTO_SUBMITTED: &str = "# auto_submitted = false    # with [intake.smtp]: help desks hold back contact forms that are marked as automated\n";
+
 /// A `[providers.NAME]` table.
 #[derive(Debug)]
 pub(super) struct ProviderTemplate {
@@ -28,7 +30,12 @@ impl ProviderTemplate {
     pub(super) fn render(&self) -> String {
         let Self { name, settings, .. } = self;
         let kind = if *name == SANDBOX { "http" } else { *name };
-        format!("[providers.{name}]\nkind = \"{kind}\"{settings}")
+        let for_smtp = if self.kinds == EMAIL {
+            AUTO_SUBMITTED
+        } else {
+            ""
+        };
+        format!("[providers.{name}]\nkind = \"{kind}\"{settings}{for_smtp}")
     }
 
     /// The environment variables that hold its secrets.

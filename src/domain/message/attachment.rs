@@ -18,7 +18,7 @@ pub const MAX_TOTAL_BYTES: usize = 40_000_000;
 pub const MAX_COUNT: usize = 50;
 
 /// The limit of common file systems, and of SES.
-const MAX_FILENAME_BYTES: usize = 255;
+pub const MAX_FILENAME_BYTES: usize = 255;
 
 /// Room for the longest registered types, with a few parameters.
 const MAX_CONTENT_TYPE_BYTES: usize = 255;
@@ -60,6 +60,9 @@ pub struct Attachment {
     /// The HTML never refers to `content_id`. Only in extended content, and never compared.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_unreferenced: bool,
+    /// It is shown in the body, although the HTML does not refer to it. Only in extended content, and never compared.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_inline: bool,
     /// Makes it the rest of a large body instead of a file: see [`super::notification::Content::split_bodies`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::domain) rest_of: Option<Body>,
@@ -122,6 +125,7 @@ impl Attachment {
             sha256: Sha256::digest(&bytes).into(),
             exact_type: None,
             is_unreferenced: false,
+            is_inline: false,
             rest_of: None,
             bytes: Some(bytes),
         }
@@ -142,7 +146,7 @@ impl Attachment {
     pub(in crate::domain) fn needs_extended(&self) -> bool {
         let is_plain =
             self.filename.len() <= MAX_RELEASED_FILENAME_BYTES && self.filename.is_ascii();
-        let is_refined = self.exact_type.is_some() || self.is_unreferenced;
+        let is_refined = self.exact_type.is_some() || self.is_unreferenced || self.is_inline;
         self.needs_mime() || !is_plain || is_refined || self.rest_of.is_some()
     }
 
@@ -165,6 +169,7 @@ impl Attachment {
         Self {
             exact_type: None,
             is_unreferenced: false,
+            is_inline: false,
             ..self.clone()
         }
     }
@@ -279,9 +284,12 @@ fn with_text_parameters(content_type: &str, bytes: &[u8]) -> Option<String> {
     (!added.is_empty()).then(|| content_type.trim_end_matches([';', ' ']).to_owned() + &added)
 }
 
+/// With U+202E before "fdp.exe", a program looks like a PDF.
+pub(crate) const fn is_direction_override(c: char) -> bool {
+    matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 fn filename_problem(name: &str) -> Option<&'static str> {
-    // With U+202E before "fdp.exe", a program looks like a PDF.
-    let is_direction_override = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     if name.len() > MAX_FILENAME_BYTES || (!name.is_empty() && name.trim().is_empty()) {
         Some("must have at most 255 bytes, and not only spaces")
     } else if breaks_header(name) || name.contains(is_direction_override) {
@@ -291,7 +299,7 @@ fn filename_problem(name: &str) -> Option<&'static str> {
     }
 }
 
-fn content_type_problem(text: &str) -> Option<&'static str> {
+pub(crate) fn content_type_problem(text: &str) -> Option<&'static str> {
     let is_plain = text.len() <= MAX_CONTENT_TYPE_BYTES && text.is_ascii() && !breaks_header(text);
     let mime = text.parse::<Mime>().ok();
     let mime = mime.filter(|mime| is_plain && !mime.subtype().as_str().is_empty());
@@ -307,7 +315,7 @@ fn content_type_problem(text: &str) -> Option<&'static str> {
     }
 }
 
-fn content_id_problem(id: &str) -> Option<&'static str> {
+pub(crate) fn content_id_problem(id: &str) -> Option<&'static str> {
     let is_allowed = |c: char| c.is_ascii_graphic() && !"\"(),:;<>[\\]".contains(c);
     let is_valid = (1..=MAX_CONTENT_ID_BYTES).contains(&id.len()) && id.chars().all(is_allowed);
     (!is_valid || breaks_header(id))

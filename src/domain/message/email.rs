@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::domain::mailbox;
 
+pub const CALENDAR_START: &str = "BEGIN:VCALENDAR";
+
 /// Content that has these parts is stored so that those releases leave it to a newer worker, and is rendered by the
 /// current rules. Other content keeps the bytes that they send.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +31,9 @@ pub struct ExtendedEmail {
     /// An iCalendar object, sent as an alternative to the text and the HTML.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub calendar: Option<String>,
+    /// Further values of headers, as pairs of name and value. Only MIME can carry them. Never compared.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub repeated_headers: Vec<(String, String)>,
     /// Holds the content's `headers` in the ledger. Empty in memory.
     #[serde(rename = "headers", skip_serializing_if = "BTreeMap::is_empty")]
     pub stored_headers: BTreeMap<String, String>,
@@ -55,7 +60,13 @@ impl ExtendedEmail {
             [name, Some(address.to_owned())]
         });
         let others = [self.calendar.clone(), self.recipient_name.clone()];
-        others.into_iter().chain(parts).flatten().collect()
+        let repeated = self.repeated_headers.iter().map(|(_, value)| value.clone());
+        others
+            .into_iter()
+            .chain(parts)
+            .flatten()
+            .chain(repeated)
+            .collect()
     }
 
     /// A label and a value for each name, mailbox and text, to show them to an operator.
@@ -73,6 +84,11 @@ impl ExtendedEmail {
         ];
         let each = lists.into_iter();
         each.flat_map(|(label, list)| list.iter().map(move |value| (label, value.as_str())))
+            .chain(
+                self.repeated_headers
+                    .iter()
+                    .map(|(_, value)| ("repeated header", value.as_str())),
+            )
             .collect()
     }
 
@@ -84,6 +100,14 @@ impl ExtendedEmail {
             None => "text/calendar; charset=utf-8".to_owned(),
         })
     }
+}
+
+/// Whether a text begins like an iCalendar object.
+#[must_use]
+pub fn is_calendar(text: &str) -> bool {
+    let start = text.trim_start_matches('\u{feff}').trim_start();
+    (start.get(..CALENDAR_START.len()))
+        .is_some_and(|start| start.eq_ignore_ascii_case(CALENDAR_START))
 }
 
 /// The METHOD of an iCalendar object. Mail programs offer to accept an invitation only if its content type repeats it

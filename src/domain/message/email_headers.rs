@@ -148,7 +148,7 @@ pub fn find<'l>(headers: &'l BTreeMap<String, String>, name: &str) -> Option<&'l
     Some(value)
 }
 
-fn is_name(name: &str) -> bool {
+pub(crate) fn is_name(name: &str) -> bool {
     let mut bytes = name.bytes();
     let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     (1..=MAX_NAME).contains(&name.len()) && bytes.all(is_name_byte)

@@ -188,6 +188,19 @@ pub fn breaks_header(text: &str) -> bool {
     text.chars().any(is_line_break) || has_encoded_word(text)
 }
 
+/// Changes a text only if it [`breaks_header`]: line breaks become spaces, and a space disarms encoded words.
+#[must_use]
+pub fn to_header_line(text: &str) -> String {
+    if !breaks_header(text) {
+        return text.to_owned();
+    }
+    let line = text.replace("\r\n", " ").replace(is_line_break, " ");
+    match has_encoded_word(&line) {
+        true => line.trim().replace("=?", "= ?"),
+        false => line.trim().to_owned(),
+    }
+}
+
 fn is_line_break(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}' | '\u{2029}')
 }

@@ -1,10 +1,11 @@
 //! Validates the parts of an email other than its recipients and attachments.
 
+use super::validate::read_headers;
 use super::{Rejection, reject_field};
+use crate::domain::email::{CALENDAR_START, is_calendar};
 use crate::domain::notification::Content;
 use crate::domain::{email_headers, mailbox};
-
-const CALENDAR_START: &str = "BEGIN:VCALENDAR";
+use crate::intake::envelope::Envelope;
 
 /// Makes the addresses canonical, checks the calendar, and moves Sender and Message-ID out of the headers.
 pub(super) fn read(content: &mut Content, smtputf8: bool) -> Result<(), Rejection> {
@@ -41,12 +42,26 @@ pub(super) fn read(content: &mut Content, smtputf8: bool) -> Result<(), Rejectio
 }
 
 fn check_calendar(text: &str) -> Result<(), Rejection> {
-    let start = text.trim_start_matches('\u{feff}').trim_start();
-    let start = start.get(..CALENDAR_START.len()).unwrap_or_default();
-    if !start.eq_ignore_ascii_case(CALENDAR_START) {
+    if !is_calendar(text) {
         let detail =
             format!("\"calendar\" is not iCalendar text, which begins with {CALENDAR_START}");
         return reject_field("bad_content", "calendar", detail);
+    }
+    Ok(())
+}
+
+/// Adds what only an email from SMTP can have. None of it is compared.
+pub(super) fn add_hints(content: &mut Content, envelope: &Envelope) -> Result<(), Rejection> {
+    for (file, is_inline) in content.attachments.iter_mut().zip(&envelope.inline_files) {
+        file.is_inline = *is_inline && file.inline_id().is_none();
+    }
+    for field in &envelope.repeated_headers {
+        let valid = read_headers([field.clone()].into(), None)?;
+        content
+            .extended
+            .get_or_insert_default()
+            .repeated_headers
+            .extend(valid);
     }
     Ok(())
 }

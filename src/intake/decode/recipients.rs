@@ -168,7 +168,8 @@ fn read_field(
             Err(error) => reject_field("bad_recipient", &path, format!("\"{path}\" {error}")),
         }
     });
-    read.collect()
+    // A header is only shown, so an address that cannot be sent is omitted.
+    read.filter(|one| one.is_ok() || !is_header).collect()
 }
 
 /// Names are best effort: earlier releases accepted and stripped any.

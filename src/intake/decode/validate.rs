@@ -1,5 +1,7 @@
 //! Validates the fields of a message against its channel.
 
+use std::collections::BTreeMap;
+
 use super::recipients::{self, MAX_ENTRIES, Mailboxes};
 use super::times::TimeFields;
 use super::wire::{Wire, newer};
@@ -95,13 +97,7 @@ pub(super) fn accept(
     if channel.kind == Kind::Email {
         super::email::read(&mut content, smtputf8)?;
     }
-    content.headers = match email_headers::read(content.headers, wire.unsubscribe.as_deref()) {
-        Ok(headers) => headers,
-        Err(error) => return reject("bad_content", error),
-    };
-    if let Err(error) = control_headers::check(&content.headers) {
-        return reject_field("bad_content", "headers", error);
-    }
+    content.headers = read_headers(content.headers, wire.unsubscribe.as_deref())?;
     recipients::check_unsubscribe(&recipients, &content.headers)?;
     let notification = Notification {
         id: identity::notification_id(&channel.name, &key),
@@ -116,6 +112,17 @@ pub(super) fn accept(
         seq: wire.seq,
     };
     Ok((notification, recipients))
+}
+
+pub(super) fn read_headers(
+    input: BTreeMap<String, String>,
+    unsubscribe: Option<&str>,
+) -> Result<BTreeMap<String, String>, Rejection> {
+    let headers =
+        email_headers::read(input, unsubscribe).or_else(|error| reject("bad_content", error))?;
+    control_headers::check(&headers)
+        .or_else(|error| reject_field("bad_content", "headers", error))?;
+    Ok(headers)
 }
 
 fn has_nul(wire: &Wire, content: &Content) -> bool {

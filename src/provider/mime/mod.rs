@@ -70,10 +70,9 @@ fn compose(message: &Message<'_>) -> Result<lettre::Message, EmailBuildError> {
         extend(headers, message, extended);
     }
     for (name, value) in message.headers() {
-        let max_word_bytes = MAX_LINE_BYTES.saturating_sub(name.len() + ": ".len());
-        let name = HeaderName::new_from_ascii(name.to_owned());
-        let name = name.map_err(|_| EmailBuildError::TooLong)?;
-        headers.insert_raw(text_header(name, value, max_word_bytes));
+        let repeated = content.extended.iter().flat_map(|it| &it.repeated_headers);
+        let further = repeated.filter(|it| it.0 == name).map(|it| it.1.as_str());
+        headers.insert_raw(custom_header(name, [value].into_iter().chain(further))?);
     }
     let lines = headers.to_string();
     if lines.lines().any(|line| line.len() > MAX_LINE_BYTES) {
@@ -123,9 +122,42 @@ pub(super) fn mailbox(text: &str) -> Result<Mailbox, AddressError> {
     })
 }
 
-/// A header that is folded at spaces. It is encoded as a whole if a word is too long for a line.
+/// One line for each value. lettre holds one value per name, so the further lines are part of that.
+fn custom_header<'v>(
+    name: &str,
+    values: impl Iterator<Item = &'v str>,
+) -> Result<HeaderValue, EmailBuildError> {
+    let prefix_bytes = name.len() + ": ".len();
+    let name = HeaderName::new_from_ascii(name.to_owned()).map_err(|_| EmailBuildError::TooLong)?;
+    let (mut one, mut lines) = (Headers::new(), String::new());
+    for value in values {
+        one.insert_raw(text_header(
+            name.clone(),
+            value,
+            MAX_LINE_BYTES - prefix_bytes,
+        ));
+        lines += &one.to_string();
+    }
+    let encoded = lines[prefix_bytes..lines.len() - "\r\n".len()].to_owned();
+    Ok(HeaderValue::dangerous_new_pre_encoded(
+        name,
+        String::new(),
+        encoded,
+    ))
+}
+
+/// A header that is folded at spaces. It is encoded as a whole if a word is too long for a line, or if lettre would put
+/// several spaces between two encoded words, where readers ignore them.
 fn text_header(name: HeaderName, value: &str, max_word_bytes: usize) -> HeaderValue {
-    if value.split(' ').all(|word| word.len() <= max_word_bytes) {
+    let phrases = value
+        .split("  ")
+        .map(|it| it.trim_matches(' '))
+        .filter(|it| !it.is_empty());
+    let is_encoded = |word: Option<&str>| word.is_some_and(|word| !word.is_ascii());
+    let loses_spaces = (phrases.clone().zip(phrases.skip(1))).any(|(before, after)| {
+        is_encoded(before.rsplit(' ').next()) && is_encoded(after.split(' ').next())
+    });
+    if !loses_spaces && value.split(' ').all(|word| word.len() <= max_word_bytes) {
         return HeaderValue::new(name, value.to_owned());
     }
     let encoded = write(name.len() + 2, |writer| rfc2047::encode(value, writer));

@@ -122,11 +122,12 @@ fn file(
     let part = SinglePart::builder()
         .header(parse_type(&content_type)?)
         .header(encoding);
-    let mut part = match (attachment.inline_id(), &*name) {
-        (None, "") => part.header(UnnamedAttachment),
-        (None, name) => part.header(ContentDisposition::attachment(name)),
-        (Some(_), "") => part.header(ContentDisposition::inline()),
-        (Some(_), name) => part.header(ContentDisposition::inline_with_name(name)),
+    let is_inline = attachment.is_inline || attachment.inline_id().is_some();
+    let mut part = match (is_inline, &*name) {
+        (false, "") => part.header(UnnamedAttachment),
+        (false, name) => part.header(ContentDisposition::attachment(name)),
+        (true, "") => part.header(ContentDisposition::inline()),
+        (true, name) => part.header(ContentDisposition::inline_with_name(name)),
     };
     if let Some(id) = attachment.inline_id() {
         part = part.header(ContentId::from(format!("<{id}>")));

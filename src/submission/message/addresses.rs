@@ -1,68 +1,99 @@
-//! Reads address headers into mailboxes. Intake validates the addresses.
+//! Reads address headers into mailboxes. Intake makes them canonical.
 
 use mailparse::{MailAddr, SingleInfo, addrparse};
 
 use super::encoding::decode_words;
-use super::headers::{Headers, undecodable};
+use super::headers::Headers;
 use super::invalid;
-use crate::domain::mailbox::join;
+use crate::domain::mailbox::{self, breaks_header, join, to_header_line};
 use crate::intake::decode::Rejection;
 
-/// The mailboxes of all headers with this name. Groups are replaced by their members.
-pub(super) fn list(headers: &Headers<'_>, name: &str) -> Result<Vec<String>, Rejection> {
-    parse(&headers.all(name)?, name, mailbox)
+/// The valid mailboxes of all headers with this name.
+pub(super) fn list(headers: &Headers<'_>, name: &str) -> Vec<String> {
+    let members = parse(&headers.all(name));
+    members.iter().filter_map(valid_mailbox).collect()
 }
 
-/// Like [`list`], for a header that is only shown. A placeholder such as "Undisclosed recipients" names nobody, and a
-/// name that cannot be decoded is omitted.
-pub(super) fn shown(headers: &Headers<'_>, name: &str) -> Result<Vec<String>, Rejection> {
-    let values = headers.lossy(name);
-    if !values.iter().any(|value| value.contains('@')) {
-        return Ok(Vec::new());
-    }
-    parse(&values, name, |member| {
-        let mut forms = mailbox(member)
-            .into_iter()
-            .chain([member.addr.trim().to_owned()]);
+/// The mailboxes of a header that is only shown. A name that cannot be decoded is omitted, which is part of the key.
+pub(super) fn shown(headers: &Headers<'_>, name: &str) -> Vec<String> {
+    let read = |member: SingleInfo| {
+        let name = decode_words(&member.display_name.unwrap_or_default()).exact();
+        let name = name.map(|name| name.replace('\0', ""));
+        let mut forms = [name.as_deref(), None]
+            .map(|name| join(name, member.addr.trim()))
+            .into_iter();
         forms.find(|form| !form.contains(char::REPLACEMENT_CHARACTER))
-    })
+    };
+    parse(&headers.lossy(name))
+        .into_iter()
+        .filter_map(read)
+        .collect()
 }
 
-fn parse(
-    values: &[String],
-    name: &str,
-    read: fn(&SingleInfo) -> Option<String>,
-) -> Result<Vec<String>, Rejection> {
-    let mut mailboxes = Vec::new();
-    for value in values {
-        let entries = addrparse(&without_commas_after_groups(value)).map_err(|_| {
-            invalid(format!(
-                "the header {name} is not a list of addresses: put names with commas in quotes"
-            ))
-        })?;
-        let members = entries.iter().flat_map(|entry| match entry {
-            MailAddr::Single(single) => std::slice::from_ref(single),
-            MailAddr::Group(group) => &group.addrs[..],
-        });
-        for member in members {
-            mailboxes.push(read(member).ok_or_else(|| undecodable(name))?);
-        }
-    }
-    Ok(mailboxes)
-}
-
+/// The mailbox of From or Sender, unless it has no valid address, like cron's `root (Cron Daemon)`.
 pub(super) fn single(headers: &Headers<'_>, name: &str) -> Result<Option<String>, Rejection> {
-    let mut mailboxes = list(headers, name)?;
-    match mailboxes.len() {
-        0 | 1 => Ok(mailboxes.pop()),
-        _ => Err(invalid(format!("{name} has several addresses: give one"))),
+    let mut members = parse(&headers.all(name));
+    members.dedup_by_key(|member| member.addr.trim().to_ascii_lowercase());
+    let first = members
+        .first()
+        .map(|it| (valid_mailbox(it), it.addr.matches('@').count()));
+    match (first, members.len()) {
+        (_, 2..) | (Some((None, 2..)), _) => {
+            Err(invalid(format!("{name} has several addresses: give one")))
+        }
+        (first, _) => Ok(first.and_then(|(mailbox, _)| mailbox)),
     }
+}
+
+/// Whether any channel could use it. Intake checks that this one's providers can.
+pub(super) fn is_valid(mailbox: &str) -> bool {
+    !breaks_header(mailbox) && mailbox::mailbox(mailbox, true).is_ok()
 }
 
 /// The name is decoded only after parsing, so that its text is never taken for syntax.
-fn mailbox(member: &SingleInfo) -> Option<String> {
-    let name = decode_words(member.display_name.as_deref().unwrap_or_default())?;
-    Some(join(Some(&name), member.addr.trim()))
+fn valid_mailbox(member: &SingleInfo) -> Option<String> {
+    let name = decode_words(member.display_name.as_deref().unwrap_or_default()).value;
+    Some(join(Some(&to_header_line(&name)), member.addr.trim())).filter(|it| is_valid(it))
+}
+
+/// Groups are replaced by their members.
+fn parse(values: &[String]) -> Vec<SingleInfo> {
+    let mut members = Vec::new();
+    for value in values {
+        let Ok(entries) = addrparse(&without_commas_after_groups(value)) else {
+            members.extend(parse_malformed(value));
+            continue;
+        };
+        members.extend(
+            entries
+                .into_inner()
+                .into_iter()
+                .flat_map(|entry| match entry {
+                    MailAddr::Single(single) => vec![single],
+                    MailAddr::Group(group) => group.addrs,
+                }),
+        );
+    }
+    members
+}
+
+/// Reads a list such as `Doe, Jo <jo@example.org>, root`. What precedes an address in angle brackets is its name.
+fn parse_malformed(list: &str) -> impl Iterator<Item = SingleInfo> {
+    let mut skipped = String::new();
+    list.split_inclusive([',', ';', '>'])
+        .filter_map(move |piece| {
+            let (before, address) = piece.rsplit_once('<').unwrap_or(("", piece));
+            if !address.contains('@') {
+                skipped += piece;
+                return None;
+            }
+            let name = std::mem::take(&mut skipped) + before;
+            let name = name.trim_matches([' ', ',', ';', '"']);
+            Some(SingleInfo {
+                display_name: piece.contains('<').then(|| name.to_owned()),
+                addr: address.trim_matches([' ', ',', ';', '>']).to_owned(),
+            })
+        })
 }
 
 /// The parser takes the comma in `Team: a@example.org;, b@example.org` for a part of the next mailbox.

@@ -2,10 +2,15 @@
 
 use serde::Serialize;
 
+use super::file::File;
 use super::invalid;
-use super::json::File;
 use super::part::{Budget, Part, check_limit};
+use crate::domain::attachment::content_id_problem;
+use crate::domain::email::is_calendar;
 use crate::intake::decode::Rejection;
+
+/// How often one link is rewritten, which bounds the growth of the HTML.
+const MAX_LINK_REPEATS: usize = 1000;
 
 /// Nested multiparts. Libraries write at most four.
 const MAX_DEPTH: usize = 10;
@@ -17,7 +22,11 @@ const SIGNED: &str =
 pub(super) struct Body<'a> {
     #[serde(flatten)]
     pub(super) texts: Texts,
+    pub(super) calendar: Option<String>,
     pub(super) attachments: Vec<File<'a>>,
+    /// Links to files that providers cannot carry, and the ids that replace them.
+    #[serde(skip)]
+    new_ids: Vec<(String, String)>,
 }
 
 /// The alternative forms of a body, or of a section of it.
@@ -25,7 +34,6 @@ pub(super) struct Body<'a> {
 pub(super) struct Texts {
     pub(super) text: Option<String>,
     pub(super) html: Option<String>,
-    pub(super) calendar: Option<String>,
 }
 
 /// What a part is to the multipart that contains it.
@@ -45,8 +53,10 @@ impl<'a> Body<'a> {
         }
         let mut body = Self::default();
         body.texts = body.read_part(root, Role::Section, 0, budget)?;
+        body.texts.html =
+            (body.texts.html.take()).map(|html| body.new_ids.iter().fold(html, relink));
         // An email may have only a subject, but providers require a body.
-        let forms = [&body.texts.text, &body.texts.html, &body.texts.calendar];
+        let forms = [&body.texts.text, &body.texts.html, &body.calendar];
         if forms.into_iter().flatten().all(String::is_empty) && body.attachments.is_empty() {
             body.texts.text = Some("\n".into());
         }
@@ -64,7 +74,7 @@ impl<'a> Body<'a> {
         if part.media_type.starts_with("multipart/") {
             return self.read_multipart(part, depth + 1, budget);
         }
-        let id = part.headers.text("Content-ID")?;
+        let id = part.headers.text("Content-ID");
         let id = id.map(|id| id.trim_matches(['<', '>']).to_owned());
         let is_named = part.filename.is_some();
         let is_body = !part.is_attachment
@@ -76,30 +86,48 @@ impl<'a> Body<'a> {
         let is_alternative = is_body && role == Role::Alternative;
         let mut texts = Texts::default();
         match part.media_type.as_str() {
-            "text/plain" if is_body => texts.text = Some(part.text()?),
-            "text/html" if is_body => texts.html = Some(part.text()?),
-            "text/calendar" if is_alternative => texts.calendar = Some(calendar(part)?),
-            _ if is_alternative && !is_named && id.is_none() => {
-                return Err(invalid(
-                    "an alternative is not text, HTML or a calendar (such as AMP): remove it",
-                ));
-            }
-            _ if role == Role::Resource
-                && id.is_none()
-                && part.headers.count("Content-Location") > 0 =>
-            {
-                return Err(invalid(
-                    "a related part has only a Content-Location: refer to it by Content-ID",
-                ));
-            }
-            _ => self.attachments.push(File {
-                filename: part.filename.clone().unwrap_or_default(),
-                content_type: content_type(part),
-                content_id: id,
-                content: part.bytes()?,
-            }),
+            "text/plain" if is_body => texts.text = Some(part.text()),
+            "text/html" if is_body => texts.html = Some(part.text()),
+            "text/calendar" if is_alternative && self.calendar.is_none() => match calendar(part) {
+                text if text.is_empty() || is_calendar(&text) => self.calendar = Some(text),
+                _ => self.add_file(part, role, id)?,
+            },
+            // Their formats require an ordinary alternative, which most mail programs show instead.
+            "text/x-amp-html" | "text/watch-html"
+                if is_alternative && !is_named && id.is_none() => {}
+            _ => self.add_file(part, role, id)?,
         }
         Ok(texts)
+    }
+
+    fn add_file(
+        &mut self,
+        part: &Part<'a>,
+        role: Role,
+        id: Option<String>,
+    ) -> Result<(), Rejection> {
+        let location = part.headers.text("Content-Location");
+        let location = location.filter(|_| role == Role::Resource && id.is_none());
+        let mut file = File::read(part, id.filter(|id| !id.is_empty()), role == Role::Section)?;
+        // A link leads to the first file with its id.
+        let mut earlier = self.attachments.iter().filter(|it| it.content_id.is_some());
+        match earlier.find(|it| it.content_id == file.content_id) {
+            Some(first) if first.filename == file.filename && first.content == file.content => {
+                return Ok(());
+            }
+            Some(_) => file.content_id = None,
+            None => {}
+        }
+        let invalid_id = file
+            .content_id
+            .take_if(|id| content_id_problem(id).is_some());
+        if let Some(link) = location.or(invalid_id.map(|id| format!("cid:{id}"))) {
+            let id = format!("part{}@nuncio.invalid", self.attachments.len());
+            self.new_ids
+                .push((link, file.content_id.insert(id).clone()));
+        }
+        self.attachments.push(file);
+        Ok(())
     }
 
     fn read_multipart(
@@ -122,16 +150,14 @@ impl<'a> Body<'a> {
         };
         let parts = multipart.subparts(budget)?;
         let start = multipart.parameter("start");
-        let is_start = |part: &Part<'_>| {
-            (part.headers.single("Content-ID")).is_ok_and(|id| id.as_deref() == Some(start))
-        };
+        let is_start = |part: &Part<'_>| part.headers.all("Content-ID") == [start];
         let root = parts.iter().position(is_start).unwrap_or(0);
         let mut texts = Texts::default();
         for (index, part) in parts.iter().enumerate() {
             let is_root = role == Role::Resource && index == root;
             let own_role = if is_root { Role::Section } else { role };
             let next = self.read_part(part, own_role, depth, budget)?;
-            texts = texts.merge(next, role == Role::Alternative)?;
+            texts = texts.merge(next, role == Role::Alternative);
         }
         Ok(texts)
     }
@@ -139,7 +165,7 @@ impl<'a> Body<'a> {
 
 impl Texts {
     /// Adds another alternative, or else the next section. Apple Mail splits the text around each inline file.
-    fn merge(mut self, mut next: Self, is_alternative: bool) -> Result<Self, Rejection> {
+    fn merge(mut self, mut next: Self, is_alternative: bool) -> Self {
         let forms = |texts: &mut Self| {
             [&mut texts.text, &mut texts.html].map(|form| {
                 form.take_if(|text| text.trim().is_empty());
@@ -147,49 +173,50 @@ impl Texts {
             })
         };
         let (ours, theirs) = (forms(&mut self), forms(&mut next));
-        let overlaps = (ours[0] && theirs[0]) || (ours[1] && theirs[1]);
-        if (is_alternative && overlaps) || (self.calendar.is_some() && next.calendar.is_some()) {
-            return Err(invalid("two alternatives have the same type: remove one"));
-        }
-        // A reader of one form would miss the sections that have only the other.
+        // A reader of one form would miss the sections that have only the other, and only HTML can hold both.
         if !is_alternative && ours != theirs && ours.contains(&true) && theirs.contains(&true) {
-            return Err(invalid(
-                "text and HTML follow each other: use multipart/alternative, or give one a file name",
-            ));
+            for section in [&mut self, &mut next] {
+                section.html =
+                    (section.html.take()).or_else(|| section.text.as_deref().map(to_html));
+                section.text.take_if(|_| !(ours[0] && theirs[0]));
+            }
         }
+        // Of two alternatives, mail programs show the last.
         let join = |first: Option<String>, second: Option<String>| match (first, second) {
-            (Some(first), Some(second)) => Some(first + "\n" + second.as_str()),
-            (first, second) => first.or(second),
+            (Some(first), Some(second)) if !is_alternative => Some(first + "\n" + second.as_str()),
+            (first, second) => second.or(first),
         };
-        Ok(Self {
-            text: join(self.text, next.text),
-            html: join(self.html, next.html),
-            calendar: self.calendar.or(next.calendar),
-        })
+        self.text = join(self.text, next.text);
+        self.html = join(self.html, next.html);
+        self
     }
+}
+
+fn to_html(text: &str) -> String {
+    let escaped = text.replace('&', "&amp;").replace('<', "&lt;");
+    format!("<pre style=\"white-space: pre-wrap\">{escaped}</pre>")
+}
+
+/// Points a link, in an attribute or in CSS, to an id.
+fn relink(mut html: String, (link, id): &(String, String)) -> String {
+    for link in [link, &link.replace(' ', "%20")] {
+        for (open, close) in [('"', '"'), ('\'', '\''), ('(', ')')] {
+            let (old, new) = (
+                format!("{open}{link}{close}"),
+                format!("{open}cid:{id}{close}"),
+            );
+            html = html.replacen(&old, &new, MAX_LINK_REPEATS);
+        }
+    }
+    html
 }
 
 /// The content type that is sent takes its method from the object, so one that only the header states is moved there.
-fn calendar(part: &Part<'_>) -> Result<String, Rejection> {
+fn calendar(part: &Part<'_>) -> String {
     const BEGIN: &str = "BEGIN:VCALENDAR\n";
-    let (mut text, method) = (part.text()?, part.parameter("method").to_ascii_uppercase());
+    let (mut text, method) = (part.text(), part.parameter("method").to_ascii_uppercase());
     if !method.is_empty() && !text.to_ascii_uppercase().contains("\nMETHOD") {
         text = text.replacen(BEGIN, &format!("{BEGIN}METHOD:{method}\n"), 1);
     }
-    Ok(text.replace('\n', "\r\n"))
-}
-
-/// The type of a file, with parameters such as its charset.
-fn content_type(part: &Part<'_>) -> String {
-    let is_token = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    let mut content_type = part.media_type.clone();
-    for (name, value) in part.parameters.iter().filter(|it| !it.1.is_empty()) {
-        let quote = if value.chars().all(is_token) {
-            ""
-        } else {
-            "\""
-        };
-        content_type += &format!("; {name}={quote}{value}{quote}");
-    }
-    content_type
+    text.replace('\n', "\r\n")
 }

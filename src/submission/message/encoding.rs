@@ -1,60 +1,100 @@
-//! Decodes transfer encodings, charsets, encoded words and flowed text. Invalid input gives `None`, never a guess.
+//! Decodes transfer encodings, charsets, encoded words and flowed text.
 
 use std::borrow::Cow;
 
 use base64::Engine as _;
-use encoding_rs::{Encoding, UTF_8};
+use base64::alphabet::STANDARD;
+use base64::engine::GeneralPurpose;
+use base64::engine::general_purpose::NO_PAD;
+use encoding_rs::{Encoding, WINDOWS_1252};
 
 use crate::intake::decode::attachments::BASE64;
 
-pub(super) fn decode_base64(encoded: &[u8]) -> Option<Vec<u8>> {
+/// What a mail program would show.
+pub(super) struct Decoded<T> {
+    pub(super) value: T,
+    /// The input was valid, so nothing was replaced, skipped or guessed.
+    pub(super) is_exact: bool,
+}
+
+impl<T> Decoded<T> {
+    pub(super) fn exact(self) -> Option<T> {
+        self.is_exact.then_some(self.value)
+    }
+}
+
+/// Foreign characters are skipped, and decoding continues after padding.
+pub(super) fn decode_base64(encoded: &[u8]) -> Decoded<Vec<u8>> {
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
     let mut joined = Vec::with_capacity(encoded.len());
     for line in encoded.split(u8::is_ascii_whitespace) {
         joined.extend_from_slice(line);
     }
-    BASE64.decode(joined).ok()
+    let exact = BASE64.decode(&joined);
+    let is_exact = exact.is_ok();
+    let value = exact.unwrap_or_else(|_| {
+        joined.retain(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(byte));
+        let runs = joined.split(|&byte| byte == b'=');
+        let runs = runs.map(|run| &run[..run.len() - usize::from(run.len() % 4 == 1)]);
+        runs.flat_map(|run| LENIENT.decode(run)).flatten().collect()
+    });
+    Decoded { value, is_exact }
 }
 
 /// Bytes that should have been escaped are kept.
-pub(super) fn decode_quoted_printable(encoded: &[u8]) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(encoded.len());
+pub(super) fn decode_quoted_printable(encoded: &[u8]) -> Decoded<Vec<u8>> {
+    let (mut value, mut is_exact) = (Vec::with_capacity(encoded.len()), true);
     for line in encoded.split_inclusive(|&byte| byte == b'\n') {
         let text = line.trim_ascii_end();
         let continued = text.strip_suffix(b"=");
-        unescape(continued.unwrap_or(text), &mut bytes)?;
+        is_exact &= unescape(continued.unwrap_or(text), &mut value);
         if continued.is_none() && line.ends_with(b"\n") {
-            bytes.extend_from_slice(b"\r\n");
+            value.extend_from_slice(b"\r\n");
         }
     }
-    Some(bytes)
+    Decoded { value, is_exact }
 }
 
-fn unescape(text: &[u8], bytes: &mut Vec<u8>) -> Option<()> {
-    let mut pieces = text.split(|&byte| byte == b'=');
-    bytes.extend_from_slice(pieces.next()?);
+/// Returns whether every `=` began an escape.
+fn unescape(text: &[u8], bytes: &mut Vec<u8>) -> bool {
+    let (mut pieces, mut is_exact) = (text.split(|&byte| byte == b'='), true);
+    bytes.extend_from_slice(pieces.next().unwrap_or_default());
     for piece in pieces {
-        let (digits, rest) = piece.split_at_checked(2)?;
-        bytes.extend(<[u8; 1] as hex::FromHex>::from_hex(digits).ok()?);
-        bytes.extend_from_slice(rest);
+        let escaped = <[u8; 1] as hex::FromHex>::from_hex(piece.get(..2).unwrap_or_default());
+        is_exact &= escaped.is_ok();
+        bytes.extend(escaped.unwrap_or(*b"="));
+        bytes.extend_from_slice(escaped.map_or(piece, |_| &piece[2..]));
     }
-    Some(())
+    is_exact
 }
 
 /// As in mail programs, a byte order mark overrides the charset, and ISO-8859-1 means Windows-1252.
-pub(super) fn decode_charset<'b>(charset: &str, bytes: &'b [u8]) -> Option<Cow<'b, str>> {
-    let charset = charset.split('(').next()?.trim_end().trim_matches('"'); // A comment may follow.
+pub(super) fn decode_charset<'b>(charset: &str, bytes: &'b [u8]) -> Decoded<Cow<'b, str>> {
+    let label = charset.split('(').next().unwrap_or_default(); // A comment may follow.
+    let label = label.trim_end().trim_matches('"').to_ascii_lowercase();
     // ASCII is the default, so it is also the label of UTF-8 that was sent without one.
-    let declared = match charset.to_ascii_lowercase().as_str() {
-        "" | "us-ascii" | "ascii" | "ansi_x3.4-1968" => UTF_8,
-        label => Encoding::for_label(label.as_bytes())?,
+    let is_default = ["", "us-ascii", "ascii", "ansi_x3.4-1968"].contains(&&*label);
+    let declared = Encoding::for_label_no_replacement(label.as_bytes()).filter(|_| !is_default);
+    let (value, has_errors) = match Encoding::for_bom(bytes).or(declared.zip(Some(0))) {
+        Some((encoding, mark)) => encoding.decode_without_bom_handling(&bytes[mark..]),
+        None => (guess_charset(bytes), str::from_utf8(bytes).is_err()),
     };
-    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((declared, 0));
-    encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..])
+    let is_exact = !has_errors && (is_default || declared.is_some());
+    Decoded { value, is_exact }
+}
+
+/// Decodes unlabelled text: as UTF-8 if any of its non-ASCII characters is valid in it, and otherwise as Windows-1252.
+pub(super) fn guess_charset(bytes: &[u8]) -> Cow<'_, str> {
+    match bytes.utf8_chunks().all(|chunk| chunk.valid().is_ascii()) {
+        true => WINDOWS_1252.decode_without_bom_handling(bytes).0,
+        false => String::from_utf8_lossy(bytes),
+    }
 }
 
 /// Decodes the encoded words (RFC 2047) of a header value. Tabs become spaces.
-pub(super) fn decode_words(value: &str) -> Option<String> {
-    let (mut text, mut rest) = (String::new(), value);
+pub(super) fn decode_words(value: &str) -> Decoded<String> {
+    let (mut text, mut rest, mut is_exact) = (String::new(), value, true);
     // Some libraries split a character between words, so its first bytes wait for the next word.
     let mut pending = Vec::new();
     while let Some((before, start)) = rest.split_once("=?") {
@@ -64,23 +104,25 @@ pub(super) fn decode_words(value: &str) -> Option<String> {
             rest = start;
             continue;
         };
-        match is_base64 {
-            true => pending.extend(decode_base64(payload.as_bytes())?),
-            false => unescape(payload.replace('_', " ").as_bytes(), &mut pending)?,
+        if is_base64 {
+            let bytes = decode_base64(payload.as_bytes());
+            is_exact &= bytes.is_exact;
+            pending.extend(bytes.value);
+        } else {
+            is_exact &= unescape(payload.replace('_', " ").as_bytes(), &mut pending);
         }
         let next = after.trim_start_matches(' ');
         let next_word = next.strip_prefix("=?").and_then(split_word);
-        match decode_charset(charset, &pending) {
-            Some(decoded) => {
-                text += &decoded;
-                pending.clear();
-            }
-            None if next_word.is_some_and(|word| word.0 == charset) => {}
-            None => return None,
+        let decoded = decode_charset(charset, &pending);
+        if decoded.is_exact || next_word.is_none_or(|word| word.0 != charset) {
+            is_exact &= decoded.is_exact;
+            text += &decoded.value;
+            pending.clear();
         }
         rest = if next_word.is_some() { next } else { after };
     }
-    Some((text + rest).replace('\t', " "))
+    let value = (text + rest).replace('\t', " ");
+    Decoded { value, is_exact }
 }
 
 /// Splits `charset?encoding?payload?=rest`. A language after the charset (RFC 2231) is ignored.

@@ -1,13 +1,13 @@
 //! The header section of an email or a MIME part, and which of its fields are forwarded.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use mailparse::{MailHeader, MailHeaderMap, parse_header};
-
-use super::encoding::decode_words;
+use super::encoding::{decode_words, guess_charset};
 use super::invalid;
-use super::part::Budget;
+use super::part::{Budget, MAX_HEADERS};
 use crate::domain::email_headers;
+use crate::domain::mailbox::to_header_line;
 use crate::intake::decode::Rejection;
 
 /// Headers that are read into other fields.
@@ -24,7 +24,7 @@ const CONVERTED: [&str; 9] = [
 ];
 
 /// Headers that describe the route so far or the MIME structure, which is rebuilt, or that reveal blind copies.
-const STRIPPED: [&str; 19] = [
+const STRIPPED: [&str; 20] = [
     "apparently-to",
     "arc-",
     "authentication-results",
@@ -37,6 +37,7 @@ const STRIPPED: [&str; 19] = [
     "mime-version",
     "received",
     "received-spf",
+    "resent-",
     "return-path",
     "x-envelope-",
     "x-google-dkim-signature",
@@ -49,7 +50,7 @@ const STRIPPED: [&str; 19] = [
 /// Headers whose repeats are joined, unless they are [`VENDOR_OPTIONS`].
 const LISTS: [&str; 3] = ["comments", "keywords", "x-"];
 
-/// A vendor would take joined values for one, such as a single tag.
+/// Headers whose repeats stay separate, because a vendor would take joined values for one, such as a single tag.
 const VENDOR_OPTIONS: [&str; 10] = [
     "x-mailgun-",
     "x-mailin-",
@@ -63,54 +64,84 @@ const VENDOR_OPTIONS: [&str; 10] = [
     "x-smtpapi",
 ];
 
-pub(super) struct Headers<'a>(Vec<MailHeader<'a>>);
+pub(super) struct Headers<'a> {
+    /// Names, and values with their line ends.
+    fields: Vec<(&'a str, Vec<u8>)>,
+    /// No empty line precedes the body, so its start is a guess.
+    pub(super) lacks_separator: bool,
+}
 
 impl<'a> Headers<'a> {
-    /// Splits an email or a part into its headers and its body.
+    /// Splits an email or a part into its headers and its body. A line that is no header begins the body, unless it
+    /// evidently continues a header: the body must not reveal a Bcc, or swallow a key.
     pub(super) fn parse(
         data: &'a [u8],
         budget: &mut Budget,
     ) -> Result<(Self, &'a [u8]), Rejection> {
-        let is_name_byte = |byte: &u8| byte.is_ascii_graphic() && *byte != b':';
-        let (mut fields, mut rest) = (Vec::new(), data);
-        loop {
-            let body = rest.strip_prefix(b"\r\n").or(rest.strip_prefix(b"\n"));
-            if body.is_some() || rest.is_empty() {
-                return Ok((Self(fields), body.unwrap_or_default()));
+        let data = data.strip_prefix("\u{feff}".as_bytes()).unwrap_or(data);
+        let lines = data.split_inclusive(|&byte| byte == b'\n');
+        let lines = lines.take_while(|line| !matches!(*line, b"\r\n" | b"\n"));
+        let is_known = |(name, _)| is_among(name, &CONVERTED) || is_among(name, &STRIPPED);
+        let mut fields: Vec<(&str, Vec<u8>)> = Vec::new();
+        let (mut rest, mut lacks_separator) = (data, false);
+        let known = lines.clone().filter_map(split_field).take(MAX_HEADERS + 1);
+        let mut known_ahead = known.filter(|field| is_known(*field)).count();
+        for line in lines {
+            let field = split_field(line);
+            match (field, fields.last_mut()) {
+                (Some(field), _) => {
+                    known_ahead -= usize::from(is_known(field));
+                    fields.push((field.0, field.1.to_vec()));
+                }
+                (None, Some((_, value))) if matches!(line[0], b' ' | b'\t') => value.extend(line),
+                (None, Some((_, value)))
+                    if known_ahead > 0 || matches!(value.trim_ascii_end(), [.., b',' | b';']) =>
+                {
+                    value.extend(b" ".iter().chain(line));
+                }
+                // The separator of a mailbox file.
+                (None, None) if known_ahead > 0 && line.starts_with(b"From ") => {}
+                (None, None) if known_ahead > 0 => {
+                    return Err(invalid("text precedes the headers: move it after them"));
+                }
+                (None, _) => {
+                    lacks_separator = true;
+                    break;
+                }
             }
-            // The parser would take any other line for a header without a value.
-            let name_bytes = rest.iter().take_while(|byte| is_name_byte(byte)).count();
-            let is_field = name_bytes > 0 && rest.get(name_bytes) == Some(&b':');
-            let Some((field, length)) = parse_header(rest).ok().filter(|_| is_field) else {
-                return Err(invalid(
-                    "a header line is not \"Name: value\": an empty line must precede the body",
-                ));
-            };
-            budget.spend_header(length)?;
-            fields.push(field);
-            rest = &rest[length..];
+            budget.spend_header(usize::from(field.is_some()), line.len())?;
+            rest = &rest[line.len()..];
         }
+        let body = rest.strip_prefix(b"\r\n").or(rest.strip_prefix(b"\n"));
+        let headers = Self {
+            fields,
+            lacks_separator,
+        };
+        Ok((headers, body.unwrap_or(rest)))
     }
 
-    pub(super) fn count(&self, name: &str) -> usize {
-        self.0.get_all_headers(name).len()
+    /// The values of a header as they were written.
+    pub(super) fn raw(&self, name: &str) -> impl Iterator<Item = &[u8]> {
+        let fields = self.fields.iter();
+        let fields = fields.filter(move |field| field.0.eq_ignore_ascii_case(name));
+        fields.map(|field| &field.1[..])
     }
 
     /// The values of a header that are not empty, unfolded but not decoded.
-    pub(super) fn all(&self, name: &str) -> Result<Vec<String>, Rejection> {
-        let mut fields = self.0.get_all_headers(name).into_iter();
-        match fields.all(|field| str::from_utf8(field.get_value_raw()).is_ok()) {
-            true => Ok(self.lossy(name)),
-            false => Err(undecodable(name)),
-        }
+    pub(super) fn all(&self, name: &str) -> Vec<String> {
+        self.unfolded(name, guess_charset)
     }
 
     /// Like [`Headers::all`], with U+FFFD for what is not UTF-8.
     pub(super) fn lossy(&self, name: &str) -> Vec<String> {
+        self.unfolded(name, String::from_utf8_lossy)
+    }
+
+    fn unfolded(&self, name: &str, decode: fn(&[u8]) -> Cow<'_, str>) -> Vec<String> {
         let mut values = Vec::new();
-        for field in self.0.get_all_headers(name) {
-            let value = String::from_utf8_lossy(field.get_value_raw());
-            let value = value.lines().collect::<String>().replace('\t', " ");
+        for value in self.raw(name).map(decode) {
+            let lines = value.trim_end_matches(['\r', '\n']).lines();
+            let value = lines.collect::<String>().replace('\t', " ");
             values.push(value.trim_matches(' ').to_owned());
         }
         values.retain(|value| !value.is_empty());
@@ -118,52 +149,55 @@ impl<'a> Headers<'a> {
         values
     }
 
-    /// The value of a header that may be repeated only verbatim or as one of [`LISTS`], unfolded but not decoded.
-    pub(super) fn single(&self, name: &str) -> Result<Option<String>, Rejection> {
-        let mut values = self.all(name)?;
-        match values.len() {
-            0 | 1 => Ok(values.pop()),
-            _ if is_among(name, &LISTS) && !is_among(name, &VENDOR_OPTIONS) => {
-                Ok(Some(values.join(", ")))
-            }
-            _ => Err(invalid(format!(
-                "the header {name:.76} is repeated with different values: give it once"
-            ))),
-        }
+    /// The value of a header that should occur once. Mail programs use the first.
+    pub(super) fn first(&self, name: &str) -> Option<String> {
+        self.all(name).into_iter().next()
     }
 
-    /// Like [`Headers::single`], with encoded words decoded.
-    pub(super) fn text(&self, name: &str) -> Result<Option<String>, Rejection> {
-        let decode = |value: String| decode_words(&value).ok_or_else(|| undecodable(name));
-        let text = self.single(name)?.map(decode).transpose()?;
-        Ok(text.filter(|text| !text.is_empty()))
+    /// Like [`Headers::first`], with encoded words decoded.
+    pub(super) fn text(&self, name: &str) -> Option<String> {
+        Some(decode_words(&self.first(name)?).value).filter(|text| !text.is_empty())
     }
 
-    /// The headers that the recipient gets as they are.
-    pub(super) fn forwarded(&self) -> Result<BTreeMap<String, String>, Rejection> {
-        let mut forwarded = BTreeMap::new();
-        for field in &self.0 {
-            let name = field.get_key();
-            if !is_among(&name, &CONVERTED)
-                && !is_among(&name, &STRIPPED)
-                && email_headers::find(&forwarded, &name).is_none()
-                && let Some(value) = self.text(&name)?
+    /// The headers that the recipient gets, and the further values of [`VENDOR_OPTIONS`].
+    pub(super) fn forwarded(&self) -> (BTreeMap<String, String>, Vec<(String, String)>) {
+        let (mut forwarded, mut repeated) = (BTreeMap::new(), Vec::new());
+        for &(name, _) in &self.fields {
+            if is_among(name, &CONVERTED)
+                || is_among(name, &STRIPPED)
+                || !email_headers::is_name(name)
+                || email_headers::find(&forwarded, name).is_some()
             {
-                forwarded.insert(name, value);
+                continue;
+            }
+            let mut values = self.all(name);
+            if is_among(name, &LISTS) && !is_among(name, &VENDOR_OPTIONS) {
+                values = vec![values.join(", ")];
+            }
+            let texts = values
+                .iter()
+                .map(|it| to_header_line(&decode_words(it).value));
+            let texts = texts.filter(|text| !text.trim_matches(' ').is_empty());
+            let mut fields = texts.map(|text| (name.to_owned(), text));
+            forwarded.extend(fields.next());
+            if is_among(&name.replace('_', "-"), &VENDOR_OPTIONS) {
+                repeated.extend(fields);
             }
         }
-        Ok(forwarded)
+        (forwarded, repeated)
     }
+}
+
+/// Splits `Name: value`. Spaces before the colon are obsolete syntax.
+fn split_field(line: &[u8]) -> Option<(&str, &[u8])> {
+    let colon = line.iter().position(|&byte| byte == b':')?;
+    let name = str::from_utf8(line[..colon].trim_ascii_end()).ok()?;
+    let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic());
+    is_name.then_some((name, &line[colon + 1..]))
 }
 
 /// A trailing hyphen in the list marks a prefix.
 fn is_among(name: &str, list: &[&str]) -> bool {
     let lower = name.to_ascii_lowercase();
     (list.iter()).any(|it| lower == *it || (it.ends_with('-') && lower.starts_with(it)))
-}
-
-pub(super) fn undecodable(name: &str) -> Rejection {
-    invalid(format!(
-        "the header {name:.76} cannot be decoded: use UTF-8, or encoded words in a known charset"
-    ))
 }

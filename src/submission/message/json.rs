@@ -1,12 +1,9 @@
 //! The JSON form of an email, as in `docs/reference/messages.md`.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use base64::display::Base64Display;
-use base64::engine::general_purpose::STANDARD;
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 use super::body::Body;
 use crate::intake::decode::Rejection;
@@ -24,16 +21,6 @@ pub(super) struct Message<'a> {
     pub(super) body: Body<'a>,
 }
 
-#[derive(Serialize)]
-pub(super) struct File<'a> {
-    /// Empty if the part has no name.
-    pub(super) filename: String,
-    pub(super) content_type: String,
-    pub(super) content_id: Option<String>,
-    #[serde(serialize_with = "to_base64")]
-    pub(super) content: Cow<'a, [u8]>,
-}
-
 impl Message<'_> {
     /// Stops at `limit`, because JSON escapes can multiply the size of a text by six.
     pub(super) fn encode(&self, expected_bytes: usize, limit: usize) -> Result<Vec<u8>, Rejection> {
@@ -47,10 +34,6 @@ impl Message<'_> {
         })?;
         Ok(buffer.bytes)
     }
-}
-
-fn to_base64<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(&Base64Display::new(bytes, &STANDARD))
 }
 
 struct LimitedBuffer {

@@ -1,11 +1,15 @@
 //! Converts a submitted email to a JSON message, which is then validated like any other.
 //!
-//! `mailparse` splits header fields and parses parameters and addresses. Its `parse_mail` is not used: that has no limit
-//! on parts, accepts a truncated multipart, takes a longer boundary for its prefix, and drops what it cannot decode.
+//! What a mail program would display is repaired instead of refused. A repair must not change an email that an earlier
+//! release accepted: with another key or content hash, a retry across the upgrade would be sent again, or be a conflict.
+//!
+//! `mailparse` parses parameters and addresses. Its `parse_mail` is not used: that has no limit on parts, accepts a
+//! truncated multipart, takes a longer boundary for its prefix, and drops what it cannot decode.
 
 mod addresses;
 mod body;
 mod encoding;
+mod file;
 mod headers;
 mod json;
 mod part;
@@ -15,10 +19,12 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use self::body::Body;
+use self::encoding::decode_words;
 use self::headers::Headers;
 use self::json::Message;
 use self::part::{Budget, Part};
 use crate::domain::email_headers;
+use crate::domain::mailbox::to_header_line;
 use crate::intake::decode::{MAX_NAME_BYTES, Rejection};
 use crate::intake::envelope::Envelope;
 use crate::intake::raw::RawMessage;
@@ -47,15 +53,16 @@ pub fn read(data: &[u8], transaction: &Transaction) -> Result<RawMessage, Reject
     let mut budget = Budget::default();
     let root = Part::parse(data, "text/plain", &mut budget)?;
     let headers = &root.headers;
-    let mail_from = Some(transaction.mail_from.clone()).filter(|path| !path.is_empty());
+    let mail_from = Some(transaction.mail_from.clone()).filter(|path| addresses::is_valid(path));
+    let (forwarded, repeated_headers) = headers.forwarded();
     let mut message = Message {
         key: String::new(),
         from: addresses::single(headers, "From")?.or(mail_from),
-        to: addresses::shown(headers, "To")?,
-        cc: addresses::shown(headers, "Cc")?,
-        reply_to: addresses::list(headers, "Reply-To")?,
-        subject: headers.text("Subject")?,
-        headers: headers.forwarded()?,
+        to: addresses::shown(headers, "To"),
+        cc: addresses::shown(headers, "Cc"),
+        reply_to: addresses::list(headers, "Reply-To"),
+        subject: headers.text("Subject").as_deref().map(to_header_line),
+        headers: forwarded,
         body: Body::read(&root, &mut budget)?,
     };
     if let Some(sender) = addresses::single(headers, "Sender")? {
@@ -66,13 +73,16 @@ pub fn read(data: &[u8], transaction: &Transaction) -> Result<RawMessage, Reject
     let message_id = message_id.and_then(|id| id.split_inclusive('>').next().map(str::to_owned));
     let key = idempotency_key(headers)?;
     let key = key.or_else(|| Some(content_key(message_id.as_deref()?, &message)));
+    let files = message.body.attachments.iter();
     let envelope = Envelope {
         // An email with a random key cannot have been sent before a restore.
         time: key.as_ref().and_then(|_| {
-            let date = headers.text("Date").ok()??;
+            let date = headers.text("Date")?;
             Some(DateTime::parse_from_rfc2822(&date).ok()?.to_utc())
         }),
         smtp_recipients: transaction.recipients.clone(),
+        repeated_headers,
+        inline_files: files.map(|file| file.is_inline).collect(),
         ..Envelope::default()
     };
     message.key = key.unwrap_or_else(|| format!("random:{}", Uuid::new_v4()));
@@ -88,10 +98,13 @@ pub fn read(data: &[u8], transaction: &Transaction) -> Result<RawMessage, Reject
 /// A faulty key is rejected, because any fallback would let a retry be sent again.
 fn idempotency_key(headers: &Headers<'_>) -> Result<Option<String>, Rejection> {
     const NAME: &str = "Idempotency-Key";
-    let key = headers.text(NAME);
-    match (headers.count(NAME), key) {
-        (0, _) => Ok(None),
-        (1, Ok(Some(key))) if key.len() <= MAX_KEY_BYTES => Ok(Some(key)),
+    let values: Vec<_> = headers.raw(NAME).map(str::from_utf8).collect();
+    let key = headers
+        .first(NAME)
+        .and_then(|key| decode_words(&key).exact());
+    match (&values[..], key) {
+        ([], _) => Ok(None),
+        ([Ok(_)], Some(key)) if (1..=MAX_KEY_BYTES).contains(&key.len()) => Ok(Some(key)),
         _ => Err(Rejection::new(
             "bad_key",
             format!("{NAME} must be given once, with 1 to {MAX_KEY_BYTES} bytes of UTF-8"),
@@ -114,7 +127,7 @@ fn content_key(message_id: &str, message: &Message<'_>) -> String {
     }
     let texts = &message.body.texts;
     let fields = [&message.from, &message.subject];
-    for text in (fields.into_iter()).chain([&texts.text, &texts.html, &texts.calendar]) {
+    for text in (fields.into_iter()).chain([&texts.text, &texts.html, &message.body.calendar]) {
         add(text.as_deref().unwrap_or_default().as_bytes());
     }
     for file in &message.body.attachments {

@@ -4,17 +4,19 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use mailparse::{ParsedContentType, parse_content_type};
+use percent_encoding::percent_decode_str;
 
-use super::encoding::{self, decode_charset, decode_words};
-use super::headers::{Headers, undecodable};
+use super::encoding::{self, Decoded, decode_charset, decode_words, guess_charset};
+use super::headers::Headers;
 use super::invalid;
+use crate::domain::attachment::content_type_problem;
 use crate::intake::decode::Rejection;
 
 /// Parts in an email, including multiparts: twice the number of attachments.
 const MAX_PARTS: usize = 100;
 
 /// Header fields in an email, including those of its parts.
-const MAX_HEADERS: usize = 1000;
+pub(super) const MAX_HEADERS: usize = 1000;
 
 /// Their total size. A thousand recipients with names fit.
 const MAX_HEADER_BYTES: usize = 128 * 1024;
@@ -31,8 +33,8 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    pub(super) fn spend_header(&mut self, bytes: usize) -> Result<(), Rejection> {
-        self.headers += 1;
+    pub(super) fn spend_header(&mut self, fields: usize, bytes: usize) -> Result<(), Rejection> {
+        self.headers += fields;
         self.header_bytes += bytes;
         check_limit(self.headers, MAX_HEADERS, "headers")?;
         check_limit(self.header_bytes, MAX_HEADER_BYTES, "bytes of headers")
@@ -69,24 +71,23 @@ impl<'a> Part<'a> {
         check_limit(budget.parts, MAX_PARTS, "MIME parts")?;
         let (headers, body) = Headers::parse(data, budget)?;
         let with_parameters = |name: &str, default: &str| {
-            let value = headers.single(name)?;
+            let value = headers.first(name);
             let value = value.as_deref().unwrap_or(default);
             check_limit(value.len(), MAX_PARAMETER_BYTES, "bytes in a MIME header")?;
             Ok::<_, Rejection>(parse_content_type(value))
         };
         let mut content_type = with_parameters("Content-Type", default_type)?;
         let mut disposition = with_parameters("Content-Disposition", "inline")?;
-        let filename = take_name(&mut disposition, "filename");
-        let name = take_name(&mut content_type, "name");
-        let filename = match filename.ok_or_else(|| undecodable("Content-Disposition"))? {
-            given if given.is_empty() => name.ok_or_else(|| undecodable("Content-Type"))?,
-            given => given,
-        };
+        let names = [
+            take_name(&mut disposition, "filename"),
+            take_name(&mut content_type, "name"),
+        ];
+        let filename = names.into_iter().find(|name| !name.is_empty());
         Ok(Self {
             headers,
-            media_type: content_type.mimetype,
+            media_type: media_type(&content_type, filename.is_some()),
             parameters: content_type.params,
-            filename: Some(filename).filter(|name| !name.is_empty()),
+            filename,
             is_attachment: disposition.mimetype != "inline",
             body,
         })
@@ -122,42 +123,76 @@ impl<'a> Part<'a> {
             }
             position += line.len();
         }
+        if self.body.trim_ascii() == (delimiter + "--").as_bytes() {
+            return Ok(parts);
+        }
         Err(invalid(
             "a multipart has no parts or no closing boundary: the email is truncated or malformed",
         ))
     }
 
-    /// The content without its transfer encoding.
-    pub(super) fn bytes(&self) -> Result<Cow<'a, [u8]>, Rejection> {
-        let name = self.headers.single("Content-Transfer-Encoding")?;
-        let name = name.unwrap_or_default().to_ascii_lowercase();
-        let decoded = match name.as_str() {
-            "" | "7bit" | "8bit" | "binary" => return Ok(Cow::Borrowed(self.body)),
-            "base64" => encoding::decode_base64(self.body),
-            "quoted-printable" => encoding::decode_quoted_printable(self.body),
-            _ => return Err(invalid("a part has an unknown Content-Transfer-Encoding")),
+    /// The content without its transfer encoding. An unknown one is ignored.
+    fn decoded(&self) -> Decoded<Cow<'a, [u8]>> {
+        let names = self.headers.all("Content-Transfer-Encoding");
+        let mut names = names
+            .iter()
+            .map(|name| first_token(name).to_ascii_lowercase());
+        let name = names.next().unwrap_or_default();
+        let owned = |it: Decoded<Vec<u8>>| (Cow::Owned(it.value), it.is_exact);
+        let (value, is_valid) = match name.as_str() {
+            "base64" => owned(encoding::decode_base64(self.body)),
+            "quoted-printable" => owned(encoding::decode_quoted_printable(self.body)),
+            name => (
+                Cow::Borrowed(self.body),
+                ["", "7bit", "8bit", "binary"].contains(&name),
+            ),
         };
-        let decoded = decoded.ok_or_else(|| invalid(format!("a part is not valid {name}")))?;
-        Ok(Cow::Owned(decoded))
+        let is_exact =
+            is_valid && names.all(|other| other == name) && !self.headers.lacks_separator;
+        Decoded { value, is_exact }
     }
 
-    /// The content as text, with LF line ends.
-    pub(super) fn text(&self) -> Result<String, Rejection> {
-        let bytes = self.bytes()?;
-        let text = decode_charset(self.parameter("charset"), &bytes).ok_or_else(|| {
-            invalid("a text is not valid in its charset, or the charset is unknown: use UTF-8")
-        })?;
-        let text = text.replace("\r\n", "\n");
+    /// The content of a file, which is never repaired.
+    pub(super) fn bytes(&self) -> Result<Cow<'a, [u8]>, Rejection> {
+        self.decoded().exact().ok_or_else(|| {
+            invalid("a file cannot be decoded: send it as valid base64, after its headers and an empty line")
+        })
+    }
+
+    /// The content as text, with LF line ends, and without U+0000, which the ledger cannot store.
+    pub(super) fn text(&self) -> String {
+        let bytes = self.decoded().value;
+        let text = decode_charset(self.parameter("charset"), &bytes).value;
+        let mut text = text.replace("\r\n", "\n");
+        text.retain(|c| c != '\0');
         let is_set = |name: &str, value: &str| self.parameter(name).eq_ignore_ascii_case(value);
         match self.media_type == "text/plain" && is_set("format", "flowed") {
-            true => Ok(encoding::unflow(&text, is_set("delsp", "yes"))),
-            false => Ok(text),
+            true => encoding::unflow(&text, is_set("delsp", "yes")),
+            false => text,
         }
     }
 }
 
+/// A malformed type is cut to its first word. Without a subtype, it is plain text (RFC 2045, 5.2) or a named file.
+fn media_type(header: &ParsedContentType, is_named: bool) -> String {
+    let given = header.mimetype.as_str();
+    let is_omitted = given.is_empty() && header.params.values().all(String::is_empty);
+    let is_usable =
+        is_omitted || given.starts_with("multipart/") || content_type_problem(given).is_none();
+    match first_token(given) {
+        _ if is_usable => given.to_owned(),
+        token if token.contains('/') || is_named => token.to_owned(),
+        _ => "text/plain".to_owned(),
+    }
+}
+
+fn first_token(value: &str) -> &str {
+    let mut tokens = value.split([' ', '"', '(', ',', ';']);
+    tokens.find(|token| !token.is_empty()).unwrap_or_default()
+}
+
 /// Removes a file name from a header's parameters and decodes it. Empty if there is none.
-fn take_name(header: &mut ParsedContentType, key: &str) -> Option<String> {
+fn take_name(header: &mut ParsedContentType, key: &str) -> String {
     let prefix = format!("{key}*");
     let plain = header.params.remove(key).unwrap_or_default();
     // The parser leaves the RFC 2231 form alone if it is invalid, or if there is also a plain one, which is a fallback.
@@ -167,7 +202,12 @@ fn take_name(header: &mut ParsedContentType, key: &str) -> Option<String> {
         extended += &format!(";{key}=\"{escaped}\"");
     }
     let mut remaining = parse_content_type(&extended).params;
-    let name = remaining.remove(key).unwrap_or(plain);
-    let is_intact = remaining.is_empty() && !name.contains(char::REPLACEMENT_CHARACTER);
-    decode_words(&name).filter(|_| is_intact)
+    let mut name = remaining.remove(key).unwrap_or(plain);
+    if name.is_empty() {
+        // Its charset is unknown, or a segment is missing.
+        let encoded: String = remaining.into_values().collect();
+        let encoded = encoded.splitn(3, '\'').last().unwrap_or_default();
+        name = guess_charset(&Cow::from(percent_decode_str(encoded))).into_owned();
+    }
+    decode_words(&name).value
 }

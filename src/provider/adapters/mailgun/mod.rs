@@ -149,7 +149,8 @@ impl Adapter for Mailgun {
     fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {
         let content = message.content;
         let reference = message.send_key.to_string();
-        if message.needs_mime() {
+        // Its `inline` field is only for files with an id.
+        if message.needs_mime() || content.attachments.iter().any(|file| file.is_inline) {
             return self.mime_request(message, &reference);
         }
         let headers = message.headers().into_iter();

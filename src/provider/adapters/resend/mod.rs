@@ -11,7 +11,7 @@ use chrono::{DateTime, Utc};
 use serde_json::Value;
 
 use super::prelude::*;
-use crate::domain::attachment::Attachment;
+use crate::domain::attachment::{Attachment, OCTET_STREAM};
 use crate::domain::rate::Rate;
 use crate::provider::standard_webhooks::{SVIX, SigningSecret};
 
@@ -90,13 +90,21 @@ struct ResendAttachment<'a> {
 
 /// Resend accepts an email whose file name and type disagree, and then drops it without a bounce.
 fn attachment_refusal(file: &Attachment) -> Option<&'static str> {
-    let extension = file.extension();
+    let reason = "Resend needs a file extension that matches the content type";
+    matching_type(file).is_none().then_some(reason)
+}
+
+/// The file's type if it matches the extension, or the extension's for a file that is only labelled as binary.
+fn matching_type(file: &Attachment) -> Option<&str> {
+    let extension = Some(file.extension()).filter(|it| !it.is_empty())?;
     let types = mime_guess::from_ext(&extension);
     // Only the subtype counts, because `text/xml` is also `application/xml`.
     let subtype = |name: &str| name.rsplit('/').next().map(str::to_ascii_lowercase);
     let is_given = |known: &str| subtype(known) == subtype(file.media_type());
-    let matches = !extension.is_empty() && (types.is_empty() || types.iter_raw().any(is_given));
-    (!matches).then_some("Resend needs a file extension that matches the content type")
+    match types.is_empty() || types.iter_raw().any(is_given) {
+        true => Some(file.sent_type()),
+        false => types.first_raw().filter(|_| is_given(OCTET_STREAM)),
+    }
 }
 
 #[derive(Deserialize)]
@@ -135,7 +143,7 @@ impl Adapter for Resend {
             attachments: message.attachments(|file, bytes| ResendAttachment {
                 filename: &file.filename,
                 content: Base64(bytes),
-                content_type: file.sent_type(),
+                content_type: matching_type(file).unwrap_or(file.sent_type()),
                 content_id: file.inline_id(),
             })?,
         };

@@ -251,7 +251,10 @@ fn simple_content<'a>(message: &Message<'a>) -> Result<SesSimpleContent<'a>, Ren
             raw_content: Base64(bytes),
             content_type: file.simple_type(),
             content_transfer_encoding: "BASE64",
-            content_disposition: file.inline_id().map_or("ATTACHMENT", |_| "INLINE"),
+            content_disposition: match file.is_inline || file.inline_id().is_some() {
+                true => "INLINE",
+                false => "ATTACHMENT",
+            },
             content_id: file.inline_id(),
         })?,
     })

@@ -7,6 +7,7 @@ import email.policy
 import hashlib
 import http.client
 import json
+import re
 import sys
 from email.message import EmailMessage, MIMEPart
 
@@ -30,7 +31,8 @@ def describe(message: EmailMessage) -> dict[str, object]:
         else:
             files.append(describe_file(part))
     headers = {name: mailboxes(message, name) for name in ["from", "to", "cc", "bcc", "reply-to"]}
-    return {"subject": message["subject"], "texts": texts, "files": files, **headers}
+    tags = message.get_all("x-mailgun-tag", [])
+    return {"subject": message["subject"], "tags": tags, "texts": texts, "files": files, **headers}
 
 
 def mailboxes(message: EmailMessage, header: str) -> list[list[str]]:
@@ -38,8 +40,8 @@ def mailboxes(message: EmailMessage, header: str) -> list[list[str]]:
 
 
 def text(part: MIMEPart) -> str:
-    """Line ends depend on the transfer encoding, which is the sender's choice."""
-    return str(part.get_content()).replace("\r\n", "\n")
+    """Line ends depend on the transfer encoding, which is the sender's choice. The mail gem doubles the CR."""
+    return re.sub(r"\r+\n", "\n", str(part.get_content()))
 
 
 def describe_file(part: MIMEPart) -> dict[str, object]:
@@ -48,7 +50,8 @@ def describe_file(part: MIMEPart) -> dict[str, object]:
     return {
         "name": part.get_filename(),
         "type": part.get_content_type(),
-        "id": part["content-id"],
+        # The mail gem gives every attachment a random id, to which nothing refers.
+        "id": None if part.is_attachment() else part["content-id"],
         "is_attachment": part.is_attachment(),
         "sha256": hashlib.sha256(content).hexdigest(),
     }

@@ -1,5 +1,7 @@
 //! Real mail software sends the same emails to Mailpit directly and through nuncio, and recipients get the same.
 
+mod examples;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -21,7 +23,7 @@ const LOGIN_CHANNEL: &str = "shop";
 
 /// Each client sends three emails to one recipient, and an invoice to four.
 const COPIES_PER_CLIENT: usize = 7;
-const COPIES: usize = 4 * COPIES_PER_CLIENT;
+const COPIES: usize = 6 * COPIES_PER_CLIENT;
 
 /// The mail settings, which are all that differs between the two runs.
 struct Settings {
@@ -31,7 +33,7 @@ struct Settings {
 }
 
 #[tokio::test]
-async fn django_nodemailer_smtplib_and_postfix_deliver_the_same_through_nuncio_as_directly() {
+async fn mail_libraries_and_postfix_deliver_the_same_through_nuncio_as_directly() {
     let (world, mailpit) = tokio::join!(World::new(), Mailpit::start());
     let direct = Settings {
         server: mailpit.smtp,
@@ -101,9 +103,18 @@ async fn send_with_all_clients(settings: &Settings) {
     tokio::join!(
         django,
         nodemailer,
+        send_with("ruby", "ruby_mail_app.rb", settings),
+        send_with("php", "phpmailer_app.php", settings),
         send_with_smtplib("smtplib", settings.server),
         send_with_postfix(settings)
     );
+}
+
+async fn send_with(interpreter: &str, program: &str, settings: &Settings) {
+    tools::require(interpreter).await;
+    let mut client = Command::new(interpreter);
+    client.arg(Path::new(HERE).join(program)).kill_on_drop(true);
+    run_client(client, settings).await;
 }
 
 async fn send_with_smtplib(subject_prefix: &str, server: SocketAddr) {

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{assert_rejected, read};
+use super::{accept, assert_rejected, example, read, request};
 
 #[test]
 fn transport_headers_and_blind_copies_are_stripped() {
@@ -38,11 +38,123 @@ fn repeats_of_an_informational_header_are_joined() {
 }
 
 #[test]
-fn an_unusual_header_name_is_left_to_validation() {
+fn a_header_that_cannot_be_sent_is_omitted() {
+    let message = read("X-Foo/Bar: a\r\nResent-Bcc: a@b.org\r\nSender: root\r\nReply-To: n/a\r\n");
     assert_eq!(
-        read("X-Foo/Bar: a\r\n")["headers"],
-        json!({"X-Foo/Bar": "a"})
+        [&message["headers"], &message["reply_to"]],
+        [&json!({}), &json!([])]
     );
+    let copy =
+        accept(b"To: ann@example.org, a@b..org, j\xc3\xb6@b.org, root\nCc: zo\xeb@b.org").unwrap();
+    assert_eq!(copy.content.extended.unwrap().shown, None);
+}
+
+#[test]
+fn a_repeated_header_has_its_first_value_unless_it_is_a_vendors_option() {
+    let message = read("Subject: a\nSubject: b\nPrecedence: bulk\nPrecedence: list\n");
+    assert_eq!(message["subject"], "a");
+    assert_eq!(message["headers"], json!({"Precedence": "bulk"}));
+    let tags = example("two-tags");
+    for provider in ["relay", "mailgun"] {
+        let lines = "\r\nX-Mailgun-Tag: orders\r\nX-Mailgun-Tag: spring\r\n";
+        assert!(request(provider, &tags).contains(lines), "{provider}");
+    }
+    assert!(request("ses", &tags).contains("\"Raw\""));
+    assert!(request("resend", &tags).contains(r#""X-Mailgun-Tag":"orders""#));
+}
+
+#[test]
+fn control_headers_are_checked_in_every_value_and_after_repair() {
+    for (email, cause) in [
+        (
+            "X-Mailgun-Drop-Message: no\nx-mailgun-drop-message: yes",
+            "discard",
+        ),
+        (
+            "X_Mailgun_Drop_Message: no\nX_Mailgun_Drop_Message: yes",
+            "discard",
+        ),
+        (
+            "X-SMTPAPI: {}\nX-SMTPAPI: {\"to\": [\"a@b.org\"]}",
+            "recipients",
+        ),
+        (
+            "X-SMTPAPI: =?utf-8?q?{\"to\":=0A[\"a@b.org\"]}?=",
+            "recipients",
+        ),
+        ("X-MSYS-API: {\"a\": 1,\n\"cc\" : [1]}", "X-MSYS-API"),
+        ("X-Sib-Sandbox : drop", "discard"),
+    ] {
+        assert_rejected(email, "bad_content", cause);
+    }
+}
+
+#[test]
+fn a_faulty_subject_is_repaired() {
+    let table: [(&[u8], &str); 10] = [
+        (b"=?utf-8?q?Disk_full=0A?=", "Disk full"),
+        (b"=?utf-8?q?a=0D=0ABcc:_b=00c?=", "a Bcc: b c"),
+        (b"caf\xe9", "café"),
+        (b"\xc3\xa9 \xe9", "é \u{fffd}"),
+        (b"=?utf-8?q?a=E9?= =?utf-8?q?b?=", "a\u{fffd}b"),
+        (b"=?utf-8?q?a=b?=", "a=b"),
+        (b"=?unknown?q?caf=E9?=", "café"),
+        (b"=?utf-8?q?=3D=3Fx=3Fq=3Fa=3F=3D?=", "= ?x?q?a?="),
+        (b"Disk\nfull\nBcc: a@b.org", "Disk full"),
+        (b"a\rb", "a b"),
+    ];
+    for (value, expected) in table {
+        let message = read([b"Subject: ".as_slice(), value, b"\n\nText"].concat());
+        assert_eq!([&message["subject"], &message["text"]], [expected, "Text"]);
+    }
+}
+
+#[test]
+fn spaces_in_a_subject_are_sent_as_they_were_written() {
+    let mut random = fastrand::Rng::with_seed(52);
+    for _ in 0..300 {
+        let pieces = (0..random.u8(1..30)).map(|_| ["a", "ü", " ", " "][random.usize(..4)]);
+        let subject = format!("ü{}ü", pieces.collect::<String>());
+        let sent = request("relay", format!("Subject: {subject}\n"));
+        assert_eq!(read(sent)["subject"], subject);
+    }
+}
+
+#[test]
+fn a_line_that_is_no_header_begins_the_body_unless_it_continues_a_header() {
+    for (email, text) in [
+        ("Hello", "Hello"),
+        (
+            "Subject: a\nYour code is: 1234\n\nBye",
+            "Your code is: 1234\n\nBye",
+        ),
+        ("Bcc: a@b.org,\nc@b.org\n\nText", "Text"),
+        ("From root Mon Jan 4\nSubject: a\n\nText", "Text"),
+        ("\u{feff}Subject: a\n\nText", "Text"),
+    ] {
+        assert_eq!(read(email)["text"], text, "{email}");
+    }
+    assert_eq!(read("Subject: a\nb\nIdempotency-Key: k\n")["key"], "k");
+}
+
+#[test]
+fn a_malformed_sender_is_repaired_or_replaced_by_the_envelopes() {
+    let table: [(&[u8], &str); 8] = [
+        (b"root (Cron Daemon)", "bounces@example.org"),
+        (b"Shop <www-data@>", "bounces@example.org"),
+        (b"Doe, Jo <a@b.org>", "\"Doe, Jo\" <a@b.org>"),
+        (b"Shop: Orders <a@b.org>", "\"Shop: Orders\" <a@b.org>"),
+        (b"\"Shop <a@b.org", "Shop <a@b.org>"),
+        (b"Zo\xeb <a@b.org>", "Zoë <a@b.org>"),
+        (b"=?utf-8?q?A=0AB?= <a@b.org>", "A B <a@b.org>"),
+        (b"a@b.org\nFrom: A <a@b.org>", "a@b.org"),
+    ];
+    for (value, expected) in table {
+        assert_eq!(
+            read([b"From: ".as_slice(), value].concat())["from"],
+            expected
+        );
+    }
 }
 
 #[test]
@@ -68,6 +180,8 @@ fn address_lists_are_read_in_all_their_forms() {
         ("undisclosed-recipients:;", vec![]),
         ("Undisclosed recipients <>", vec![]),
         ("ann@example.org (Ann)", vec![ann]),
+        ("root, ann@example.org", vec![ann]),
+        ("Doe, Jo <a@b.org>", vec![r#""Doe, Jo" <a@b.org>"#]),
         ("A:; , B: <ann@example.org>;", vec![ann]),
         ("ann@example.org\r\nTo: b@c.org", vec![ann, "b@c.org"]),
         (r#""A\";, B" <a@b.org>"#, vec![r#""A\";, B" <a@b.org>"#]),
@@ -96,20 +210,15 @@ fn encoded_words_are_decoded_even_if_they_split_a_character() {
 }
 
 #[test]
-fn ambiguous_and_undecodable_headers_are_rejected() {
-    let table: [(&[u8], &str); 12] = [
-        (b"", "the email is empty"),
-        (b"From: a@b.org, c@d.org", "From has several addresses"),
-        (b"From: a@b.org\nFrom: c@d.org", "From has several"),
-        (b"To: Doe, Jo <a@b.org>", "To is not a list of addresses"),
-        (b"Subject: a\nSubject: b", "Subject is repeated"),
-        (b"X-PM-Tag: a\nx-pm-tag: b", "X-PM-Tag is repeated"),
-        (b"Subject: caf\xe9", "Subject cannot be decoded"),
-        (b"Subject: =?utf-8?q?=E9?=", "Subject cannot be decoded"),
-        (b"X-A: =?unknown?q?a?=", "X-A cannot be decoded"),
-        (b"Cc: zo\xeb@b.org", "Cc cannot be decoded"),
-        (b"Subject: a\nYour code is: 1234", "an empty line"),
-        (b"Hello", "an empty line"),
+fn an_ambiguous_sender_and_misplaced_headers_are_rejected() {
+    let table = [
+        ("", "the email is empty"),
+        ("From: a@b.org, c@d.org", "From has several addresses"),
+        ("From: a@b.org c@d.org", "From has several"),
+        ("From: A <a@b.org> C <c@d.org>", "From has several"),
+        ("From: a@b.org\nFrom: c@d.org", "From has several"),
+        ("Sender: a@b.org, c@d.org", "Sender has several"),
+        ("Hello\nBcc: a@b.org", "precedes the headers"),
     ];
     for (email, cause) in table {
         assert_rejected(email, "bad_content", cause);

@@ -58,10 +58,18 @@ fn different_emails_under_one_message_id_have_different_keys() {
 #[test]
 fn the_idempotency_key_takes_precedence_and_must_be_valid() {
     assert_eq!(key("Message-ID: <1@a>\r\nidempotency-key: a 1 \r\n"), "a 1");
-    for value in ["", " ", "a\r\nIdempotency-Key: a", &"k".repeat(513)] {
+    for value in [
+        "",
+        " ",
+        "a\r\nIdempotency-Key: a",
+        &"k".repeat(513),
+        "=?utf-8?q?=E9?=",
+        "=?x?q?a?=",
+    ] {
         let email = format!("Idempotency-Key: {value}\r\n\r\nText");
         assert_rejected(email, "bad_key", "Idempotency-Key");
     }
+    assert_rejected(b"Idempotency-Key: caf\xe9\r\n", "bad_key", "UTF-8");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{assert_rejected, file, fixture, read};
+use super::{file, fixture, read};
 
 const LIBRARIES: [&str; 3] = ["python", "django", "nodemailer"];
 const SUBJECT: &str =
@@ -107,7 +107,7 @@ fn legacy_charsets_are_converted() {
 }
 
 #[test]
-fn every_option_of_nodemailer_is_carried_or_rejected() {
+fn every_option_of_nodemailer_is_carried_except_amp() {
     let expected = json!({
         "key": "order-42",
         "from": "Shop <shop@example.org>",
@@ -132,7 +132,11 @@ fn every_option_of_nodemailer_is_carried_or_rejected() {
         ],
     });
     assert_eq!(read(fixture("nodemailer-everything")), expected);
-    assert_rejected(fixture("rejected-amp"), "bad_content", "AMP");
+    let with_amp = read(fixture("nodemailer-amp"));
+    assert_eq!(
+        [&with_amp["html"], &with_amp["attachments"]],
+        [&json!(HTML), &json!([])]
+    );
 }
 
 #[test]

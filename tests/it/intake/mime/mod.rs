@@ -5,16 +5,55 @@ mod keys;
 mod libraries;
 mod parts;
 mod properties;
+mod released;
+
+use std::sync::{Arc, LazyLock};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use nuncio::intake::decode::Rejection;
+use nuncio::config::{self, Channel};
+use nuncio::domain::notification::Notification;
+use nuncio::intake::decode::{Rejection, decode};
 use nuncio::intake::raw::RawMessage;
+use nuncio::provider::Message;
 use nuncio::submission::message::{self, Transaction};
 use serde_json::{Value, json};
 
 /// The fuzz corpus. Python 3, Django 5.2 and Nodemailer wrote the files that are named after them.
 pub(super) const CORPUS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fuzz/corpus/email");
+
+/// Emails with the oddities of real clients.
+pub(super) const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/inputs/smtp");
+
+static CHANNEL: LazyLock<Arc<Channel>> = LazyLock::new(|| {
+    let text = r#"
+        broker.enabled = false
+        [channels.mail]
+        kind = "email"
+        policy = "at-most-once"
+        from = "desk@example.org"
+        max_attachments = "1MB"
+        private_copies = true
+        providers = ["resend", "relay", "mailgun", "ses"]
+        [providers]
+        resend = { kind = "resend", api_key = "k" }
+        relay = { kind = "smtp", url = "smtps://relay.example" }
+        mailgun = { kind = "mailgun", domain = "example.org", api_key = "k" }
+        ses = { kind = "ses", region = "eu-west-1", access_key_id = "k", secret_access_key = "k" }
+    "#;
+    let env =
+        |name: &str| (name == "NUNCIO_DATABASE_URL").then(|| "postgres://localhost/a".to_owned());
+    let config = config::parse("nuncio.toml", text, &env);
+    config
+        .unwrap_or_else(|errors| panic!("{errors}"))
+        .channels
+        .remove(0)
+});
+
+fn example(name: &str) -> String {
+    let email = std::fs::read_to_string(format!("{EXAMPLES}/{name}.eml")).unwrap();
+    email.replace('\n', "\r\n")
+}
 
 fn fixture(name: &str) -> Vec<u8> {
     std::fs::read(format!("{CORPUS}/{name}")).unwrap()
@@ -29,14 +68,32 @@ fn try_read(email: impl AsRef<[u8]>) -> Result<RawMessage, Rejection> {
     message::read(email.as_ref(), &transaction)
 }
 
+fn accept(email: impl AsRef<[u8]>) -> Result<Notification, Rejection> {
+    let message = try_read(email)?;
+    decode(&CHANNEL, &message.body, &message.envelope)
+}
+
+/// The message, which must pass validation.
 #[track_caller]
 fn read(email: impl AsRef<[u8]>) -> Value {
+    accept(&email).unwrap();
     serde_json::from_slice(&try_read(email).unwrap().body).unwrap()
+}
+
+/// The body of the request to one of the channel's providers.
+#[track_caller]
+fn request(provider: &str, email: impl AsRef<[u8]>) -> String {
+    let notification = accept(email).unwrap();
+    let provider = CHANNEL.providers.iter().find(|it| *it.name == *provider);
+    let request = provider
+        .unwrap()
+        .request(&Message::new(&CHANNEL, &notification, 1));
+    String::from_utf8_lossy(&request.unwrap().body).into_owned()
 }
 
 #[track_caller]
 fn assert_rejected(email: impl AsRef<[u8]>, reason: &str, cause: &str) {
-    let rejection = try_read(email).map(drop).expect_err(cause);
+    let rejection = accept(email).expect_err(cause);
     assert_eq!(rejection.reason, reason, "{rejection:?}");
     assert!(rejection.detail.contains(cause), "{rejection:?}");
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{assert_rejected, file, fixture, multipart, read};
+use super::{accept, assert_rejected, example, file, fixture, multipart, read, request};
 
 const TEXT: &str = "\r\nText";
 const HTML: &str = "Content-Type: text/html\r\n\r\n<img src=\"cid:a%40b\">";
@@ -85,17 +85,150 @@ fn file_names_are_read_in_all_their_forms() {
         let name = &message["attachments"][0]["filename"];
         assert_eq!(name, "é 1.pdf", "{parameters}");
     }
-    for parameters in [
-        "filename*=unknown''a",
-        "filename*=utf-8''%E9",
-        "filename*1=a",
+}
+
+#[test]
+fn a_faulty_file_name_is_repaired() {
+    let long = format!("filename={}.pdf", "é".repeat(200));
+    let shortened = format!("{}.pdf", "é".repeat(125));
+    for (parameters, name) in [
+        ("filename*=unknown''%E9.pdf", "é.pdf"),
+        ("filename*=utf-8''%E9.pdf", "\u{fffd}.pdf"),
+        ("filename*1=a.pdf", "a.pdf"),
+        ("filename*=utf-8''a%0Ab.pdf", "a b.pdf"),
+        ("filename=\u{202e}fdp.exe", "fdp.exe"),
+        ("filename=\" \"", ""),
+        (long.as_str(), shortened.as_str()),
     ] {
-        let email = format!("Content-Disposition: attachment; {parameters}\r\n");
-        assert_rejected(
-            email,
-            "bad_content",
-            "Content-Disposition cannot be decoded",
+        let message = read(format!("Content-Disposition: attachment; {parameters}\r\n"));
+        assert_eq!(message["attachments"][0]["filename"], name, "{parameters}");
+    }
+}
+
+#[test]
+fn a_faulty_content_type_is_repaired() {
+    for (given, sent) in [
+        (
+            "text/csv; filename=März.csv; charset=latin1",
+            "text/csv; charset=latin1",
+        ),
+        ("image/png (logo)", "image/png"),
+        ("pdf; name=a.pdf", "application/pdf"),
+        ("message/delivery-status", "application/octet-stream"),
+    ] {
+        let content = accept(format!("Content-Type: {given}\n\nA"))
+            .unwrap()
+            .content;
+        assert_eq!(content.attachments[0].sent_type(), sent, "{given}");
+    }
+    for (given, field) in [
+        ("text", "text"),
+        ("; charset=utf-8", "text"),
+        ("text/html charset=utf-8", "html"),
+    ] {
+        assert_eq!(
+            read(format!("Content-Type: {given}\n\nA"))[field],
+            "A",
+            "{given}"
         );
+    }
+}
+
+#[test]
+fn an_image_without_a_usable_id_gets_one_that_the_html_refers_to() {
+    for (header, link) in [
+        ("Content-Location: a.png", "a.png"),
+        ("Content-ID: <my logo>", "cid:my logo"),
+        ("Content-ID: <my logo>", "cid:my%20logo"),
+    ] {
+        let html = format!("Content-Type: text/html\r\n\r\n<img src=\"{link}\">");
+        let image = format!("Content-Type: image/png\r\n{header}\r\n\r\nPNG");
+        let content = accept(multipart("related", &[&html, &image]))
+            .unwrap()
+            .content;
+        let id = content.attachments[0].inline_id().expect(link);
+        assert_eq!(content.html, Some(format!("<img src=\"cid:{id}\">")));
+    }
+    let other = format!("{IMAGE}2");
+    let message = read(multipart("related", &[HTML, IMAGE, IMAGE, &other]));
+    let files = [
+        file("", "image/png", Some("a@b"), b"PNG"),
+        file("", "image/png", None, b"PNG2"),
+    ];
+    assert_eq!(message["attachments"], json!(files));
+}
+
+#[test]
+fn text_and_html_in_sequence_become_one_html() {
+    let (text, html) = ("\r\n1 < 2 & 3", "Content-Type: text/html\r\n\r\n<hr>");
+    let converted = "<pre style=\"white-space: pre-wrap\">1 &lt; 2 &amp; 3</pre>";
+    let message = read(multipart("mixed", &[text, html]));
+    assert_eq!(message["html"], format!("{converted}\n<hr>"));
+    assert!(message["text"].is_null());
+    let both = multipart("alternative", &[TEXT, html]);
+    let with_footer = read(multipart("mixed", &[&both, text]));
+    assert_eq!(with_footer["html"], format!("<hr>\n{converted}"));
+    assert_eq!(with_footer["text"], "Text\n1 < 2 & 3");
+}
+
+#[test]
+fn the_last_alternative_of_a_type_is_shown_and_unusable_ones_become_files() {
+    let calendar = "Content-Type: text/calendar\r\n\r\nBEGIN:VCALENDAR";
+    let others = [
+        "Content-Type: text/calendar\r\n\r\nA",
+        "Content-Type: text/enriched\r\n\r\nB",
+    ];
+    let parts = [TEXT, "\r\nLast", others[0], others[1], calendar, calendar];
+    let message = read(multipart("alternative", &parts));
+    assert_eq!(
+        [&message["text"], &message["calendar"]],
+        ["Last", "BEGIN:VCALENDAR"]
+    );
+    assert_eq!(message["attachments"].as_array().unwrap().len(), 3);
+    assert_eq!(
+        read(multipart("mixed", &[TEXT, &multipart("related", &[])]))["text"],
+        "Text"
+    );
+}
+
+#[test]
+fn only_an_inline_part_that_no_html_refers_to_gets_the_hint() {
+    for (part, is_inline) in [
+        ("Content-Type: text/calendar; name=a.ics\r\n\r\nA", true),
+        ("Content-Type: image/png\r\n\r\nA", true),
+        ("Content-Disposition: inline; filename=a.txt\r\n\r\nA", true),
+        (
+            "Content-Disposition: attachment; filename=a.txt\r\n\r\nA",
+            false,
+        ),
+        ("Content-Type: application/pdf; name=a.pdf\r\n\r\nA", false),
+        (IMAGE, false),
+    ] {
+        let content = accept(multipart("mixed", &[HTML, part])).unwrap().content;
+        assert_eq!(content.attachments[0].is_inline, is_inline, "{part}");
+    }
+    let invitation = example("invitation-inline");
+    assert!(accept(&invitation).unwrap().content.extended.is_some());
+    for (provider, inline) in [
+        ("relay", "Disposition: inline"),
+        ("mailgun", "Disposition: inline"),
+        ("ses", "\"INLINE\""),
+    ] {
+        assert!(
+            request(provider, &invitation).contains(inline),
+            "{provider}"
+        );
+    }
+}
+
+#[test]
+fn resend_gets_the_extensions_type_for_a_file_that_is_labelled_as_binary() {
+    for (name, sent) in [
+        ("a.pdf", "application/pdf"),
+        ("a.bin", "application/octet-stream"),
+    ] {
+        let email = format!("Content-Type: application/octet-stream; name={name}\n\nA");
+        assert!(request("resend", email).contains(sent), "{name}");
     }
 }
 
@@ -129,39 +262,55 @@ fn utf_8_needs_no_label_and_no_escapes() {
 }
 
 #[test]
-fn undecodable_content_is_rejected() {
-    let table: [(&[u8], &str); 6] = [
-        (b"\ncaf\xe9", "not valid in its charset"),
-        (b"Content-Type: text/html; charset=utf-7\n\na", "unknown"),
-        (b"Content-Transfer-Encoding: x-uuencode\n\na", "unknown"),
-        (b"Content-Transfer-Encoding: base64\n\nYW*j", "valid base64"),
+fn a_faulty_text_is_repaired() {
+    let table: [(&[u8], &str); 9] = [
+        (b"\ncaf\xe9", "café"),
         (
-            b"Content-Transfer-Encoding: base64\n\nYWJjZ",
-            "valid base64",
+            b"Content-Type: text/plain; charset=utf-8\n\ncaf\xe9.",
+            "caf\u{fffd}.",
         ),
         (
-            b"Content-Transfer-Encoding: quoted-printable\n\nhref=\"a\"",
-            "valid quoted-printable",
+            b"Content-Type: text/plain; charset=latin-1\n\ncaf\xe9",
+            "café",
+        ),
+        (b"\na\0b", "ab"),
+        (b"Content-Transfer-Encoding: 8-bit\n\na", "a"),
+        (b"Content-Transfer-Encoding: \"Base64\" (a)\n\nYWJj", "abc"),
+        (b"Content-Transfer-Encoding: base64\n\nYW*j", "ah"),
+        (b"Content-Transfer-Encoding: base64\n\nYQ==\nYWJjZ", "aabc"),
+        (
+            b"Content-Transfer-Encoding: quoted-printable\n\nhref=\"=41\"",
+            "href=\"A\"",
         ),
     ];
-    for (email, cause) in table {
-        assert_rejected(email, "bad_content", cause);
+    for (email, text) in table {
+        assert_eq!(read(email)["text"], text);
+    }
+}
+
+#[test]
+fn a_file_is_never_repaired() {
+    for rest in [
+        "Content-Transfer-Encoding: x-uuencode\n\na",
+        "Content-Transfer-Encoding: base64\n\nYW*j",
+        "Content-Transfer-Encoding: base64\n\nYWJjZ",
+        "Content-Transfer-Encoding: quoted-printable\n\nhref=\"a\"",
+        "Content-Transfer-Encoding: 7bit\nContent-Transfer-Encoding: base64\n\nYWJj",
+        "stray\n\nA",
+    ] {
+        let email = format!("Content-Type: application/pdf\n{rest}");
+        assert_rejected(email, "bad_content", "a file cannot be decoded");
     }
 }
 
 #[test]
 fn a_structure_that_cannot_be_rebuilt_is_rejected() {
     let signed = multipart("signed", &[TEXT, IMAGE]);
-    let located = "Content-Type: image/png\r\nContent-Location: a.png\r\n\r\nPNG";
     for (email, cause) in [
         (multipart("mixed", &[&signed]), "signed or encrypted"),
         (multipart("encrypted", &[TEXT]), "signed or encrypted"),
         ("Content-Type: application/pkcs7-mime\n\nA".into(), "signed"),
         (multipart("report", &[TEXT]), "multipart/report"),
-        (multipart("alternative", &[TEXT, TEXT]), "the same type"),
-        (multipart("mixed", &[TEXT, HTML]), "follow each other"),
-        (multipart("related", &[HTML, located]), "Content-Location"),
-        (multipart("mixed", &[]), "no parts"),
         ("Content-Type: multipart/mixed\n\nText".into(), "no parts"),
     ] {
         assert_rejected(email, "bad_content", cause);

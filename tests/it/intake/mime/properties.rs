@@ -6,7 +6,7 @@ use lettre::message::{Attachment, Body, Mailbox, MultiPart, SinglePart};
 use nuncio::domain::mailbox;
 use serde_json::json;
 
-use super::{file, fixture, read, try_read};
+use super::{accept, file, fixture, read, try_read};
 
 /// Begins and ends with a letter, because headers and blank texts are trimmed.
 fn random_text(random: &mut fastrand::Rng, pieces: &[&str]) -> String {
@@ -56,6 +56,60 @@ fn what_another_library_writes_is_read_back_unchanged() {
         assert_eq!(message["html"], html);
         let expected = file(&filename, "application/pdf", None, &bytes);
         assert_eq!(message["attachments"], json!([expected]));
+    }
+}
+
+#[test]
+fn no_header_value_but_an_ambiguous_sender_is_a_reason_to_refuse() {
+    const NAMES: [&str; 10] = [
+        "Subject",
+        "From",
+        "To",
+        "Reply-To",
+        "X-A",
+        "X-PM-Tag",
+        "Content-ID",
+        "Content-Type",
+        "Content-Disposition",
+        "Content-Location",
+    ];
+    const PIECES: [&[u8]; 20] = [
+        b"a",
+        b"a@b.org",
+        b"image/png",
+        b" ",
+        b"\0",
+        b"\r",
+        b"\xe9",
+        b"\"",
+        b"<",
+        b">",
+        b",",
+        b":",
+        b"(",
+        b"\\",
+        b"; name=",
+        b"; x*=utf-8''%0A",
+        b"=?",
+        b"=?utf-8?q?=0A?=",
+        b"=?x?b?*?=",
+        b"\xe2\x80\xae",
+    ];
+    let mut random = fastrand::Rng::with_seed(52);
+    for _ in 0..5000 {
+        let mut email = Vec::new();
+        for _ in 0..3 {
+            email.extend(format!("{}: ", NAMES[random.usize(..NAMES.len())]).bytes());
+            email.extend((0..random.u8(..6)).flat_map(|_| PIECES[random.usize(..PIECES.len())]));
+            email.extend(b"\r\n");
+        }
+        email.extend(b"\r\nText");
+        if let Err(rejection) = accept(&email) {
+            let is_expected = ["From has several", "(smtputf8)"]
+                .iter()
+                .any(|it| rejection.detail.contains(it));
+            assert!(is_expected, "{}: {rejection:?}", email.escape_ascii());
+        }
     }
 }
 

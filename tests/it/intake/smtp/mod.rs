@@ -140,7 +140,8 @@ async fn pipelined_commands_get_their_replies_in_order() {
         ("RCPT TO:<ann@example.org>", "503 "),
         ("MAIL FROM:<> SIZE=1048577", "552 5.3.4"),
         ("MAIL FROM:<> HOLDFOR=60", "555 "),
-        ("MAIL FROM:<>", "250 "),
+        ("MAIL FROM:<root> SIZE=1048577", "552 5.3.4"),
+        ("MAIL FROM:<root>", "250 "),
         ("MAIL FROM:<>", "503 "),
         ("RCPT TO:<forgotten@example.org>", "250 "),
         ("RSET", "250 "),
@@ -238,10 +239,10 @@ async fn every_email_of_the_corpus_is_sent_or_refused_with_its_cause() {
     assert!(reply.code == 554 && reply.text.contains("X-Sib-Sandbox"));
 
     // All but the rejected ones and the retry.
-    assert_eq!(queued, 29);
+    assert_eq!(queued, 30);
     let rows = world.wait_until_terminal(queued).await;
     assert!(rows.iter().all(|row| row.phase == Sent), "{rows:?}");
-    assert_eq!(relay.counts().mails, 29);
+    assert_eq!(relay.counts().mails, 30);
 }
 
 #[tokio::test]
