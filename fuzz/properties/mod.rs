@@ -11,6 +11,7 @@ pub mod decode;
 mod dialects;
 pub mod email;
 mod log;
+pub mod postfix;
 pub mod service;
 mod text;
 

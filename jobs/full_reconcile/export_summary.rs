@@ -12,6 +12,7 @@ pub(super) fn render(summary: &ExportSummary) -> String {
         (skipped.inbound, "skipped as inbound"),
         (skipped.engagement, "skipped as open or click"),
         (skipped.outside_period, "skipped as outside the period"),
+        (skipped.unrelated, "skipped as not about a queued email"),
     ]);
     let cells = |it: Option<CellCounts>| match it {
         Some(it) => list(&[
@@ -22,8 +23,10 @@ pub(super) fn render(summary: &ExportSummary) -> String {
         None => "none found".to_owned(),
     };
     let (prices, segments) = (cells(summary.prices), cells(summary.segments));
-    let mut text =
-        format!("Lines of the file: {lines}\nPrices: {prices}\nSegment counts: {segments}\n");
+    let mut text = format!("Lines of the file: {lines}\n");
+    if summary.log_period.is_none() {
+        text += &format!("Prices: {prices}\nSegment counts: {segments}\n");
+    }
     if !summary.unreadable_lines.is_empty() {
         let numbers: Vec<String> = summary
             .unreadable_lines

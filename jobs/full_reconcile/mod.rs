@@ -51,9 +51,9 @@ pub(super) struct FullArgs {
     /// Also write the findings to a new .xlsx file. All cells are text, so no digits are lost.
     #[arg(long, value_name = "FILE", requires = "full")]
     xlsx: Option<PathBuf>,
-    /// Read the provider's export (CSV or xlsx) instead of its API.
-    #[arg(long = "file", value_name = "EXPORT", requires = "full")]
-    proof_file: Option<PathBuf>,
+    /// Read the provider's export (CSV or xlsx), or the files of a Postfix log, instead of its API.
+    #[arg(long = "file", value_name = "EXPORT", num_args = 1.., requires = "full")]
+    proof_file: Option<Vec<PathBuf>>,
     /// Confirm that the export covers the whole period, also before its first line and after its last.
     #[arg(long, requires = "proof_file")]
     proof_complete: bool,
@@ -206,7 +206,7 @@ async fn open(
     provider: &Provider,
     args: &FullArgs,
 ) -> Result<RecordSource, Failure> {
-    let Some(path) = &args.proof_file else {
+    let Some(paths) = &args.proof_file else {
         return Ok(RecordSource::Listing);
     };
     let channels = config.channels.iter();
@@ -218,15 +218,16 @@ async fn open(
     options.region = options
         .region
         .or(regions.pop().filter(|_| regions.is_empty()));
-    let file = ExportPages::open(path.clone(), options, provider.adapter.clone()).await;
+    let file = ExportPages::open(paths.clone(), options, provider.adapter.clone()).await;
     let file = file.map_err(|why| file_failure(args, &why))?;
     print_stderr(&format_args!("Reading {}.", file.format.columns.join(", ")));
     Ok(RecordSource::Export(file))
 }
 
 fn file_failure(args: &FullArgs, why: &str) -> Failure {
-    let path = args.proof_file.clone().unwrap_or_default();
-    (USAGE, format!("{}: {why}", path.display()))
+    let paths = args.proof_file.iter().flatten();
+    let paths: Vec<_> = paths.map(|path| path.display().to_string()).collect();
+    (USAGE, format!("{}: {why}", paths.join(" + ")))
 }
 
 fn describe(provider: &str, step: ReconcileProgress) -> String {

@@ -179,7 +179,7 @@ fn proof_file(form: &SubmittedForm) -> Result<ProofRequest, ConsoleError> {
     };
     Ok(ProofRequest {
         name: format::name(&file.name),
-        content: file.content.to_vec(),
+        files: vec![bulk::ProofContent::Bytes(file.content.to_vec())],
         hints: ProofOptions {
             columns: lines(form, "proof_column", role)?,
             statuses: lines(form, "proof_status", parse_status_definition)?

@@ -191,7 +191,7 @@ async fn request(
     let request = BulkRequest {
         filter,
         action: match &args.action.proof_file {
-            Some(path) => BulkAction::ByFile(args.file.read(path, terminal)?),
+            Some(paths) => BulkAction::ByFile(args.file.read(paths, terminal)?),
             None => BulkAction::All(args.decision()),
         },
         again: args.again,

@@ -130,10 +130,10 @@ struct ActionArgs {
     /// Lift the suppressions that the bounces of the matching notifications caused. Opt-outs and other entries stay.
     #[arg(long, conflicts_with_all = ["key", "proof"])]
     lift_bounces: bool,
-    /// Mark as sent the notifications in this provider export (CSV or xlsx); - reads standard input. --rest decides
-    /// about the others.
-    #[arg(long, value_name = "FILE", conflicts_with = "key")]
-    proof_file: Option<PathBuf>,
+    /// Mark as sent the notifications in this provider export (CSV or xlsx), or in the files of a Postfix log; - reads
+    /// standard input. --rest decides about the others.
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with = "key")]
+    proof_file: Option<Vec<PathBuf>>,
 }
 
 /// A key may still need its channel.

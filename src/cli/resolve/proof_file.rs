@@ -1,7 +1,8 @@
 //! The flags of `nuncio resolve --proof-file`.
 
+use std::fs::File;
 use std::io::{self, Read as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use chrono::TimeDelta;
 use clap::Args;
@@ -16,11 +17,11 @@ use crate::import::proof::{
 use crate::import::region::region;
 use crate::import::sheet::lines::encoding;
 use crate::ledger::query::filter::Moment;
-use crate::ops::bulk::{ProofRequest, RestAction, tolerance};
+use crate::ops::bulk::{ProofContent, ProofRequest, RestAction, tolerance};
 use crate::ops::{OpsError, time};
 use crate::output::format;
 
-/// The file is read into memory, and no list of messages in doubt is larger.
+/// Standard input is read into memory, and no list of messages in doubt is larger.
 const MAX_FILE_BYTES: u64 = 256 << 20;
 
 #[derive(Clone, Debug, Default, Args)]
@@ -38,7 +39,7 @@ pub(super) struct ProofFileArgs {
     #[arg(long, value_name = "N", requires = "proof_file")]
     proof_lines: Option<usize>,
     /// Confirm that the file lists every message of its period. Needed for --rest if the provider confirmed no notification
-    /// in that period to check it against.
+    /// in that period to check it against, and for --rest resend with a Postfix log.
     #[arg(long, requires = "proof_file")]
     proof_complete: bool,
     #[command(flatten)]
@@ -90,17 +91,21 @@ impl ExportFormatArgs {
 impl ProofFileArgs {
     pub(super) fn read(
         &self,
-        path: &Path,
+        paths: &[PathBuf],
         terminal: &mut Terminal<'_>,
     ) -> Result<ProofRequest, OpsError> {
         // Without the directory, because the name is stored in every proof.
-        let name = path.file_name().filter(|name| *name != "-");
-        let name =
-            format::name(&name.map_or("standard input".into(), |name| name.to_string_lossy()));
+        let name = |path: &PathBuf| {
+            let name = path.file_name().filter(|name| *name != "-");
+            format::name(&name.map_or("standard input".into(), |name| name.to_string_lossy()))
+        };
+        let files = paths.iter().map(|path| {
+            let content = content(path, terminal);
+            content.map_err(|error| OpsError::Usage(format!("{}: {error}", name(path))))
+        });
         Ok(ProofRequest {
-            content: content(path, terminal)
-                .map_err(|error| OpsError::Usage(format!("{name}: {error}")))?,
-            name,
+            files: files.collect::<Result<_, _>>()?,
+            name: format::name(&paths.iter().map(name).collect::<Vec<_>>().join(" + ")),
             hints: ProofOptions {
                 lines: self.proof_lines,
                 is_complete: self.proof_complete,
@@ -112,7 +117,10 @@ impl ProofFileArgs {
     }
 }
 
-fn content(path: &Path, terminal: &mut Terminal<'_>) -> io::Result<Vec<u8>> {
+fn content(path: &Path, terminal: &mut Terminal<'_>) -> io::Result<ProofContent> {
+    if path.as_os_str() != "-" {
+        return File::open(path).map(ProofContent::File);
+    }
     let mut content = Vec::new();
     terminal
         .file(path)?
@@ -120,8 +128,8 @@ fn content(path: &Path, terminal: &mut Terminal<'_>) -> io::Result<Vec<u8>> {
         .read_to_end(&mut content)?;
     match content.len() as u64 > MAX_FILE_BYTES {
         true => Err(io::Error::other(
-            "is too large for a list of messages in doubt",
+            "has more than 256 MB: name the file instead",
         )),
-        false => Ok(content),
+        false => Ok(ProofContent::Bytes(content)),
     }
 }

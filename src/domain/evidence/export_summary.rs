@@ -2,6 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::matching::Period;
+
+/// The unreadable lines whose numbers are reported.
+const MAX_LINE_NUMBERS: usize = 10;
+
 /// Every line that is not blank is counted once: as read, skipped or unreadable.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -19,6 +24,24 @@ pub struct ExportSummary {
     /// Some failures could be refused requests as well as failed deliveries.
     #[serde(skip)]
     pub has_unclassified_failures: bool,
+    /// In a relay's log, the times of the earliest and the latest line of any program.
+    #[serde(skip)]
+    pub log_period: Option<Period>,
+}
+
+impl ExportSummary {
+    pub fn count_unreadable(&mut self, line: u64) {
+        self.unreadable += 1;
+        self.add_line_number(line);
+    }
+
+    /// Records a line that is unreadable, or has an unreadable cell.
+    pub fn add_line_number(&mut self, line: u64) {
+        let numbers = &mut self.unreadable_lines;
+        if numbers.len() < MAX_LINE_NUMBERS && !numbers.contains(&line) {
+            numbers.push(line);
+        }
+    }
 }
 
 /// Skipped lines, by reason.
@@ -33,6 +56,8 @@ pub struct SkippedLines {
     pub engagement: u64,
     /// Beyond the period and its margins.
     pub outside_period: u64,
+    /// Lines of a relay's log that are about no queued email.
+    pub unrelated: u64,
 }
 
 /// The cells of one column, in the lines about outbound messages.

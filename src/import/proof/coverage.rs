@@ -15,7 +15,7 @@ use crate::ledger::query::row::Row;
 enum Sorted {
     /// Not truncated: it has the expected number of lines.
     Whole,
-    /// Unsorted, but it lists everything known to be sent between its first and last time.
+    /// It is a relay's log, or lists everything known to be sent between its first and last time.
     Dense,
     /// By time; `true` is ascending.
     Time(bool),
@@ -43,7 +43,7 @@ pub(crate) enum Covers {
 pub(crate) struct Coverage {
     /// The times of its earliest and its latest message.
     times: Option<(DateTime<Utc>, DateTime<Utc>)>,
-    /// The resolution of its times.
+    /// How long after its first time it may lack a request.
     tick: TimeDelta,
     /// The earliest possible export time.
     made_at: DateTime<Utc>,
@@ -68,11 +68,13 @@ impl Coverage {
         is_dense: bool,
     ) -> Result<Self, String> {
         if let Some(line) = file.broken.first() {
-            return Err(format!(
-                "line {line} has more cells than the header, or a quote that is not closed, so lines may be missing"
-            ));
+            let defect = match file.relay {
+                Some(_) => "is damaged or reports a loss",
+                None => "has more cells than the header, or a quote that is not closed",
+            };
+            return Err(format!("line {line} {defect}, so lines may be missing"));
         }
-        let lines = file.lines.len();
+        let lines = file.records();
         if let Some(expected) = hints
             .lines
             .filter(|expected| ![lines, lines + file.inbound].contains(expected))
@@ -96,6 +98,7 @@ impl Coverage {
             }
         };
         let sorted = match hints.lines {
+            _ if file.relay.is_some() => Some(Sorted::Dense),
             Some(_) => Some(Sorted::Whole),
             None => sorted(file, times.is_some()),
         };
@@ -111,7 +114,11 @@ impl Coverage {
         let has_seconds = all.any(|at| at.timestamp() % 60 != 0);
         Ok(Self {
             times,
-            tick: TimeDelta::seconds(if has_seconds { 1 } else { 60 }),
+            tick: match file.relay {
+                // The relay's clock may have dated it into the previous file.
+                Some(_) => file.tolerance,
+                None => TimeDelta::seconds(if has_seconds { 1 } else { 60 }),
+            },
             made_at,
             settle,
             sorted,

@@ -3,12 +3,14 @@
 //! [`table`] reads the file, [`columns`] assigns roles, [`mod@verdicts`] matches lines to notifications, and [`coverage`]
 //! determines what the file covers. A missing message counts as not sent only if [`controls`] or the operator show that
 //! the file is complete. [`stream`] reads the same files page by page, for the reconciliation of a whole log.
+//! [`relay`] reads a Postfix log instead of an export.
 
 mod amounts;
 mod columns;
 mod controls;
 mod coverage;
 mod recipients;
+mod relay;
 mod status_columns;
 mod statuses;
 mod stream;
@@ -20,7 +22,7 @@ mod unnamed;
 mod verdicts;
 
 use std::collections::BTreeMap;
-use std::io::BufRead;
+use std::io::{self, BufRead};
 
 use chrono::{DateTime, TimeDelta, Utc};
 use encoding_rs::Encoding;
@@ -30,9 +32,11 @@ use uuid::Uuid;
 use self::columns::ExportColumns;
 pub(crate) use self::columns::{ColumnRole, role};
 pub(crate) use self::controls::Controls;
+use self::relay::RelayLog;
 pub(crate) use self::statuses::{ExportStatus, StatusDefinitions, parse_status_definition};
-pub(crate) use self::stream::{ExportFormat, ExportStream};
-use self::table::{ExportTable, send_key};
+pub(crate) use self::stream::{ExportFormat, RecordStream};
+pub(crate) use self::table::send_key;
+use self::table::{ExportTable, UNKNOWN_FORMAT};
 pub(crate) use self::times::{DateOrder, Zone, zone};
 use self::times::{TimeParts, order_of, parse_time_parts};
 pub(crate) use self::verdicts::{
@@ -40,10 +44,15 @@ pub(crate) use self::verdicts::{
 };
 use crate::domain::matching::MAX_CLOCK_SKEW;
 pub(crate) use crate::domain::matching::Period;
+use crate::import::postfix::{self, Detected};
+use crate::import::sheet::lines::Lines;
 use crate::ledger::query::row::Row;
 pub(crate) use coverage::{Coverage, Covers};
 use recipients::KnownRecipients;
 pub(crate) use recipients::normalize_recipient;
+
+/// Why a Postfix log is refused for a provider.
+pub(crate) const NOT_A_RELAY: &str = "is a Postfix log, which is evidence only for a provider of kind smtp: select one with --provider";
 
 /// The operator's options for reading a file.
 #[derive(Clone, Debug, Default)]
@@ -77,7 +86,7 @@ pub(crate) struct ExportLine {
     /// The cell, if it could not be read as a recipient.
     unresolved_to: Option<String>,
     from: Option<String>,
-    /// The text, or the subject.
+    /// The text, the subject, or in a relay's log the Message-ID.
     text: Option<String>,
     pub(crate) at: Option<DateTime<Utc>>,
     pub(crate) status: ExportStatus,
@@ -104,20 +113,39 @@ pub(crate) struct ProofFile {
     pub(crate) inbound: usize,
     /// How far its times may be from those of the requests.
     pub(crate) tolerance: TimeDelta,
+    /// `None` for an export.
+    pub(crate) relay: Option<RelayLog>,
+}
+
+/// Opens an export, or the files of a relay's log.
+fn detect<'a>(
+    files: Vec<Box<dyn BufRead + 'a>>,
+    hints: &ProofOptions,
+) -> Result<Detected<'a>, String> {
+    let files = files.into_iter().map(|it| Lines::new(it, hints.encoding));
+    let files: io::Result<Vec<Lines<'a>>> = files.collect();
+    let detected = files.and_then(|files| postfix::detect(files, hints.zone, Utc::now()));
+    detected.map_err(|error| error.to_string())
 }
 
 impl ProofFile {
-    /// Reads a file as evidence about these rows.
+    /// Reads an export, or the files of a relay's log, as evidence about these rows.
     ///
     /// # Errors
     /// The cause and its remedy, if the file is unreadable or ambiguous.
     pub(crate) fn read(
-        file: Box<dyn BufRead + '_>,
+        files: Vec<Box<dyn BufRead + '_>>,
         hints: &ProofOptions,
         rows: &[Row],
     ) -> Result<Self, String> {
-        let mut table =
-            ExportTable::read(file, hints.encoding).map_err(|error| error.to_string())?;
+        match detect(files, hints)? {
+            Detected::Postfix(log) => Self::read_relay_log(*log, hints, rows),
+            Detected::Other(lines) => Self::read_export(lines, hints, rows),
+        }
+    }
+
+    fn read_export(lines: Lines<'_>, hints: &ProofOptions, rows: &[Row]) -> Result<Self, String> {
+        let mut table = ExportTable::read(lines).map_err(|error| error.to_string())?;
         let total = table.rows.len();
         let direction = status_columns::remove_inbound(&mut table, hints)?;
         if table.rows.is_empty() {
@@ -167,6 +195,7 @@ impl ProofFile {
             has_subjects: columns.subject.is_some(),
             inbound: total - lines.len(),
             tolerance: hints.tolerance.unwrap_or(MAX_CLOCK_SKEW),
+            relay: None,
             lines,
         })
     }
@@ -174,6 +203,9 @@ impl ProofFile {
     /// Resolves national numbers against the ledger's recipients. If no line has one of those, the column is masked or holds
     /// something else, and is dropped: it must not show that a line is about another person.
     pub(crate) fn resolve_recipients(&mut self, sent: &[RequestedNotification]) {
+        if self.relay.is_some() {
+            return;
+        }
         let known_recipients = KnownRecipients::of(sent.iter().map(|sent| &*sent.to), None);
         for line in &mut self.lines {
             if let Some(cell) = line.unresolved_to.take() {
@@ -193,12 +225,29 @@ impl ProofFile {
     /// The times of its earliest and its latest line.
     pub(crate) fn period(&self) -> Option<Period> {
         let times = || self.lines.iter().filter_map(|line| line.at);
-        times().min().zip(times().max())
+        let of_log = self.relay.as_ref().and_then(|log| log.period);
+        of_log.or_else(|| times().min().zip(times().max()))
     }
 
-    /// Whether any line has a text or a subject to compare.
-    pub(crate) fn has_texts(&self) -> bool {
-        self.lines.iter().any(|line| line.text.is_some())
+    /// How many messages or events it lists.
+    pub(crate) fn records(&self) -> usize {
+        (self.relay.as_ref()).map_or(self.lines.len(), |log| log.emails)
+    }
+
+    /// The send keys that it has.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = Uuid> {
+        let others = self.relay.iter().flat_map(|log| &log.other_keys);
+        (self.lines.iter().filter_map(|line| line.key)).chain(others.map(|(_, key)| *key))
+    }
+
+    /// The field of a notification's content that its lines can be compared with, if any.
+    pub(crate) fn text_field(&self) -> Option<&'static str> {
+        let field = match (&self.relay, self.has_subjects) {
+            (Some(_), _) => postfix::MESSAGE_ID_FIELD,
+            (None, true) => "subject",
+            (None, false) => "text",
+        };
+        (self.lines.iter().any(|line| line.text.is_some())).then_some(field)
     }
 }
 
@@ -206,6 +255,7 @@ impl ExportColumns {
     /// Fails if no column could tie a line to a notification.
     fn require_identity(&self, table: &ExportTable) -> Result<(), String> {
         match self.key.is_none() && self.ids.is_empty() && self.to.is_none() {
+            true if table.columns.len() == 1 => Err(UNKNOWN_FORMAT.to_owned()),
             true => Err(format!(
                 "has neither ids nor recipients that can be recognized: select a column, such as --proof-column id=1. There are {}",
                 table.columns

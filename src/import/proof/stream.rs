@@ -1,4 +1,4 @@
-//! Reads an export of any length as pages of log records. The columns are detected on the first page.
+//! Reads an export or a relay's log of any length as pages of log records. The columns are detected on the first page.
 
 use std::collections::BTreeMap;
 use std::io::BufRead;
@@ -12,7 +12,7 @@ use super::status_columns::remove_inbound;
 use super::table::{ExportTable, RemainingRows, send_key};
 use super::times::parse_time_parts;
 use super::verdicts::DELIVERED_WITHIN;
-use super::{ExportStatus, ProofOptions, TimeReader, amounts, describe_columns};
+use super::{ExportStatus, ProofOptions, TimeReader, amounts, describe_columns, detect};
 use crate::domain::consent::InboundText;
 use crate::domain::error_code;
 use crate::domain::export_summary::{CellCounts, ExportSummary};
@@ -20,15 +20,14 @@ use crate::domain::log_record::LogRecord;
 use crate::domain::matching::{MAX_CLOCK_SKEW, plain};
 use crate::domain::receipt::Delivery;
 use crate::domain::recipient::without_rcs_prefix;
+use crate::import::postfix::{Detected, PostfixLog};
 use crate::import::sheet::headings::{is_digits, squash};
+use crate::import::sheet::lines::Lines;
 use crate::import::sheet::rows::{SheetRow, is_rounded};
 use crate::provider::listing::{ExportCells, ExportedStatus, LogListing, LogPage};
 
 /// Lines per page.
 const PAGE_LINES: usize = 2000;
-
-/// The unreadable lines whose numbers are reported.
-const MAX_LINE_NUMBERS: usize = 10;
 
 /// A sender with more digits than a short code is a phone number.
 const MAX_SHORT_CODE_DIGITS: usize = 8;
@@ -40,13 +39,61 @@ pub(crate) struct ExportFormat {
     pub(crate) columns: Vec<String>,
     /// How long before and after its request a line may be dated.
     pub(crate) tolerance: (TimeDelta, TimeDelta),
+    pub(crate) is_relay_log: bool,
+}
+
+/// A file of either kind that is being read.
+pub(crate) enum RecordStream<'a> {
+    Export(Box<ExportStream<'a>>),
+    Postfix(Box<PostfixLog<'a>>),
+}
+
+impl<'a> RecordStream<'a> {
+    /// # Errors
+    /// The cause and its remedy, if a file is unreadable or ambiguous.
+    pub(crate) fn open(
+        files: Vec<Box<dyn BufRead + 'a>>,
+        hints: &'a ProofOptions,
+        vendor: Option<&'a dyn LogListing>,
+    ) -> Result<(ExportFormat, Self), String> {
+        Ok(match detect(files, hints)? {
+            Detected::Postfix(log) => {
+                let tolerance = hints.tolerance.unwrap_or(MAX_CLOCK_SKEW);
+                let format = ExportFormat {
+                    columns: vec![log.describe()],
+                    tolerance: (tolerance, tolerance),
+                    is_relay_log: true,
+                };
+                (format, Self::Postfix(log))
+            }
+            Detected::Other(lines) => {
+                let export = ExportStream::open(lines, hints, vendor)?;
+                (export.format.clone(), Self::Export(Box::new(export)))
+            }
+        })
+    }
+
+    /// The next page, or `None` after the last, and the counts so far.
+    pub(crate) fn next_page(&mut self) -> Result<(Option<LogPage>, ExportSummary), String> {
+        match self {
+            Self::Export(export) => Ok((export.next_page()?, export.summary.clone())),
+            Self::Postfix(log) => {
+                let records = log.next_page().map_err(|error| error.to_string())?;
+                let page = records.map(|records| LogPage {
+                    records: records.into_iter().map(|it| it.record).collect(),
+                    ..LogPage::default()
+                });
+                Ok((page, log.summary.clone()))
+            }
+        }
+    }
 }
 
 /// An export that is being read.
 pub(crate) struct ExportStream<'a> {
-    pub(crate) format: ExportFormat,
+    format: ExportFormat,
     /// Counts the pages so far.
-    pub(crate) summary: ExportSummary,
+    summary: ExportSummary,
     hints: &'a ProofOptions,
     /// Knows the vendor's ids and statuses.
     vendor: Option<&'a dyn LogListing>,
@@ -75,13 +122,13 @@ enum NoRecord<'r> {
 impl<'a> ExportStream<'a> {
     /// # Errors
     /// The cause and its remedy, if the file is unreadable or ambiguous.
-    pub(crate) fn open(
-        file: Box<dyn BufRead + 'a>,
+    fn open(
+        lines: Lines<'a>,
         hints: &'a ProofOptions,
         vendor: Option<&'a dyn LogListing>,
     ) -> Result<Self, String> {
-        let (mut table, mut rest) = ExportTable::open(file, hints.encoding, PAGE_LINES)
-            .map_err(|error| error.to_string())?;
+        let (mut table, mut rest) =
+            ExportTable::open(lines, PAGE_LINES).map_err(|error| error.to_string())?;
         let direction = remove_inbound(&mut table, hints)?;
         while table.rows.is_empty() && !rest.is_finished {
             let refilled = table.refill(&mut rest, PAGE_LINES);
@@ -135,6 +182,7 @@ impl<'a> ExportStream<'a> {
             format: ExportFormat {
                 columns: described,
                 tolerance: (early, late),
+                is_relay_log: false,
             },
             id: columns.ids.first().copied(),
             hints,
@@ -152,7 +200,7 @@ impl<'a> ExportStream<'a> {
     ///
     /// # Errors
     /// If the file cannot be read, or has an unknown status or direction.
-    pub(crate) fn next_page(&mut self) -> Result<Option<LogPage>, String> {
+    fn next_page(&mut self) -> Result<Option<LogPage>, String> {
         if self.is_finished {
             return Ok(None);
         }
@@ -164,7 +212,7 @@ impl<'a> ExportStream<'a> {
                     summary.read += 1;
                     page.records.push(record);
                 }
-                Err(NoRecord::Unreadable) => count_unreadable(&mut summary, row),
+                Err(NoRecord::Unreadable) => summary.count_unreadable(row.line),
                 Err(NoRecord::Engagement) => summary.skipped.engagement += 1,
                 Err(NoRecord::UnknownStatus(word)) => *unknown.entry(word).or_default() += 1,
             }
@@ -176,7 +224,7 @@ impl<'a> ExportStream<'a> {
                     summary.skipped.inbound += 1;
                     page.inbound.extend(text);
                 }
-                Err(_) => count_unreadable(&mut summary, &row),
+                Err(_) => summary.count_unreadable(row.line),
             }
         }
         summary.skipped.headings = self.table.headings;
@@ -227,7 +275,8 @@ impl<'a> ExportStream<'a> {
                 summary.has_unclassified_failures |= record.delivery == Some(Delivery::Undelivered);
             }
         }
-        let counts = [&mut summary.segments, &mut summary.prices];
+        let (counts, mut has_unreadable_cell) =
+            ([&mut summary.segments, &mut summary.prices], false);
         for ((counts, column), is_parsed) in counts.into_iter().zip(self.details).zip(parsed) {
             let Some(column) = column else { continue };
             let counts = counts.get_or_insert_with(CellCounts::default);
@@ -236,9 +285,12 @@ impl<'a> ExportStream<'a> {
                 (false, "") => counts.empty += 1,
                 (false, _) => {
                     counts.unreadable += 1;
-                    add_line_number(&mut summary.unreadable_lines, row);
+                    has_unreadable_cell = true;
                 }
             }
+        }
+        if has_unreadable_cell {
+            summary.add_line_number(row.line);
         }
         Ok(record)
     }
@@ -324,17 +376,6 @@ impl<'a> ExportStream<'a> {
     fn time(&self, row: &SheetRow) -> Result<DateTime<Utc>, NoRecord<'static>> {
         let at = self.times.of_row(|index| parse_time_parts(row.cell(index)));
         (at.filter(|_| !self.table.is_broken(row))).ok_or(NoRecord::Unreadable)
-    }
-}
-
-fn count_unreadable(summary: &mut ExportSummary, row: &SheetRow) {
-    summary.unreadable += 1;
-    add_line_number(&mut summary.unreadable_lines, row);
-}
-
-fn add_line_number(numbers: &mut Vec<u64>, row: &SheetRow) {
-    if numbers.len() < MAX_LINE_NUMBERS && !numbers.contains(&row.line) {
-        numbers.push(row.line);
     }
 }
 

@@ -10,7 +10,8 @@ const TIME: &str = "2026-12-24T04:10:00Z";
 
 fn read(text: &str) -> (LogPage, ExportSummary) {
     let hints = ProofOptions::default();
-    let mut stream = ExportStream::open(Box::new(text.as_bytes()), &hints, None).expect("valid");
+    let lines = Lines::new(Box::new(text.as_bytes()), None).expect("a text");
+    let mut stream = ExportStream::open(lines, &hints, None).expect("valid");
     let mut all = LogPage::default();
     while let Some(page) = stream.next_page().expect("valid") {
         all.records.extend(page.records);

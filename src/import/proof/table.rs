@@ -1,9 +1,8 @@
 //! Splits an export into titles, header and message rows.
 
-use std::io::{self, BufRead};
+use std::io;
 
 use chrono::{DateTime, Utc};
-use encoding_rs::Encoding;
 use uuid::Uuid;
 
 use super::statuses::is_status_heading;
@@ -17,6 +16,9 @@ use crate::import::sheet::rows::{RowReader, SheetRow, is_rounded};
 /// Ten times the rows of the largest bulk decision.
 const MAX_LINES: usize = 1_000_000;
 
+/// The most text that is read into memory at once.
+const MAX_BYTES: usize = 256 << 20;
+
 /// Rows used to detect the header and the columns.
 const SAMPLE: usize = 1000;
 
@@ -28,6 +30,9 @@ const CERTAIN_ID_DIGITS: usize = 6;
 
 /// Without a header, a row with this many values is a message and not a title: an id, a recipient and a time.
 const MIN_VALUES: usize = 3;
+
+pub(super) const UNKNOWN_FORMAT: &str = "has an unknown format. nuncio reads exports as CSV or xlsx, and Postfix logs \
+    from syslog or `journalctl -o short-iso`. Convert it to CSV with a column each for id, recipient, time and status";
 
 pub(super) struct ExportTable {
     /// The lines above the header.
@@ -56,11 +61,8 @@ pub(super) struct RemainingRows<'a> {
 impl ExportTable {
     /// # Errors
     /// If the file is unreadable, too long, or only a header.
-    pub(super) fn read(
-        file: Box<dyn BufRead + '_>,
-        encoding: Option<&'static Encoding>,
-    ) -> io::Result<Self> {
-        let (table, rest) = Self::open(file, encoding, MAX_LINES)?;
+    pub(super) fn read(lines: Lines<'_>) -> io::Result<Self> {
+        let (table, rest) = Self::open(lines, MAX_LINES)?;
         match rest.is_finished {
             true => Ok(table),
             false => Err(io::Error::other(format!("has more than {MAX_LINES} lines"))),
@@ -68,12 +70,7 @@ impl ExportTable {
     }
 
     /// Reads the first `limit` rows.
-    pub(super) fn open<'a>(
-        file: Box<dyn BufRead + 'a>,
-        encoding: Option<&'static Encoding>,
-        limit: usize,
-    ) -> io::Result<(Self, RemainingRows<'a>)> {
-        let lines = Lines::new(file, encoding)?;
+    pub(super) fn open(lines: Lines<'_>, limit: usize) -> io::Result<(Self, RemainingRows<'_>)> {
         let mut reader = RowReader::new(lines, &|cell| is_datum(cell), |cell| {
             send_key(cell).is_some()
         })?;
@@ -95,13 +92,8 @@ impl ExportTable {
             let is_below_titles = header_row.map_or(values >= MIN_VALUES, |it| it.line < row.line);
             values > 0 && (is_full(row) || is_below_titles) && !is_header(row)
         };
-        // Without any value the delimiter is unknown, so the header may still be one cell.
-        let last = rows.last().into_iter().flat_map(|row| &row.cells);
-        let mut names = last.flat_map(|cell| cell.split([',', ';', '\t', '|']));
-        if is_finished && names.any(is_known_heading) && !rows.iter().any(is_data) {
-            return Err(io::Error::other(
-                "has only a header and no messages. Check the period and filters of the export",
-            ));
+        if let Some(last) = rows.last().filter(|_| !rows.iter().any(is_data)) {
+            reject_without_data(last, is_finished)?;
         }
         let top = TableHead::new(sample, is_data, |cell| !is_value(cell, CERTAIN_ID_DIGITS));
         let (first, header, columns) = (top.first, top.header.map(<[String]>::to_vec), top.columns);
@@ -229,10 +221,37 @@ impl ExportTable {
     }
 }
 
+/// Explains a file in which no row has a value, where its last row shows why.
+fn reject_without_data(last: &SheetRow, is_finished: bool) -> io::Result<()> {
+    let cells = || last.cells.iter();
+    // Unlike a header, a line of a log has a time of day.
+    let is_time = |word: &str| word.matches(':').count() >= 2 && is_value(word, CERTAIN_ID_DIGITS);
+    if cells()
+        .flat_map(|cell| cell.split([' ', '[', ']']))
+        .any(is_time)
+    {
+        return Err(io::Error::other(UNKNOWN_FORMAT));
+    }
+    // Without any value the delimiter is unknown, so the header may still be one cell.
+    let mut names = cells().flat_map(|cell| cell.split([',', ';', '\t', '|']));
+    match is_finished && names.any(is_known_heading) {
+        true => Err(io::Error::other(
+            "has only a header and no messages. Check the period and filters of the export",
+        )),
+        false => Ok(()),
+    }
+}
+
 /// Up to `limit` non-blank rows, and whether they are the last.
 fn take_rows(reader: &mut RowReader<'_>, limit: usize) -> io::Result<(Vec<SheetRow>, bool)> {
-    let mut rows = Vec::new();
+    let (mut rows, mut bytes) = (Vec::new(), 0);
     while let Some(row) = reader.next()? {
+        bytes += row.cells.iter().map(|cell| cell.len() + 1).sum::<usize>();
+        if bytes > MAX_BYTES {
+            return Err(io::Error::other(
+                "is too large for a list of messages in doubt",
+            ));
+        }
         if rows.len() == limit {
             reader.push_back(vec![row]);
             return Ok((rows, false));
@@ -245,7 +264,7 @@ fn take_rows(reader: &mut RowReader<'_>, limit: usize) -> io::Result<(Vec<SheetR
 }
 
 /// Parses one of nuncio's send keys.
-pub(super) fn send_key(cell: &str) -> Option<Uuid> {
+pub(crate) fn send_key(cell: &str) -> Option<Uuid> {
     let key = Uuid::try_parse(cell.trim().trim_matches(['\'', '"'])).ok()?;
     let is_ours = key.get_version_num() == 8 && (1..=GENERATIONS).contains(&generation_of(key));
     is_ours.then_some(key)
@@ -292,8 +311,12 @@ fn is_value(cell: &str, id_digits: usize) -> bool {
 mod tests {
     use super::*;
 
+    fn read(text: &str) -> io::Result<ExportTable> {
+        ExportTable::read(Lines::new(Box::new(text.as_bytes()), None)?)
+    }
+
     fn table(text: &str) -> ExportTable {
-        ExportTable::read(Box::new(text.as_bytes()), None).expect("a table")
+        read(text).expect("a table")
     }
 
     #[test]
@@ -319,9 +342,19 @@ mod tests {
     #[test]
     fn a_header_without_messages_is_refused_as_such() {
         for text in ["Sid,To,Status\n", "Report\nSid;To;Status\n"] {
-            let error = ExportTable::read(Box::new(text.as_bytes()), None).err();
-            let error = error.expect("an error").to_string();
+            let error = read(text).err().expect("an error").to_string();
             assert!(error.starts_with("has only a header"), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_log_of_another_program_is_refused_as_an_unknown_format() {
+        for line in [
+            "2026-12-24 04:10:11 Sent SMS [SMSC:fake] [SVC:nuncio] [from:ACME] [to:+447700900123] [msg:2:Hi]\n",
+            "2026-12-24 04:10:11 [7] [0] INFO: smsbox: Got HTTP request from <127.0.0.1>, status 202\n",
+        ] {
+            let error = read(&line.repeat(3)).err().expect("an error");
+            assert_eq!(error.to_string(), UNKNOWN_FORMAT);
         }
     }
 

@@ -64,7 +64,7 @@ fn key(n: u32) -> Uuid {
 }
 
 fn read(text: &str, hints: &ProofOptions) -> Result<ProofFile, String> {
-    ProofFile::read(Box::new(text.as_bytes()), hints, &rows(20))
+    ProofFile::read(vec![Box::new(text.as_bytes())], hints, &rows(20))
 }
 
 /// Which of the rows a file proves to be sent, by their numbers.
@@ -100,7 +100,7 @@ fn the_same_messages_are_found_however_a_file_was_saved() {
         b"To,Date (UTC),Time\n+447700900000,12/24/2026,4:10:00 AM\n+447700900001,12/24/2026,4:10:01 AM\n",
         b"\"to\",\"sent_at\"\n\"+447700900000\",\"2026-12-24T05:10:00+01:00\"\n\"+447700900001\",\"2026-12-24T05:10:01+01:00\"\n",
     ] {
-        let file = ProofFile::read(Box::new(file), &ProofOptions::default(), &rows(20)).expect("understood");
+        let file = ProofFile::read(vec![Box::new(file)], &ProofOptions::default(), &rows(20)).expect("understood");
         assert_eq!(sent(&file, &LedgerContext::default()), [0, 1], "{:?}", file.read);
     }
 }
@@ -129,7 +129,7 @@ fn an_ambiguous_file_is_refused_with_a_remedy() {
             "Message ID,Status\nSM00000001,delivered\nSM00000002,mystery\n",
             "\"mystery\" (1)",
         ),
-        ("Name,Text\nAnn,hello there\n", "neither ids nor recipients"),
+        ("Name,Text\nAnn,hello there\n", "unknown format"),
         ("Id,Status\nSM00000001,sent\nSM00000002,\n", "(empty)=sent"),
         (
             "Id,Fate\nSM00000001,good\nSM00000002,bad\n",

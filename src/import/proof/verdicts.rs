@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
+use super::relay::RelayVerdicts;
 use super::{ExportLine, ExportStatus, ProofFile, unnamed};
 use crate::domain::identity::{generation_of, notification_of};
 use crate::domain::matching::identify;
@@ -28,6 +29,8 @@ pub(crate) struct LedgerContext {
     pub(crate) texts: HashMap<Uuid, String>,
     /// When those were due, and which messages they have had.
     pub(crate) compared: HashMap<Uuid, ComparedRow>,
+    /// The notifications whose queue ids are in a relay's log.
+    pub(crate) listed: HashSet<Uuid>,
 }
 
 impl LedgerContext {
@@ -112,9 +115,14 @@ pub(crate) fn verdicts(file: &ProofFile, rows: &[Row], others: &LedgerContext) -
     let exists = |id: &Uuid| in_doubt.contains_key(id) || others.phases.contains_key(id);
     let mut named: BTreeMap<Uuid, ExportedMessage<'_>> = BTreeMap::new();
     let mut left: Vec<&ExportLine> = Vec::new();
+    let mut relay = RelayVerdicts::of(file, others);
     for line in &file.lines {
         let by_id = || line.ids.iter().find_map(|id| others.by_provider_id.get(id));
-        match identify(line.key, exists, || by_id().copied()) {
+        let owner = match &mut relay {
+            Some(relay) => relay.identify(line, identify(line.key, exists, || None)),
+            None => identify(line.key, exists, || by_id().copied()),
+        };
+        match owner {
             Some(id) => match in_doubt
                 .get(&id)
                 .map(|row| is_current_generation(file, row, others, line))
@@ -126,7 +134,7 @@ pub(crate) fn verdicts(file: &ProofFile, rows: &[Row], others: &LedgerContext) -
                 }
                 Some(Some(true)) | None => record_line(file, &mut named, id, line),
             },
-            None if line.to.is_some() => left.push(line),
+            None if line.to.is_some() && relay.is_none() => left.push(line),
             None => found.unmatched.push(line.number),
         }
     }
@@ -141,7 +149,10 @@ pub(crate) fn verdicts(file: &ProofFile, rows: &[Row], others: &LedgerContext) -
         }
         found.by_row.insert(*id, verdict(file, message));
     }
-    unnamed::add_verdicts(file, rows, others, &left, &named, &mut found);
+    match relay {
+        Some(relay) => relay.finish(&mut found),
+        None => unnamed::add_verdicts(file, rows, others, &left, &named, &mut found),
+    }
     found.delay = median_delay(file, rows, &found);
     found.unmatched.sort_unstable();
     found

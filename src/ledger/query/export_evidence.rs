@@ -95,12 +95,12 @@ impl Ledger {
         self.fetch_all(query).await
     }
 
-    /// The notifications accepted in a period for which a request was made, to any provider.
+    /// Visits the notifications accepted in a period for which a request was made, to any provider.
     pub async fn requested_between(
         &self,
         (start, end): (DateTime<Utc>, DateTime<Utc>),
-    ) -> Result<Vec<Requested>, LedgerError> {
-        let mut found = Vec::new();
+        mut visit: impl FnMut(Requested),
+    ) -> Result<(), LedgerError> {
         let mut cursor = Some((start, Uuid::nil()));
         while let Some((at, id)) = cursor {
             let page = self.run(async |connection| {
@@ -134,34 +134,33 @@ impl Ledger {
                 .map(|row| (row.accepted_at, row.id))
                 .max()
                 .filter(|_| page.len() == PAGE);
-            found.extend(
-                page.into_iter()
-                    .filter(|row| row.is_wanted)
-                    .map(|row| Requested {
-                        id: row.id,
-                        channel: row.channel,
-                        recipient: row.recipient,
-                        phase: row.phase,
-                        provider: row.provider,
-                        provider_id: row.provider_id,
-                        is_confirmed: row.is_confirmed,
-                        between: (row.first, row.last.unwrap_or(row.first).max(row.first)),
-                    }),
-            );
+            for row in page.into_iter().filter(|row| row.is_wanted) {
+                visit(Requested {
+                    id: row.id,
+                    channel: row.channel,
+                    recipient: row.recipient,
+                    phase: row.phase,
+                    provider: row.provider,
+                    provider_id: row.provider_id,
+                    is_confirmed: row.is_confirmed,
+                    between: (row.first, row.last.unwrap_or(row.first).max(row.first)),
+                });
+            }
         }
-        Ok(found)
+        Ok(())
     }
 
-    /// One field of the content, such as `subject`, of those notifications that have it.
+    /// One field of the content, such as `subject` or `extended/message_id`, of those notifications that have it.
     pub async fn content_field(
         &self,
         ids: &[Uuid],
         field: &str,
     ) -> Result<Vec<(Uuid, String)>, LedgerError> {
         let query = sqlx::query!("select id, content from entry where id = any($1)", ids);
+        let pointer = format!("/{field}");
         let fields = self.fetch_all(query).await?.into_iter().filter_map(|row| {
             let content: serde_json::Value = serde_json::from_slice(&row.content).ok()?;
-            Some((row.id, content.get(field)?.as_str()?.to_owned()))
+            Some((row.id, content.pointer(&pointer)?.as_str()?.to_owned()))
         });
         Ok(fields.collect())
     }

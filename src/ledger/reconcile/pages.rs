@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::runs::RunClaim;
-use crate::domain::matching::DueTimes;
+use crate::domain::matching::{DueTimes, Period};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::ledger::claim::content::{read_content, read_segments};
@@ -90,6 +90,14 @@ impl ComparedRow {
     pub const fn counted_messages(&self) -> usize {
         (self.possible_duplicates + self.first_generation) as usize
     }
+
+    /// The period of its requests under all its send keys.
+    #[must_use]
+    pub fn request_period(&self) -> Period {
+        let first = self.first_request_at.filter(|_| self.generation == 1);
+        let first = first.unwrap_or(self.accepted_at);
+        (first, self.last_request_at.unwrap_or(first).max(first))
+    }
 }
 
 /// All records of one message, merged.
@@ -102,9 +110,9 @@ pub struct StagedRecord {
     pub reference: Option<Uuid>,
     /// The notification that had its send key or id when it was staged.
     pub owner: Option<Uuid>,
-    /// In lower case. Only without an owner.
+    /// In lower case. Only without an owner, or from a relay's log.
     pub recipient: Option<String>,
-    /// The text or subject. Only without an owner.
+    /// The text, subject or Message-ID, likewise.
     pub content: Option<String>,
     pub sender: Option<String>,
     /// The time of its first record.

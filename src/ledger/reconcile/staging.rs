@@ -39,10 +39,13 @@ pub struct ScannedPage {
 /// A record to stage. No string may contain a NUL.
 #[derive(Clone, Debug, Serialize)]
 pub struct NewRecord {
-    /// The provider's id, or a substitute. If several messages can have one id, a second line has the time.
+    /// The provider's id, or a substitute. If several messages can have one id, a second line tells them apart.
     pub identity: String,
     /// Whether `identity` starts with the provider's id.
     pub has_id: bool,
+    /// It is from a relay's log, where an id does not identify a notification. Its recipient and text are kept, and the id
+    /// only places a record that has no recipient.
+    pub is_relayed: bool,
     /// See [`crate::domain::log_record::LogRecord::rejected`].
     pub is_rejected: bool,
     /// The send key.
@@ -138,7 +141,8 @@ impl Ledger {
                 from json_to_recordset($4::text::json) as u(
                     identity text, has_id bool, is_rejected bool, reference uuid, named uuid, recipient text,
                     content text, sender text, at timestamptz, delivery text, error_code text, opted_out bool,
-                    segments int, cost_micros bigint, currency text)
+                    segments int, cost_micros bigint, currency text, is_relayed bool)
+                cross join lateral (select u.has_id and (not u.is_relayed or u.recipient is null) as by_id) search
                 left join lateral (
                     select id, reconcile_position(recipient, id::text) as position,
                         recipient = no_recipient() as is_erased
@@ -146,10 +150,10 @@ impl Ledger {
                     union all
                     -- "is true" keeps the planner from using the primary key, which would read the whole run.
                     select notification_id, position, false from reconcile_row
-                    where u.has_id and provider_id = split_part(u.identity, chr(10), 1) and (run = $1) is true
+                    where by_id and provider_id = split_part(u.identity, chr(10), 1) and (run = $1) is true
                     union all
                     select e.id, reconcile_position(e.recipient, e.id::text), e.recipient = no_recipient()
-                    from record_owners($3, split_part(u.identity, chr(10), 1), u.recipient) e where u.has_id
+                    from record_owners($3, split_part(u.identity, chr(10), 1), u.recipient) e where by_id
                     limit 1
                 ) o on true
                 where exists (select from reconcile_run where id = $1 and owner = $2)
@@ -162,8 +166,8 @@ impl Ledger {
                 recipient, content, sender, at, delivery, delivery_at, error_code, opted_out_at, segments,
                 cost_micros, currency)
             select $1, identity, position, has_id, is_rejected, reference, owner,
-                case when owner is null then recipient end,
-                case when owner is null and recipient is not null then content end,
+                case when owner is null or is_relayed then recipient end,
+                case when owner is null and recipient is not null or is_relayed then content end,
                 sender, at, delivery, at, error_code, case when opted_out then at end, segments, cost_micros, currency
             from linked
             on conflict (identity, run) do update set

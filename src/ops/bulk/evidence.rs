@@ -12,7 +12,7 @@ use crate::import::proof::{
     LedgerContext, Period, ProofFile, RequestedNotification, normalize_recipient, request_period,
 };
 use crate::ledger::Ledger;
-use crate::ledger::query::export_evidence::NEARBY;
+use crate::ledger::query::export_evidence::{NEARBY, Requested};
 use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::Row;
 use crate::ops::OpsError;
@@ -42,7 +42,7 @@ pub(super) async fn gather(
         provider_ids.extend(line.ids.iter().map(|id| (&**id, line.to.as_deref())));
     }
     for period in search_periods(period, rows, NEARBY + file.tolerance) {
-        for one in ledger.requested_between(period).await? {
+        let visit = |one: Requested| {
             let (to, is_own) = (
                 normalize_recipient(&one.recipient),
                 one.provider == provider,
@@ -53,7 +53,11 @@ pub(super) async fn gather(
                 None => recipients.contains(&to),
             };
             if !is_own && !may_be_listed {
-                continue;
+                return;
+            }
+            let logged = file.relay.as_ref().zip(one.provider_id.as_deref());
+            if logged.is_some_and(|(log, queue_id)| log.lists(queue_id, &to)) {
+                others.listed.insert(one.id);
             }
             if let Some(provider_id) = one
                 .provider_id
@@ -76,7 +80,8 @@ pub(super) async fn gather(
                         && !one.recipient.is_empty(),
                 });
             }
-        }
+        };
+        ledger.requested_between(period, visit).await?;
     }
     let provider_ids: Vec<_> = provider_ids.into_iter().collect();
     for page in provider_ids.chunks(PAGE_SIZE) {
@@ -84,11 +89,7 @@ pub(super) async fn gather(
             .by_provider_id
             .extend(ledger.record_owners(provider, page).await?);
     }
-    let keys = file
-        .lines
-        .iter()
-        .filter_map(|line| line.key)
-        .map(notification_of);
+    let keys = file.keys().map(notification_of);
     let named = keys.chain(others.by_provider_id.values().copied());
     let named: Vec<Uuid> = named
         .filter(|id| !in_doubt.contains(id) && !others.phases.contains_key(id))
@@ -114,8 +115,7 @@ pub(super) async fn gather(
         let rows = ledger.compared_rows(page).await?.into_iter();
         others.compared.extend(rows.map(|row| (row.id, row)));
     }
-    if file.has_texts() {
-        let field = if file.has_subjects { "subject" } else { "text" };
+    if let Some(field) = file.text_field() {
         for page in ids.chunks(CONTENT_PAGE_SIZE) {
             others
                 .texts

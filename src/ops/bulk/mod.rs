@@ -15,7 +15,7 @@ use chrono::{DateTime, Utc};
 
 pub(crate) use self::apply::{apply, store};
 pub(crate) use self::plan::{MAX_NOTIFICATIONS, plan};
-pub(crate) use self::proof_file::{ProofReport, ProofRequest, RestAction, tolerance};
+pub(crate) use self::proof_file::{ProofContent, ProofReport, ProofRequest, RestAction, tolerance};
 pub(crate) use self::summary::PlanGroup;
 use super::OpsError;
 use super::decision::{Decision, Declined, Remedy};

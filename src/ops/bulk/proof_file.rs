@@ -2,6 +2,8 @@
 //! they had been sent are "the rest".
 
 use std::collections::{BTreeMap, HashSet};
+use std::fs::File;
+use std::io::{BufRead, BufReader};
 
 use chrono::{DateTime, TimeDelta, Utc};
 use serde::Serialize;
@@ -11,8 +13,8 @@ use super::evidence::{gather, settled};
 use super::{BulkPlan, BulkRequest};
 use crate::config::ConfiguredNames;
 use crate::import::proof::{
-    Controls, Coverage, Covers, ExportStatus, ExportVerdict, ExportVerdicts, ProofFile,
-    ProofOptions, request_period, verdicts,
+    Controls, Coverage, Covers, ExportStatus, ExportVerdict, ExportVerdicts, NOT_A_RELAY,
+    ProofFile, ProofOptions, request_period, verdicts,
 };
 use crate::import::region::Regions;
 use crate::ledger::Ledger;
@@ -30,6 +32,12 @@ const MIN_CONTROLS_IF_UNSORTED: usize = 20;
 
 const UNCONFIRMED: &str = "the provider confirmed no notification in its period, so nuncio cannot check that it is complete. \
     If it lists every message of that period, whatever the status, confirm that with --proof-complete; otherwise use --rest leave";
+
+const UNCONFIRMED_LOG: &str = "a relay's log can lose lines without a trace. If these files are the whole log of every \
+    host behind the provider, confirm that with --proof-complete; otherwise use --rest leave";
+
+const UNVERIFIED_ZONE: &str = "its times have no zone, and no confirmed notification shows that they are in this \
+    machine's: give --proof-zone, such as UTC or Europe/Berlin";
 
 const IN_GAP: &str = "They may have been sent during a gap in the ledger, through any provider and under any send key. \
     Apply each provider's export with --rest leave, then use --resend without a file.";
@@ -74,11 +82,27 @@ pub(crate) fn tolerance(text: &str) -> Result<TimeDelta, &'static str> {
 pub(crate) struct ProofRequest {
     /// The name that each proof cites.
     pub name: String,
-    pub content: Vec<u8>,
+    /// Several only for a relay's log.
+    pub files: Vec<ProofContent>,
     pub hints: ProofOptions,
     /// When the file was created. The database's clock turns this into the hints' `made_at`.
     pub made: Option<Moment>,
     pub rest: RestAction,
+}
+
+pub(crate) enum ProofContent {
+    Bytes(Vec<u8>),
+    /// It is read once, as a stream.
+    File(File),
+}
+
+impl ProofContent {
+    fn reader(&self) -> Box<dyn BufRead + '_> {
+        match self {
+            Self::Bytes(bytes) => Box::new(&bytes[..]),
+            Self::File(file) => Box::new(BufReader::new(file)),
+        }
+    }
 }
 
 /// What the file proves, and what it leaves open.
@@ -132,6 +156,12 @@ pub(crate) struct ProofReport {
 }
 
 impl ProofRequest {
+    fn read(&self, hints: &ProofOptions, rows: &[Row]) -> Result<ProofFile, OpsError> {
+        let files = self.files.iter().map(ProofContent::reader).collect();
+        let file = ProofFile::read(files, hints, rows);
+        file.map_err(|error| OpsError::Usage(format!("{}: {error}", self.name)))
+    }
+
     /// The hints, with the creation time, and the channel's region as the default.
     async fn hints(
         &self,
@@ -182,9 +212,12 @@ pub(super) async fn plan_by_file(
         .unwrap_or_default()
         .to_owned();
     let hints = export.hints(ledger, names, channel).await?;
-    let unreadable = |error| OpsError::Usage(format!("{}: {error}", export.name));
-    let mut file =
-        ProofFile::read(Box::new(&*export.content), &hints, &rows).map_err(unreadable)?;
+    let mut file = export.read(&hints, &rows)?;
+    let is_other_kind =
+        names.providers.contains(&provider) && !names.smtp_senders.contains_key(&provider);
+    if file.relay.is_some() && is_other_kind {
+        return Err(OpsError::Usage(format!("{}: {NOT_A_RELAY}", export.name)));
+    }
     let requests = rows
         .iter()
         .map(request_period)
@@ -192,12 +225,14 @@ pub(super) async fn plan_by_file(
     let period = file.period().or(requests);
     let others = gather(ledger, &provider, &file, period, &rows).await?;
     file.resolve_recipients(&others.sent);
+    file.add_open_lines(&others);
     let in_doubt = rows.len();
     // The file can also prove that a requeued or closed notification was sent.
     rows.extend(settled(ledger, request, &others).await?);
     let found = verdicts(&file, &rows, &others);
     let mut report = ProofReport::of(&file, &found, export.rest);
     let only_failures = !hints.is_complete
+        && file.relay.is_none()
         && file
             .lines
             .iter()
@@ -267,10 +302,8 @@ pub(super) async fn plan_by_file(
         }
     }
     if let Some(decision) = export.rest.decision() {
-        let is_unconfirmed = report.absent > 0 && report.controls == 0 && !hints.is_complete;
-        report.rest_refused = coverage
-            .err()
-            .or(is_unconfirmed.then(|| UNCONFIRMED.to_owned()));
+        let unconfirmed = report.missing_confirmation(&file, &hints);
+        report.rest_refused = coverage.err().or(unconfirmed.map(str::to_owned));
         let ids: Vec<Uuid> = rest.iter().map(|row| row.id).collect();
         let in_gap = ledger.in_gap(&ids).await?;
         for row in rest.into_iter().filter(|_| report.rest_refused.is_none()) {
@@ -287,13 +320,27 @@ pub(super) async fn plan_by_file(
 }
 
 impl ProofReport {
+    /// What the operator must confirm before an absence counts.
+    fn missing_confirmation(&self, file: &ProofFile, hints: &ProofOptions) -> Option<&'static str> {
+        let is_checked = self.controls > 0;
+        match &file.relay {
+            Some(_) if self.rest == RestAction::Resend && !hints.is_complete => {
+                Some(UNCONFIRMED_LOG)
+            }
+            _ if self.absent == 0 || is_checked => None,
+            _ if !hints.is_complete => Some(UNCONFIRMED),
+            Some(log) if log.is_zone_assumed => Some(UNVERIFIED_ZONE),
+            Some(_) | None => None,
+        }
+    }
+
     fn of(file: &ProofFile, found: &ExportVerdicts, rest: RestAction) -> Self {
         let mut others: BTreeMap<&str, usize> = BTreeMap::new();
         for phase in found.others.values() {
             *others.entry(phase.as_str()).or_default() += 1;
         }
         Self {
-            lines: file.lines.len(),
+            lines: file.records(),
             read: file.read.clone(),
             times: file.period(),
             inbound: file.inbound,
@@ -323,6 +370,10 @@ fn log_lag(names: &ConfiguredNames, provider: &str) -> TimeDelta {
 /// An unmatched line with a recipient only affects that recipient. One without could be about any notification.
 fn check_unmatched(file: &ProofFile, found: &ExportVerdicts) -> Result<(), String> {
     let unmatched = &found.unmatched;
+    // Its lines have a Message-ID or a recipient, and so are never about any notification. Its controls are checked.
+    if file.relay.is_some() {
+        return Ok(());
+    }
     if let Some(why) = file
         .without_times
         .as_ref()

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::assign::{Basis, Link, assign};
 use super::judge::{Judgement, Presence, judge};
+use super::relay::ignore_added_recipients;
 use super::scope::Scope;
 use super::segments::merge_segments;
 use super::tally::Tally;
@@ -15,6 +16,7 @@ use crate::domain::phase::Phase;
 use crate::domain::reconciliation::LimitationReason;
 use crate::domain::scope_header::ScopeHeader;
 use crate::domain::settle::Source;
+use crate::import::postfix::MESSAGE_ID_FIELD;
 use crate::ledger::LedgerError;
 use crate::ledger::receipt::IncomingReceipt;
 use crate::ledger::reconcile::pages::{ComparedRow, StagedPage};
@@ -39,7 +41,10 @@ impl Run<'_> {
         tally: &mut Tally<'_>,
     ) -> Result<(), LedgerError> {
         page.records = merge_segments(page.records);
-        self.load_subjects(&mut page).await?;
+        if scope.is_relay_log {
+            ignore_added_recipients(&mut page);
+        }
+        self.load_texts(&mut page, scope).await?;
         let assignment = assign(scope, &page);
         let rows = assignment.rows.into_iter();
         let mut judgements: Vec<Judgement<'_>> = rows.map(|row| judge(scope, row)).collect();
@@ -78,18 +83,28 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Loads the subjects of the emails that a record may match by recipient.
-    async fn load_subjects(&self, page: &mut StagedPage) -> Result<(), LedgerError> {
+    /// Loads the subjects of the emails that a record may match by recipient, or for a relay's log their Message-IDs.
+    async fn load_texts(&self, page: &mut StagedPage, scope: &Scope) -> Result<(), LedgerError> {
+        let field = if scope.is_relay_log {
+            MESSAGE_ID_FIELD
+        } else {
+            "subject"
+        };
         let with_text = page.records.iter().filter(|it| it.content.is_some());
-        let recipients: HashSet<&str> =
-            with_text.filter_map(|it| it.recipient.as_deref()).collect();
+        let with_text = with_text.filter(|it| it.owner.is_none() || it.reference.is_none());
+        let recipients: HashSet<&str> = with_text
+            .clone()
+            .filter_map(|it| it.recipient.as_deref())
+            .collect();
+        let owners: HashSet<Uuid> = with_text.filter_map(|it| it.owner).collect();
         let is_wanted = |row: &&ComparedRow| {
-            row.recipient.contains('@') && recipients.contains(&*row.recipient.to_ascii_lowercase())
+            let is_recipient = recipients.contains(&*row.recipient.to_ascii_lowercase());
+            row.recipient.contains('@') && (is_recipient || owners.contains(&row.id))
         };
         let ids: Vec<Uuid> = page.rows.iter().filter(is_wanted).map(|it| it.id).collect();
         let mut subjects = HashMap::new();
         for ids in ids.chunks(CONTENT_BATCH) {
-            subjects.extend(self.reconciler.ledger.content_field(ids, "subject").await?);
+            subjects.extend(self.reconciler.ledger.content_field(ids, field).await?);
         }
         for row in &mut page.rows {
             row.text = subjects.remove(&row.id).or(row.text.take());

@@ -4,7 +4,8 @@ use std::collections::{HashMap, HashSet};
 
 use uuid::Uuid;
 
-use super::scope::{Scope, request_period};
+use super::relay;
+use super::scope::Scope;
 use crate::domain::identity::generation_of;
 use crate::domain::matching::{
     Candidate, MatchGroup, Pairing, Period, RecipientMatches, Senders, UnnamedRecord, by_recipient,
@@ -12,12 +13,13 @@ use crate::domain::matching::{
 };
 use crate::domain::phase::Phase;
 use crate::domain::reconciliation::LimitationReason;
+use crate::import::postfix::{Owner, RelayMatcher};
 use crate::ledger::reconcile::pages::{ComparedRow, StagedPage, StagedRecord};
 
 /// Why a message belongs to a notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Basis {
-    /// It has the send key or the provider's id.
+    /// It has the send key, the provider's id, or in a relay's log the application's Message-ID.
     Named,
     /// No other notification fits its recipient, time and text.
     Inferred,
@@ -62,7 +64,7 @@ struct Slot {
 pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> {
     let has_ids = page.records.iter().any(|it| it.provider_id.is_some());
     let rows = page.rows.iter().map(|row| {
-        let needs_recipient = row.provider_id.is_none() || !has_ids;
+        let needs_recipient = row.provider_id.is_none() || !has_ids || scope.is_relay_log;
         let lacks_recipient = row.recipient.is_empty() || page.is_partial;
         Assigned {
             row,
@@ -74,13 +76,24 @@ pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> 
         rows: rows.collect(),
         unassigned: Vec::new(),
     };
-    let mut left = all.link_named(scope, &page.records);
+    let relay = scope.is_relay_log.then(|| {
+        let rows = page.rows.iter().filter(|_| !page.is_partial);
+        RelayMatcher::new(
+            rows.map(|row| (row, row.text.as_deref())),
+            scope.tolerance.0,
+        )
+    });
+    let mut left = all.link_named(scope, &page.records, relay.as_ref());
     let tests = left.extract_if(.., |record| scope.is_test_message(record));
     all.unassigned.extend(tests.map(|it| (it, None)));
     if page.is_partial {
         let ambiguous = Some(LimitationReason::Ambiguous);
         all.unassigned
             .extend(left.drain(..).map(|it| (it, ambiguous)));
+    }
+    if let Some(matcher) = &relay {
+        all.finish_relayed(matcher, left);
+        return all;
     }
     let anonymous = left.extract_if(.., |record| record.recipient.is_none());
     all.unassigned.extend(anonymous.map(|it| (it, None)));
@@ -105,7 +118,12 @@ pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> 
 
 impl<'p> Assignment<'p> {
     /// Links the records that name a notification, and returns the others.
-    fn link_named(&mut self, scope: &Scope, records: &'p [StagedRecord]) -> Vec<&'p StagedRecord> {
+    fn link_named(
+        &mut self,
+        scope: &Scope,
+        records: &'p [StagedRecord],
+        relay: Option<&RelayMatcher<'_>>,
+    ) -> Vec<&'p StagedRecord> {
         let rows: Vec<&ComparedRow> = self.rows.iter().map(|it| it.row).collect();
         let indexes: HashMap<Uuid, usize> = rows.iter().map(|row| row.id).zip(0..).collect();
         let mut by_id: HashMap<&str, Vec<&ComparedRow>> = HashMap::new();
@@ -126,7 +144,11 @@ impl<'p> Assignment<'p> {
                 })
                 .map(|row| row.id)
             };
-            let by_provider_id = || record.owner.filter(exists).or_else(by_provider_id);
+            let by_provider_id = || match relay.map(|it| relay::owner(it, record)) {
+                Some(Owner::Certain(id)) => Some(id),
+                Some(Owner::Possible(_)) => None,
+                None => record.owner.filter(exists).or_else(by_provider_id),
+            };
             let Some(id) = identify(record.reference, exists, by_provider_id) else {
                 left.extend((!record.is_rejected).then_some(record));
                 continue;
@@ -137,10 +159,20 @@ impl<'p> Assignment<'p> {
                 continue;
             }
             let generation = record.reference.map_or(1, generation_of);
+            // An application's Message-ID has no generation.
+            let is_after_resend = relay.is_some()
+                && record.reference.is_none()
+                && row
+                    .first_request_at
+                    .is_some_and(|at| at - scope.tolerance.0 <= record.at)
+                && !record
+                    .provider_id
+                    .iter()
+                    .any(|id| row.earlier_ids.contains(id));
             links.push(Link {
                 record,
                 basis: Basis::Named,
-                is_current: has_same_id || generation >= row.first_generation,
+                is_current: has_same_id || generation >= row.first_generation || is_after_resend,
             });
         }
         for Assigned { links, .. } in &mut self.rows {
@@ -160,7 +192,7 @@ impl<'p> Assignment<'p> {
     fn open_slots(&self, scope: &Scope, has_ids: bool) -> Vec<Slot> {
         let mut slots = Vec::new();
         for (index, Assigned { row, links, .. }) in self.rows.iter().enumerate() {
-            let Some((first, last)) = row.due.claimed(request_period(row)) else {
+            let Some((first, last)) = row.due.claimed(row.request_period()) else {
                 continue;
             };
             let may_be_sent = row.is_in_doubt || matches!(row.phase, Phase::Sent | Phase::Sending);
@@ -310,7 +342,7 @@ impl<'p> Assignment<'p> {
                 row,
                 capacity: 0,
                 is_current: it.row.phase.certainly_not_sent(),
-                period: it.row.due.claimed(request_period(it.row))?,
+                period: it.row.due.claimed(it.row.request_period())?,
             })
         });
         let slots: Vec<Slot> = slots.collect();

@@ -54,6 +54,7 @@ pub(super) struct Checkpoint {
 pub(super) struct ExportCoverage {
     tolerance: (TimeDelta, TimeDelta),
     is_complete: bool,
+    pub(super) is_relay_log: bool,
     /// The times of its earliest and latest line.
     pub(super) lines: Option<Period>,
 }
@@ -69,6 +70,7 @@ impl Checkpoint {
             RecordSource::Export(file) => Some(ExportCoverage {
                 tolerance: file.format.tolerance,
                 is_complete: file.is_complete,
+                is_relay_log: file.format.is_relay_log,
                 lines: None,
             }),
             RecordSource::Listing => None,
@@ -119,6 +121,7 @@ impl Checkpoint {
             settled_before: before(self.started_at, settle_time(provider)),
             retained_from: retained_from(provider, now).filter(|_| self.export.is_none()),
             from_file: self.export.is_some(),
+            is_relay_log: self.export.is_some_and(|it| it.is_relay_log),
             knows_refusals: (self.summary.as_ref()).is_some_and(|it| !it.has_unclassified_failures),
             has_references: listing.is_some_and(|it| it.properties().has_reference),
             unreadable: self.unreadable,

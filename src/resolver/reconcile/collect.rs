@@ -145,7 +145,12 @@ impl Run<'_> {
             if !state.listed.contains(&record.at) {
                 continue;
             }
-            let record = new_record(record, state.export.map(|_| state.records), repeats_ids);
+            let mut record = new_record(record, state.export.map(|_| state.records), repeats_ids);
+            if state.export.is_some_and(|export| export.is_relay_log) {
+                // Its lines are merged already, and another email may have the same queue id.
+                record.identity = format!("{}\n{}", record.identity, state.records);
+                record.is_relayed = true;
+            }
             let round = repeats.entry(record.identity.clone()).or_default();
             rounds.resize_with(rounds.len().max(*round + 1), Vec::new);
             rounds[*round].push(record);
@@ -193,6 +198,7 @@ fn new_record(record: LogRecord, line: Option<u64>, repeats_ids: bool) -> NewRec
     NewRecord {
         identity,
         has_id: id.is_some(),
+        is_relayed: false,
         is_rejected: record.rejected,
         reference: record.reference,
         named: record.reference.map(notification_of),

@@ -1,7 +1,7 @@
-//! Reads a provider's export on a thread of its own, one page ahead of the run.
+//! Reads a provider's export or a relay's log on a thread of its own, one page ahead of the run.
 
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::checkpoint::Checkpoint;
 use super::{ReconcileError, ReconcileProgress, Run};
 use crate::domain::export_summary::ExportSummary;
-use crate::import::proof::{ExportFormat, ExportStream, ProofOptions};
+use crate::import::proof::{ExportFormat, NOT_A_RELAY, ProofOptions, RecordStream};
 use crate::provider::Adapter;
 use crate::provider::listing::LogPage;
 
@@ -26,33 +26,42 @@ pub struct ExportPages {
 const READER_FAILED: &str = "could not be read; this is a bug in nuncio";
 
 impl ExportPages {
-    /// Opens a file and detects its columns.
+    /// Opens the files and detects their format.
     ///
     /// # Errors
     /// The cause and its remedy, if the file is unreadable or ambiguous.
     pub(crate) async fn open(
-        path: PathBuf,
+        paths: Vec<PathBuf>,
         options: ProofOptions,
         adapter: Arc<dyn Adapter>,
     ) -> Result<Self, String> {
-        let is_complete = options.is_complete;
+        let (is_complete, is_relay) = (options.is_complete, adapter.transport().is_some());
         let (opened, format) = oneshot::channel();
         let (sender, pages) = mpsc::channel(1);
         std::thread::spawn(move || {
-            let file = File::open(path).map_err(|error| error.to_string());
-            let open = |file: File| {
-                ExportStream::open(Box::new(BufReader::new(file)), &options, adapter.listing())
-            };
-            let stream = file.and_then(open);
-            let format = stream.as_ref().map(|stream| stream.format.clone());
+            let files = paths
+                .iter()
+                .zip(1..)
+                .map(|(path, position)| match File::open(path) {
+                    Ok(file) => Ok(Box::new(BufReader::new(file)) as Box<dyn BufRead>),
+                    Err(error) if paths.len() == 1 => Err(error.to_string()),
+                    Err(error) => Err(format!("file {position}: {error}")),
+                });
+            let files: Result<Vec<_>, String> = files.collect();
+            let stream =
+                files.and_then(|files| RecordStream::open(files, &options, adapter.listing()));
+            let format = stream.as_ref().map(|(format, _)| format.clone());
             let _ = opened.send(format.map_err(Clone::clone));
-            if let Ok(mut stream) = stream {
-                let mut next = || Ok((stream.next_page()?, stream.summary.clone()));
-                while sender.blocking_send(next()).is_ok() {}
+            if let Ok((_, mut stream)) = stream {
+                while sender.blocking_send(stream.next_page()).is_ok() {}
             }
         });
+        let format: ExportFormat = format.await.map_err(|_| READER_FAILED)??;
+        if format.is_relay_log && !is_relay {
+            return Err(NOT_A_RELAY.to_owned());
+        }
         Ok(Self {
-            format: format.await.map_err(|_| READER_FAILED)??,
+            format,
             is_complete,
             pages,
         })
@@ -79,6 +88,10 @@ impl Run<'_> {
             self.stage(state, page).await?;
             progress(ReconcileProgress::Listed(state.records));
         };
+        if let Some((export, period)) = state.export.as_mut().zip(summary.log_period) {
+            // A log covers the time of its lines, and those are not counted by email.
+            (export.lines, outside_period) = (Some(period), 0);
+        }
         summary.read = summary.read - outside_period + keywords.len() as u64;
         summary.skipped.inbound -= keywords.len() as u64;
         summary.skipped.outside_period = outside_period;

@@ -35,6 +35,8 @@ pub(super) struct Scope {
     pub(super) gaps: Vec<Period>,
     /// An export's "failed" may mean that the provider refused the request.
     pub(super) from_file: bool,
+    /// The file is a relay's log. Its records have a Message-ID as their text, and ids that the relay reuses.
+    pub(super) is_relay_log: bool,
     /// The adapter has marked the refusals among the export's failures, as it does in a listing.
     pub(super) knows_refusals: bool,
     /// The records of nuncio's messages have the send key, so a similar record without it proves nothing.
@@ -60,7 +62,7 @@ impl Scope {
     pub(super) fn excuse_for_row(&self, row: &ComparedRow) -> Option<LimitationReason> {
         let (first, last) = match row.is_answered && row.sends <= 1 {
             true => (sent_at(row), sent_at(row)),
-            false => request_period(row),
+            false => row.request_period(),
         };
         let is_dropped = |retained: DateTime<Utc>| first - self.tolerance.0 < retained;
         if self.failure.is_some() {
@@ -91,10 +93,11 @@ impl Scope {
         }
     }
 
-    /// Whether the record's sender is declared as another application's.
+    /// Whether the record's sender is declared as another application's. A relay serves others without a declaration.
     pub(super) fn has_other_sender(&self, record: &StagedRecord) -> bool {
         let sender = record.sender.as_deref();
-        sender.is_some_and(|sender| mailbox::has_sender(&self.other_senders, sender))
+        (self.is_relay_log && record.reference.is_none())
+            || sender.is_some_and(|sender| mailbox::has_sender(&self.other_senders, sender))
     }
 
     pub(super) fn is_test_message(&self, record: &StagedRecord) -> bool {
@@ -129,13 +132,6 @@ impl Scope {
 /// The time by which a notification belongs to a period.
 pub(super) fn sent_at(row: &ComparedRow) -> DateTime<Utc> {
     row.last_request_at.unwrap_or(row.accepted_at)
-}
-
-/// The period of a notification's requests under all its send keys.
-pub(super) fn request_period(row: &ComparedRow) -> Period {
-    let first = row.first_request_at.filter(|_| row.generation == 1);
-    let first = first.unwrap_or(row.accepted_at);
-    (first, sent_at(row).max(first))
 }
 
 /// `duration` before `time`, but not before 1970.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
 
 use super::judge::{Judgement, Presence};
-use super::scope::{Scope, request_period, sent_at};
+use super::scope::{Scope, sent_at};
 use crate::domain::country;
 use crate::domain::matching::Period;
 use crate::domain::phase::Phase;
@@ -74,7 +74,7 @@ impl<'s> Tally<'s> {
         let is_unexpected =
             judged.presence == Presence::Contradicted || judged.uncounted_copies > 0;
         // Without a response, the request may have been made at any time of its lease.
-        let (first, last) = request_period(row);
+        let (first, last) = row.request_period();
         let may_be_in_period =
             row.phase != Phase::Sent && first < period.end && period.start <= last;
         let is_in_period = period.contains(&sent_at(row))

@@ -443,3 +443,54 @@ fn a_late_copy_is_cleared_only_by_a_run_that_covers_its_time_too() {
     let report = report(&scope(), &[row("a", Phase::Sent)], &[record("a"), copy]);
     assert_eq!(report.discrepancy_period, Some((minute(30), minute(55))));
 }
+
+/// A record of a relay's log without a send key has the application's Message-ID as its text.
+#[test]
+fn a_relayed_email_needs_recipient_and_time_besides_its_queue_id_or_message_id() {
+    let scope = Scope {
+        is_relay_log: true,
+        ..scope()
+    };
+    let changed = |id: &str, change: fn(&mut StagedRecord)| {
+        let mut record = record(id);
+        change(&mut record);
+        vec![record]
+    };
+    let (sent, parked) = (row("a", Phase::Sent), row("b", Phase::Parked));
+    let other_id: fn(&mut StagedRecord) = |it| it.content = Some("your code".into());
+    let other_recipient: fn(&mut StagedRecord) = |it| it.recipient = Some("bob@example.org".into());
+    let earlier: fn(&mut StagedRecord) = |it| it.at = minute(20);
+    let no_message_id: fn(&mut StagedRecord) = |it| it.content = None;
+    let no_recipient: fn(&mut StagedRecord) = |it| it.recipient = None;
+    let unproven: fn(&mut StagedRecord) = |it| it.is_rejected = true;
+    let both = vec![sent.clone(), parked.clone()];
+    let twins = vec![row("c", Phase::Parked), parked.clone()];
+    let (sent, parked) = (vec![sent], vec![parked]);
+    // Matched, settled, other senders' and uncounted copies.
+    let table = [
+        (&sent, vec![record("a")], [1, 0, 0, 0]),
+        (&sent, vec![record("a"), record("a")], [1, 0, 0, 0]),
+        (&sent, vec![record("a"), record("x")], [1, 0, 0, 1]),
+        (&sent, changed("a", no_message_id), [1, 0, 0, 0]),
+        (&sent, changed("a", no_recipient), [1, 0, 0, 0]),
+        (&sent, changed("a", unproven), [1, 0, 0, 0]),
+        (&sent, changed("a", other_id), [0, 0, 1, 0]),
+        (&sent, changed("a", other_recipient), [0, 0, 1, 0]),
+        (&sent, changed("a", earlier), [0, 0, 1, 0]),
+        (&parked, vec![record("x")], [1, 1, 0, 0]),
+        (&parked, changed("x", other_id), [0, 0, 1, 0]),
+        (&parked, changed("x", earlier), [0, 0, 1, 0]),
+        (&parked, changed("x", no_message_id), [0, 0, 0, 0]),
+        (&parked, changed("x", no_recipient), [0, 0, 0, 0]),
+        (&parked, changed("x", unproven), [0, 0, 0, 0]),
+        (&both, vec![record("a")], [1, 0, 0, 0]),
+        (&both, vec![record("a"), record("x")], [2, 1, 0, 0]),
+        (&twins, vec![record("x")], [0, 0, 0, 0]),
+    ];
+    for (index, (rows, records, expected)) in table.into_iter().enumerate() {
+        let counts = report(&scope, rows, &records).counts;
+        let (others, copies) = (counts.other_senders, counts.uncounted_copies);
+        let found = [counts.matched, counts.settled, others, copies];
+        assert_eq!((found, counts.only_in_log), (expected, 0), "case {index}");
+    }
+}

@@ -42,6 +42,27 @@ fn any_email_becomes_a_message_or_is_rejected() {
 }
 
 #[test]
+fn any_postfix_log_is_refused_or_read_and_proves_only_what_it_says() {
+    let outcomes = run(
+        "postfix",
+        INPUTS / 5,
+        &LOG_TOKENS,
+        properties::postfix::hold,
+    );
+    let expected = [
+        "refused",
+        "unreadable",
+        "unproven",
+        "accepted",
+        "forwarded",
+        "undelivered",
+        "delivered",
+        "bounced",
+    ];
+    assert_all_reached(&outcomes, &expected);
+}
+
+#[test]
 fn any_response_is_classified_and_never_accepted_without_proof() {
     let outcomes = run("answer", INPUTS, &RESPONSE_TOKENS, |input| {
         properties::answer::hold(input).to_vec()
@@ -273,6 +294,21 @@ const EMAIL_TOKENS: [&str; 16] = [
     "; filename*0*=x''%; name*1=",
     "; format=flowed",
     "\r\nContent-Type: multipart/related; boundary=\"\"\r\n",
+];
+
+const LOG_TOKENS: [&str; 12] = [
+    "\0",
+    "\n",
+    "\"",
+    "\\",
+    "é",
+    ">",
+    ": ",
+    ", orig_to=<a@example.org>",
+    ", status=bounced (",
+    ", delay=4294967295,",
+    "\nFeb 29 23:59:60 ",
+    "\n0001-01-01T00:00:00+23:59 ",
 ];
 
 const RESPONSE_TOKENS: [&str; 20] = [

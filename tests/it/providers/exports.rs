@@ -159,7 +159,7 @@ async fn twilios_export_has_the_refusals_and_failures_of_its_api() {
     let cells = json!({ "read": 4, "empty": 0, "unreadable": 0 });
     let expected = json!({
         "read": 3, "unreadable": 0, "unreadable_lines": [], "prices": cells, "segments": cells,
-        "skipped": { "headings": 1, "inbound": 1, "engagement": 0, "outside_period": 1 }
+        "skipped": { "headings": 1, "inbound": 1, "engagement": 0, "outside_period": 1, "unrelated": 0 }
     });
     assert_eq!(report["export"], expected);
 

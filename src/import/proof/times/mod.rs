@@ -7,7 +7,8 @@
 //! whole column or the operator decides the rest.
 
 use chrono::{
-    DateTime, FixedOffset, LocalResult, NaiveDate, NaiveTime, TimeDelta, TimeZone as _, Utc,
+    DateTime, FixedOffset, LocalResult, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta,
+    TimeZone as _, Utc,
 };
 
 use crate::domain::wall_clock;
@@ -50,7 +51,15 @@ pub enum Zone {
 }
 
 impl Zone {
-    pub(super) const UTC: Self = Self::Named(TimeZone::UTC);
+    pub(crate) const UTC: Self = Self::Named(TimeZone::UTC);
+
+    /// Every moment at which its clocks show `local`.
+    pub(crate) fn occurrences(self, local: NaiveDateTime) -> LocalResult<DateTime<Utc>> {
+        match self {
+            Self::Offset(offset) => offset.from_local_datetime(&local).map(|at| at.to_utc()),
+            Self::Named(zone) => wall_clock::occurrences(local, zone),
+        }
+    }
 }
 
 /// Parses the value of `--proof-zone`.
@@ -95,13 +104,8 @@ impl TimeParts {
     /// The instant; `None` if it is incomplete, or ambiguous at the end of daylight saving time.
     pub(super) fn at(&self, order: Option<DateOrder>, zone: Option<Zone>) -> Option<DateTime<Utc>> {
         let local = self.date?.on(order)?.and_time(self.clock?);
-        let single = |at: LocalResult<DateTime<Utc>>| at.single();
-        match (self.offset, zone?) {
-            (Some(offset), _) | (None, Zone::Offset(offset)) => {
-                single(offset.from_local_datetime(&local).map(|at| at.to_utc()))
-            }
-            (None, Zone::Named(zone)) => single(wall_clock::occurrences(local, zone)),
-        }
+        let zone = self.offset.map_or(zone?, Zone::Offset);
+        zone.occurrences(local).single()
     }
 }
 

@@ -37,6 +37,7 @@ use crate::section::{Section, values};
 
 use auth::SmtpAuth;
 use refusal::RejectionScope;
+pub(crate) use refusal::blames_recipient;
 use relay::SmtpRelay;
 use session::{SmtpConnector, is_name};
 

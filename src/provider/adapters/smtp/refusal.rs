@@ -122,6 +122,13 @@ pub(super) fn is_bad_mailbox(code: &str) -> bool {
     matches!(code, "5.1.1" | "5.1.6" | "5.1.10")
 }
 
+/// Whether a relay's next hop, by refusing a recipient or an email with this enhanced `code`, says that the mailbox
+/// does not exist.
+pub(crate) fn blames_recipient(status: u16, code: &str, text: &str) -> bool {
+    let scope = scope_of(RejectionScope::Email, status, &format!("{code} {text}"));
+    is_bad_mailbox(code) && scope == RejectionScope::Email
+}
+
 /// Whether a refusal of an email is known to be about it or its recipient, rather than assumed to be.
 pub(super) fn is_specific(text: &str) -> bool {
     by_code(text).is_some() || by_phrase(text) == Some(RejectionScope::Relaying)

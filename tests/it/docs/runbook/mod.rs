@@ -9,6 +9,7 @@ mod destinations;
 mod expected_output;
 mod incidents;
 mod page;
+mod relay_log;
 mod rotation;
 mod system;
 mod tasks;
@@ -82,6 +83,7 @@ task_tests! {
     a_mailbox_provider_defers_or_bounces_email,
     sms_pumping,
     the_log_or_the_bill_differs_from_the_ledger,
+    settle_email_from_the_postfix_log,
     continuous_reconciliation_is_failing,
     statistics_are_stale,
     messages_were_accepted_and_did_not_arrive,

@@ -45,6 +45,7 @@ pub async fn prepare(task: &str, system: &mut System) {
                 ledger.accept(soon).await;
             }
         }
+        super::relay_log::TASK => super::relay_log::prepare(system).await,
         super::wrong_text::TASK => super::wrong_text::prepare(system).await,
         "a worker is crash-looping" => incidents::crash_looping_worker(ledger).await,
         "a recipient got duplicates" => incidents::duplicate_texts(ledger).await,

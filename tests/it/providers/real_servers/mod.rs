@@ -2,4 +2,5 @@
 
 mod kannel;
 mod mailpit;
+mod postfix;
 mod scenario;

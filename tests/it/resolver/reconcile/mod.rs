@@ -2,6 +2,7 @@
 
 mod exports;
 mod findings;
+mod postfix;
 mod runs;
 
 use std::time::Duration;

@@ -1,0 +1,178 @@
+//! Reads a Postfix log as a proof file.
+//!
+//! A log is much longer than an export. Only the emails that may concern a notification in doubt become lines; of the
+//! others, just enough is kept to recognize the controls.
+
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, RandomState};
+
+use uuid::Uuid;
+
+use super::verdicts::{ExportVerdict, ExportVerdicts, LedgerContext};
+use super::{ExportLine, ExportStatus, Period, ProofFile, ProofOptions, normalize_recipient};
+use crate::domain::identity::notification_of;
+use crate::domain::matching::MAX_CLOCK_SKEW;
+use crate::import::postfix::{Owner, PostfixLog, RelayMatcher, RelayRecord, RelayedEmail};
+use crate::ledger::query::row::Row;
+
+/// What a relay's log has besides [`ProofFile::lines`].
+#[derive(Default)]
+pub(crate) struct RelayLog {
+    /// The times of its earliest and its latest line, of any program.
+    pub(super) period: Option<Period>,
+    /// Whether its times have no zone, and the operator gave none.
+    pub(crate) is_zone_assumed: bool,
+    /// Its emails, counted once for each recipient.
+    pub(super) emails: usize,
+    /// The line and send key of each accepted email that is not among the lines.
+    pub(super) other_keys: Vec<(u64, Uuid)>,
+    /// A hash of each email's queue id and recipient.
+    fingerprints: HashSet<u64>,
+    hasher: RandomState,
+    /// The lines of emails that were neither accepted nor rejected, as far as the log shows.
+    undecided: HashSet<u64>,
+}
+
+impl RelayLog {
+    /// Whether it has an email with this queue id, to this [normalized](normalize_recipient) recipient or to an unknown one.
+    pub(crate) fn lists(&self, queue_id: &str, to: &str) -> bool {
+        let fingerprints = [Some(to), None].map(|to| self.hasher.hash_one((queue_id, to)));
+        fingerprints.iter().any(|it| self.fingerprints.contains(it))
+    }
+}
+
+impl ProofFile {
+    pub(super) fn read_relay_log(
+        mut log: PostfixLog<'_>,
+        hints: &ProofOptions,
+        rows: &[Row],
+    ) -> Result<Self, String> {
+        let ids: HashSet<Uuid> = rows.iter().map(|row| row.id).collect();
+        let recipients = rows.iter().map(|row| normalize_recipient(&row.recipient));
+        let recipients: HashSet<String> = recipients.collect();
+        let (mut relay, mut lines) = (RelayLog::default(), Vec::new());
+        while let Some(page) = log.next_page().map_err(|error| error.to_string())? {
+            for RelayRecord { line, record } in page {
+                let (id, to) = (record.provider_id.unwrap_or_default(), record.to);
+                relay.emails += 1;
+                (relay.fingerprints).insert(relay.hasher.hash_one((&*id, to.as_deref())));
+                let key = record.reference;
+                let is_relevant = key.is_some_and(|key| ids.contains(&notification_of(key)))
+                    || to.as_ref().is_none_or(|to| recipients.contains(to));
+                if !is_relevant {
+                    relay.other_keys.extend(key.map(|key| (line, key)));
+                    continue;
+                }
+                (relay.undecided).extend(record.delivery.is_none().then_some(line));
+                lines.push(ExportLine {
+                    ids: vec![id],
+                    to,
+                    text: record.text,
+                    at: Some(record.at),
+                    status: match record.rejected {
+                        true => ExportStatus::Failed,
+                        false => ExportStatus::Accepted,
+                    },
+                    ..ExportLine::accepted(line, key)
+                });
+            }
+        }
+        lines.sort_by_key(|line| line.number);
+        (relay.period, relay.is_zone_assumed) = (log.summary.log_period, log.is_zone_assumed());
+        Ok(Self {
+            lines,
+            read: vec![log.describe()],
+            made_at: None,
+            without_times: None,
+            broken: log.summary.unreadable_lines,
+            times_are_late: false,
+            has_ids: true,
+            has_subjects: false,
+            inbound: 0,
+            tolerance: hints.tolerance.unwrap_or(MAX_CLOCK_SKEW),
+            relay: Some(relay),
+        })
+    }
+
+    /// Adds the lines of notifications that were requeued or closed while in doubt, which were unknown during the reading.
+    pub(crate) fn add_open_lines(&mut self, others: &LedgerContext) {
+        let Some(relay) = &mut self.relay else { return };
+        let open: HashSet<Uuid> = others.open_ids().collect();
+        let is_open = |(_, key): &mut (u64, Uuid)| open.contains(&notification_of(*key));
+        let keys = relay.other_keys.extract_if(.., is_open);
+        (self.lines).extend(keys.map(|(line, key)| ExportLine::accepted(line, Some(key))));
+        self.lines.sort_by_key(|line| line.number);
+    }
+}
+
+impl ExportLine {
+    const fn accepted(number: u64, key: Option<Uuid>) -> Self {
+        Self {
+            number,
+            key,
+            ids: Vec::new(),
+            to: None,
+            unresolved_to: None,
+            from: None,
+            text: None,
+            at: None,
+            status: ExportStatus::Accepted,
+        }
+    }
+}
+
+/// Matches the lines of a relay's log that have no known send key.
+pub(super) struct RelayVerdicts<'a> {
+    log: &'a RelayLog,
+    others: &'a LedgerContext,
+    matcher: RelayMatcher<'a>,
+    /// Notifications that a line may be about, or whose email may still go out.
+    unclear: Vec<(Uuid, u64)>,
+}
+
+impl<'a> RelayVerdicts<'a> {
+    pub(super) fn of(file: &'a ProofFile, others: &'a LedgerContext) -> Option<Self> {
+        let rows = others.compared.values();
+        let rows = rows.map(|row| (row, others.texts.get(&row.id).map(String::as_str)));
+        Some(Self {
+            log: file.relay.as_ref()?,
+            others,
+            matcher: RelayMatcher::new(rows, file.tolerance),
+            unclear: Vec::new(),
+        })
+    }
+
+    /// The notification of a line, given the one that its send key names.
+    pub(super) fn identify(&mut self, line: &ExportLine, by_key: Option<Uuid>) -> Option<Uuid> {
+        let owner = match by_key {
+            Some(id) => Owner::Certain(id),
+            None => self.matcher.owner(RelayedEmail {
+                queue_id: line.ids.first().map(String::as_str),
+                message_id: line.text.as_deref(),
+                to: line.to.as_deref(),
+                at: line.at?,
+            }),
+        };
+        let is_undecided = self.log.undecided.contains(&line.number);
+        let (certain, unclear) = match owner {
+            Owner::Certain(id) => (Some(id), Vec::from_iter(is_undecided.then_some(id))),
+            Owner::Possible(ids) if is_undecided || line.status != ExportStatus::Failed => {
+                (None, ids)
+            }
+            Owner::Possible(_) => (None, Vec::new()),
+        };
+        (self.unclear).extend(unclear.into_iter().map(|id| (id, line.number)));
+        certain
+    }
+
+    pub(super) fn finish(self, found: &mut ExportVerdicts) {
+        // A rejection is that of one request. Only a log that covers them all shows that no other was accepted.
+        (found.by_row).retain(|_, verdict| !matches!(verdict, ExportVerdict::Failed { .. }));
+        for (id, line) in self.unclear {
+            (found.by_row.entry(id)).or_insert(ExportVerdict::Unclear { line });
+        }
+        let ids = self.log.other_keys.iter().map(|it| notification_of(it.1));
+        (found.others).extend(ids.filter_map(|id| Some((id, *self.others.phases.get(&id)?))));
+        found.listed.clone_from(&self.others.listed);
+    }
+}
