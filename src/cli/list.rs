@@ -16,14 +16,15 @@ use crate::ledger::status::backlog::Backlog;
 use crate::ledger::status::missing_template::MissingTemplate;
 use crate::ledger::status::orphans::Orphans;
 use crate::ops::json::RowJson;
-use crate::ops::list::{self, Listing, NOT_CONFIGURED, row_table};
+use crate::ops::list::{self, Listing, NOT_CONFIGURED, RECENT_ONLY, row_table};
 use crate::ops::status::StatusSnapshot;
+use crate::ops::status::balance::Balance;
 use crate::ops::status::findings::HealthFinding;
 use crate::ops::status::outages::{PauseJson, ProviderOutage};
 use crate::ops::status::queues::ChannelQueues;
 use crate::ops::workers::{CrashLoop, crash_loops};
 use crate::ops::{OpsError, names};
-use crate::output::table::{indented, table};
+use crate::output::table::{align_right, indented, table};
 use crate::output::{format, json};
 
 /// List notifications, such as those that are stuck, without their content.
@@ -69,6 +70,7 @@ pub async fn run(
         let known = names::require_exist(ledger, names, channel, provider).await;
         warnings.extend(warn_if_json(known, args.json)?);
     }
+    warnings.extend(listing.is_recent.then(|| RECENT_ONLY.to_owned()));
     terminal.print(&match args.json {
         true => json::print(&json::WithWarnings {
             report: ListJson::new(&listing, names, args.stuck),
@@ -83,6 +85,7 @@ pub async fn run(
 fn render(listing: &Listing, stuck: bool) -> String {
     let Listing { rows, status, .. } = listing;
     let mut out: Vec<_> = listing.findings.iter().map(render_finding).collect();
+    out.extend(render_balances(&listing.balances).filter(|_| !listing.findings.is_empty()));
     let mut causes = table([
         "CHANNEL",
         "PROVIDER",
@@ -135,6 +138,37 @@ fn render_finding(finding: &HealthFinding) -> String {
         finding.command,
         finding.runbook
     )
+}
+
+/// The channels that have lost or refused messages, or have some that wait too long.
+fn render_balances(balances: &[Balance]) -> Option<String> {
+    let mut classes = table([
+        "LAST DAY",
+        "SENT",
+        "STOPPED",
+        "ON TIME",
+        "TOO LONG",
+        "LOST",
+        "REFUSED AT INTAKE",
+    ]);
+    for one in
+        (balances.iter()).filter(|one| one.lost + one.waiting_too_long + one.refused_at_intake > 0)
+    {
+        let ended =
+            |count| (one.counted_until).map_or_else(|| "?".into(), |_| format::number(count));
+        let open = |count| format::number(count) + if one.waiting_is_partial { "+" } else { "" };
+        classes.add_row([
+            (one.channel.as_deref()).map_or_else(|| "no channel yet".to_owned(), format::name),
+            ended(one.sent),
+            ended(one.stopped),
+            open(one.waiting_on_time),
+            open(one.waiting_too_long),
+            ended(one.lost),
+            format::number(one.refused_at_intake),
+        ]);
+    }
+    align_right(&mut classes, 1);
+    (!classes.is_empty()).then(|| indented(&classes))
 }
 
 /// Stuck notifications with the same channel, provider and cause.
@@ -197,6 +231,7 @@ struct StuckJson<'a> {
     dead_letters: Option<Vec<DeadLettersJson<'a>>>,
     restarting: Vec<CrashLoop<'a>>,
     health: &'a [HealthFinding],
+    balance: &'a [Balance],
     /// The number of waiting events, by destination.
     late_events: BTreeMap<&'static str, i64>,
 }
@@ -265,6 +300,7 @@ impl<'a> ListJson<'a> {
                 dead_letters,
                 restarting: crash_loops(&status.processes),
                 health: &listing.findings,
+                balance: &listing.balances,
                 late_events: (status.events.iter())
                     .map(|late| (late.destination.as_str(), late.events))
                     .collect(),

@@ -22,6 +22,7 @@ use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::query::filter::Filter;
 use crate::ledger::status::channel_stats::{ChannelCounts, ChannelSample, MAX_COUNTED};
 use crate::ops::pause::affected_channels;
+use crate::ops::status::balance::Balance;
 use crate::ops::status::outages::{PauseJson, describe_provider};
 use crate::ops::status::{StatusSection, StatusSnapshot};
 use crate::output::format;
@@ -48,6 +49,7 @@ struct StartPage<'a> {
     troubles: Vec<StatusProblem>,
     looked_at: Vec<&'static str>,
     has_broker: bool,
+    balance: Vec<Balance>,
     channels: Vec<ChannelView<'a>>,
     delivery: DeliveryView,
     groups: Vec<FigureRow>,
@@ -168,8 +170,9 @@ impl Console {
         let all = GroupKey::default();
         let mut delivery = self.delivery(&all, &BY_PROVIDER, period).await?;
         delivery.periods = period.tabs("/", &[]);
-        let findings = status.findings(&self.names).into_iter();
-        let problems: Vec<_> = findings.map(StatusProblem::from).collect();
+        let findings = status.findings(&self.names);
+        let balance = status.balances(&self.names, &findings);
+        let problems: Vec<_> = findings.into_iter().map(StatusProblem::from).collect();
         let urgent = problems.iter().filter(|problem| problem.urgent).count();
         let title = match urgent {
             0 if problems.is_empty() => "No problems".to_owned(),
@@ -186,6 +189,7 @@ impl Console {
             troubles: problems,
             looked_at: checks(self.queues.broker.is_enabled()),
             has_broker: self.queues.broker.is_enabled(),
+            balance,
             channels: status.channels.iter().map(view).collect(),
             groups: provider_rows(&delivery, &self.names.channels, &self.names),
             delivery,

@@ -45,7 +45,7 @@ async fn download(
     reveal_to: Option<&str>,
 ) -> Result<Response, ConsoleError> {
     let fields: Vec<(&str, &str)> = fields.iter().map(|(name, it)| (&**name, &**it)).collect();
-    let filter = list::parse(&fields)?.filter(&console.names)?;
+    let filter = list::parse(&fields)?.whole_filter(&console.names)?;
     let (channel, provider) = (filter.channel.as_deref(), filter.provider.as_deref());
     names::require_exist(&console.ledger, &console.names, channel, provider).await?;
     let permit = console.exports.clone().try_acquire_owned().map_err(|_| {

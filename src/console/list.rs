@@ -35,12 +35,15 @@ const MAX_COUNT: u32 = 10_000;
 /// A filter without an index can take long to count on a large ledger. The page is then shown without its total.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
+const RECENT_ONLY: &str = "Only notifications accepted within the last hour are listed and decided about. Use “Since” to go further back. Exports have no such limit.";
+
 #[derive(Serialize)]
 struct ListPage<'a> {
     now: DateTime<Utc>,
     stuck: bool,
     wanted: BTreeMap<&'a str, Value>,
     recent_only: bool,
+    warnings: Vec<&'a str>,
     phases: &'a [&'a str],
     deliveries: &'a [&'a str],
     channels: &'a [String],
@@ -125,6 +128,7 @@ pub(super) async fn list(
         stuck: filter.stuck,
         wanted: query.form_values(),
         recent_only: query.is_recent_only(),
+        warnings: Vec::from_iter(query.is_recent_only().then_some(RECENT_ONLY)),
         phases: &Phase::ALL.map(Phase::as_str),
         deliveries: &Delivery::ALL.map(Delivery::as_str),
         channels: &console.names.channels,

@@ -237,8 +237,8 @@ fn linked_row(scope: &GroupKey, since: DateTime<Utc>, key: GroupKey, totals: Tot
     let value = |one| key.get(one).or_else(|| scope.get(one));
     let conditions = Dimension::ALL.into_iter();
     let conditions = conditions.filter_map(|one| Some((one.as_str(), value(one)?)));
-    let filter: Vec<(&str, &str)> = conditions.chain([("since", &*since)]).collect();
-    FigureRow::new(key.clone(), totals, Some(&filter))
+    let filter: Vec<(&str, &str)> = conditions.collect();
+    FigureRow::new(key.clone(), totals, Some((&filter, &since)))
 }
 
 fn conditions(scope: &GroupKey) -> Vec<(&'static str, &str)> {

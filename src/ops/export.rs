@@ -78,9 +78,13 @@ impl Export {
         let mut filter = request.filter;
         // A relative range must not move between pages.
         let now = ledger.now().await?;
-        let accepted = [&mut filter.since, &mut filter.until];
+        let past = [
+            &mut filter.since,
+            &mut filter.until,
+            &mut filter.ended_since,
+        ];
         let scheduled = [&mut filter.send_from, &mut filter.send_before];
-        for end in accepted.into_iter().chain(scheduled) {
+        for end in past.into_iter().chain(scheduled) {
             *end = end.map(|end| Moment::At(end.at(now)));
         }
         // The same selection, without naming every phase in the audit log.

@@ -12,7 +12,7 @@ use crate::domain::receipt::Delivery;
 use crate::domain::{country, destination, failure};
 use crate::import::region::Regions;
 use crate::intake::summary::MessageSummary;
-use crate::ledger::query::filter::{Filter, Moment};
+use crate::ledger::query::filter::{Filter, Moment, Subset};
 use crate::output::format;
 use crate::section::values::unknown_name;
 
@@ -75,11 +75,14 @@ pub(crate) const FIELDS: &[FilterField] = &[
     FilterField {
         flag: "phase",
         value_name: "PHASE",
-        help: "Only these phases, separated by commas",
+        help: "Only these phases, separated by commas. Or one of: lost, refused, due, retrying, resolving",
         scope: NOTIFICATIONS,
         repeatable: true,
-        set: |filter, text| extend(&mut filter.phases, text.split(',').map(phase)),
-        get: |filter| strings(&filter.phases),
+        set: |filter, text| text.split(',').try_for_each(|name| add_phase(filter, name)),
+        get: |filter| match filter.subset {
+            Some(subset) => strings([subset.as_str()]),
+            None => strings(&filter.phases),
+        },
     },
     FilterField {
         flag: "delivery",
@@ -166,6 +169,15 @@ pub(crate) const FIELDS: &[FilterField] = &[
         repeatable: false,
         set: |filter, text| set(&mut filter.until, time::parse_past(text)),
         get: |filter| strings(filter.until.map(absolute)),
+    },
+    FilterField {
+        flag: "ended-since",
+        value_name: "WHEN",
+        help: "Only those that were sent or ended since this time, as `nuncio stats` counts them. Needs --phase or --delivery with a failure",
+        scope: NOTIFICATIONS,
+        repeatable: false,
+        set: |filter, text| set(&mut filter.ended_since, time::parse_past(text)),
+        get: |filter| strings(filter.ended_since.map(absolute)),
     },
     FilterField {
         flag: "to",
@@ -269,6 +281,19 @@ pub(crate) fn inspects_messages(filter: &Filter) -> bool {
 /// Checks the conditions against each other, and puts the recipient in canonical form.
 pub(crate) fn normalize(mut filter: Filter, names: &ConfiguredNames) -> Result<Filter, OpsError> {
     time::check_order(filter.since, filter.until)?;
+    if filter.ended_since.is_some() && !filter.has_only_failures() {
+        return Err(OpsError::Usage(
+            "--ended-since needs --phase with final phases other than sent, or --delivery with undelivered, bounced or \
+             complained. For other notifications, --since selects by the time of acceptance"
+                .to_owned(),
+        ));
+    }
+    if filter.subset == Some(Subset::Lost) {
+        filter.at_least_once.clone_from(&names.at_least_once);
+        (filter.at_least_once)
+            .retain(|name| filter.channel.as_ref().is_none_or(|only| only == name));
+        (filter.phases).extend((!filter.at_least_once.is_empty()).then_some(Phase::Suppressed));
+    }
     if let Some(to) = &mut filter.to {
         *to = canonical(to, filter.channel.as_deref(), names)?;
     }
@@ -342,6 +367,26 @@ fn metadata(text: &str) -> Result<(String, String), String> {
     }
 }
 
+fn add_phase(filter: &mut Filter, name: &str) -> Result<(), String> {
+    let subset = Subset::ALL.into_iter().find(|one| one.as_str() == name);
+    if let Some(subset) = filter
+        .subset
+        .or(subset)
+        .filter(|_| !filter.phases.is_empty())
+    {
+        return Err(format!(
+            "{} cannot be combined with other phases",
+            subset.as_str()
+        ));
+    }
+    filter.subset = subset;
+    match subset {
+        Some(subset) => filter.phases.extend(subset.phases()),
+        None => filter.phases.push(phase(name)?),
+    }
+    Ok(())
+}
+
 fn phase(text: &str) -> Result<Phase, String> {
     if text.contains("doubt") {
         return Err(
@@ -350,7 +395,9 @@ fn phase(text: &str) -> Result<Phase, String> {
                 .to_owned(),
         );
     }
-    one_of("phase", &Phase::ALL, Phase::as_str, text)
+    let names = (Phase::ALL.map(Phase::as_str).into_iter()).chain(Subset::ALL.map(Subset::as_str));
+    let found = Phase::ALL.into_iter().find(|one| one.as_str() == text);
+    found.ok_or_else(|| unknown_name("phase", text, names))
 }
 
 fn delivery(text: &str) -> Result<Delivery, String> {

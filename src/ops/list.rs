@@ -6,6 +6,7 @@ use std::time::Duration;
 use comfy_table::Table;
 
 use super::lookup;
+use super::status::balance::Balance;
 use super::status::findings::HealthFinding;
 use super::status::queues::ChannelQueues;
 use super::status::{StatusSection, StatusSnapshot};
@@ -23,6 +24,10 @@ use crate::output::table::table;
 /// The default time range for final phases: there can be millions of rows a day, with only a coarse index by time.
 const DEFAULT_RANGE: Duration = Duration::from_secs(3600);
 
+/// The warning that [`DEFAULT_RANGE`] was applied.
+pub(crate) const RECENT_ONLY: &str =
+    "Only notifications accepted within the last hour are listed; use --since to go further back.";
+
 /// The start of a provider's message is enough to see what is wrong; `explain` shows the rest.
 const MAX_CAUSE_CHARS: usize = 60;
 
@@ -39,6 +44,8 @@ pub(crate) struct Listing {
     pub status: StatusSnapshot,
     /// The findings that match the filter. Only a list of stuck notifications has every kind.
     pub findings: Vec<HealthFinding>,
+    /// Of the channels that match the filter, for a list of stuck notifications.
+    pub balances: Vec<Balance>,
     /// `None` if they belong on the list and the broker could not be queried.
     pub dead_letters: Option<Vec<QueueDepth>>,
 }
@@ -55,7 +62,8 @@ pub(crate) async fn read(
 
     // Open rows are few and have their own indexes, as do keys.
     let is_open = !filter.phases.is_empty() && filter.phases.iter().all(|phase| !phase.is_final());
-    let is_recent = filter.since.is_none() && filter.ids.is_none() && !filter.stuck && !is_open;
+    let has_start = filter.since.or(filter.ended_since).is_some();
+    let is_recent = !has_start && filter.ids.is_none() && !filter.stuck && !is_open;
     if is_recent {
         filter.since = Some(Moment::Ago(DEFAULT_RANGE));
     }
@@ -70,8 +78,9 @@ pub(crate) async fn read(
     if with_orphans {
         sections.extend([Channels, StatusSection::Orphans, StatusSection::Health]);
     }
-    if with_dead_letters && filter.channel.is_none() {
-        sections.extend([StatusSection::Events, StatusSection::Quarantined]);
+    if with_dead_letters {
+        sections.push(StatusSection::Quarantined);
+        sections.extend(filter.channel.is_none().then_some(StatusSection::Events));
     }
     let mut status = StatusSnapshot::read(ledger, names, &filter, &sections).await?;
 
@@ -94,6 +103,8 @@ pub(crate) async fn read(
         status.queues = queues(&channels).await.into();
     }
     let mut findings = status.findings(names);
+    let mut balances = status.balances(names, &findings);
+    balances.retain(|one| one.channel.as_deref().is_none_or(is_selected));
     findings.retain(|finding| concerns(finding, names, &filter));
     status.events.retain(|backlog| backlog.is_late());
     status.backlogs.retain(|backlog| {
@@ -104,6 +115,7 @@ pub(crate) async fn read(
     let is_known = !with_dead_letters || status.queues.error.is_none();
     Ok(Listing {
         findings,
+        balances,
         rows,
         more,
         is_recent,

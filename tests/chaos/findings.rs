@@ -43,16 +43,23 @@ pub async fn assert_unsent_are_reported(world: &World, config: &Config, channels
     unsent.len() as u64
 }
 
-/// Once every row is final or parked, the findings are the parked rows, and after a fault perhaps [`LASTING`] ones.
+/// Once every row is final or parked, the findings are the parked rows and rows that really were lost, and after a
+/// fault perhaps [`LASTING`] ones.
 pub async fn assert_none_remain(world: &World, config: &Config, had_faults: bool) {
     let rows = world.rows().await;
     let parked = rows.iter().filter(|row| row.phase == Phase::Parked).count() as u64;
-    let what = format!("the only findings are {parked} parked rows");
+    let lost = |channel: &Value| {
+        let own = rows.iter().filter(|row| *channel == row.channel);
+        let phases = [Phase::Failed, Phase::Expired, Phase::Unconfirmed];
+        own.filter(|row| phases.contains(&row.phase)).count() as u64
+    };
+    let what = format!("the only findings are {parked} parked rows, and lost ones");
     assert_eventually(world, config, &what, |findings| {
         let (mut reported, mut others) = (0, BTreeSet::new());
         for one in findings {
             match one["code"].as_str().expect("a code") {
                 "parked" => reported += one["count"].as_u64().expect("a count"),
+                "unsent" if one["count"].as_u64() <= Some(lost(&one["channel"])) => {}
                 code => others.extend([code]),
             }
         }

@@ -49,7 +49,7 @@ impl ListQuery {
             let field = url_fields().find(|(known, _)| known == name);
             if let Some((name, field)) = field.filter(|_| !value.is_empty()) {
                 match (&*name, value) == ANY_PHASE {
-                    true => query.typed.phases = Phase::ALL.into(),
+                    true => (query.typed.phases, query.typed.subset) = (Phase::ALL.into(), None),
                     false => (field.set)(&mut query.typed, value)
                         .map_err(|error| invalid(&name, &error))?,
                 }
@@ -77,10 +77,16 @@ impl ListQuery {
         links::list(&self.fields().collect::<Vec<_>>())
     }
 
-    /// The filter to query with.
-    pub fn filter(&self, names: &ConfiguredNames) -> Result<Filter, ConsoleError> {
+    /// The filter without the default period, for exports.
+    pub fn whole_filter(&self, names: &ConfiguredNames) -> Result<Filter, ConsoleError> {
         let mut filter = filter::normalize(self.typed.clone(), names)?;
         filter.stuck = filter.phases.is_empty() && filter.deliveries.is_empty();
+        Ok(filter)
+    }
+
+    /// The filter of the list on the page.
+    pub fn filter(&self, names: &ConfiguredNames) -> Result<Filter, ConsoleError> {
+        let mut filter = self.whole_filter(names)?;
         if self.is_recent_only() {
             filter.since = Some(Moment::Ago(DEFAULT_PERIOD));
         }
@@ -92,7 +98,7 @@ impl ListQuery {
         let (phases, deliveries) = (&self.typed.phases, &self.typed.deliveries);
         let includes_final = phases.iter().any(|phase| phase.is_final())
             || (phases.is_empty() && !deliveries.is_empty());
-        includes_final && self.typed.since.is_none()
+        includes_final && self.typed.since.or(self.typed.ended_since).is_none()
     }
 
     /// The typed values for the form.
@@ -182,7 +188,9 @@ mod tests {
             json!({ "phase": "queued", "metadata": ["campaign=spring", "team=a b"] })
         );
         for invalid in [
-            &[("phase", "lost")][..],
+            &[("phase", "gone")][..],
+            &[("phase", "lost,sent")],
+            &[("phase", "sent"), ("phase", "due")],
             &[("phase", "--yes")],
             &[("channel", "a"), ("channel", "b")],
         ] {

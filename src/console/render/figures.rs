@@ -15,7 +15,7 @@ const NOTABLE_PERCENT: u64 = 5;
 pub type Outcome = (&'static str, &'static str, fn(&Totals) -> u64);
 
 /// Disjoint outcomes, in the order in which they are stacked.
-pub const OUTCOMES: [Outcome; 9] = [
+pub const OUTCOMES: [Outcome; 11] = [
     ("Delivered", "delivered", |totals| totals.delivered),
     ("Sent, no final receipt", "sent", |totals| {
         let reported = totals.delivered + totals.undelivered + totals.bounced + totals.complained;
@@ -27,8 +27,15 @@ pub const OUTCOMES: [Outcome; 9] = [
     ("Complained", "complained", |totals| totals.complained),
     ("Failed", "failed", |totals| totals.failed),
     ("Expired", "expired", |totals| totals.expired),
+    ("Unconfirmed", "unconfirmed", |totals| totals.unconfirmed),
     ("Suppressed", "suppressed", |totals| totals.suppressed),
+    ("Cancelled or superseded", "cancelled", |totals| {
+        totals.cancelled + totals.superseded
+    }),
 ];
+
+/// The list's conditions, and the start of the period.
+type ListFilter<'a> = (&'a [(&'a str, &'a str)], &'a str);
 
 /// The totals of one group.
 #[derive(Serialize)]
@@ -57,6 +64,8 @@ struct Figure {
     /// A share, or why there is none.
     note: Option<String>,
     notable: bool,
+    /// Its tile and column are left out while the total is zero.
+    optional: bool,
     href: Option<String>,
 }
 
@@ -69,8 +78,9 @@ struct BarPart {
 }
 
 impl FigureRow {
-    /// `filter` selects the group's notifications in the list. It is `None` if the list has no such filter.
-    pub fn new(key: GroupKey, totals: Totals, filter: Option<&[(&str, &str)]>) -> Self {
+    /// `filter` selects the group's notifications in the list, since the given time. It is `None` if the list has no such
+    /// filter.
+    pub fn new(key: GroupKey, totals: Totals, filter: Option<ListFilter<'_>>) -> Self {
         let percentile = |share| {
             let time = totals.time_to_send.percentile(share)?;
             Some(match time.as_millis() {
@@ -89,27 +99,38 @@ impl FigureRow {
     }
 }
 
-/// Templates select ranges of these, so the order matters.
-fn figures(totals: &Totals, filter: Option<&[(&str, &str)]>) -> Vec<Figure> {
+/// Templates skip the first few, so the order matters. Shares are of the messages that were meant to be sent.
+fn figures(totals: &Totals, filter: Option<ListFilter<'_>>) -> Vec<Figure> {
     let figure = |label, value: u64, condition: (&str, &str)| Figure {
         label,
         value,
         note: None,
         notable: false,
-        href: (filter.filter(|_| value > 0))
-            .map(|rest| links::list(&[&[condition], rest].concat())),
-    };
-    let bad = |label, value: u64, of: u64, condition| Figure {
-        note: (value > 0).then(|| share(value, of)),
-        notable: value > 0 && value * 100 >= of * NOTABLE_PERCENT,
-        ..figure(label, value, condition)
+        optional: false,
+        href: (filter.filter(|_| value > 0)).map(|(rest, since)| {
+            // Only failures can be listed by the time at which statistics count them.
+            let time = match condition.1 {
+                "any" | "sent" | "delivered" | "forwarded" => ("since", since),
+                _ => ("ended_since", since),
+            };
+            links::list(&[&[condition], rest, &[time]].concat())
+        }),
     };
     let sent = totals.sent;
-    let ended = sent + totals.failed + totals.expired;
+    let ended = sent + totals.failed + totals.expired + totals.unconfirmed;
+    let bad = |label, value: u64, condition| Figure {
+        note: (value > 0).then(|| share(value, ended)),
+        notable: value > 0 && value * 100 >= ended * NOTABLE_PERCENT,
+        ..figure(label, value, condition)
+    };
+    let optional = |figure| Figure {
+        optional: true,
+        ..figure
+    };
     let delivered = Figure {
         note: (sent > 0).then(|| match totals.without_receipt == sent {
             true => "no receipts".to_owned(),
-            false => share(totals.delivered, sent),
+            false => share(totals.delivered, ended),
         }),
         ..figure("Delivered", totals.delivered, ("delivery", "delivered"))
     };
@@ -120,20 +141,33 @@ fn figures(totals: &Totals, filter: Option<&[(&str, &str)]>) -> Vec<Figure> {
         bad(
             "Undelivered",
             totals.undelivered,
-            sent,
             ("delivery", "undelivered"),
         ),
-        bad("Bounced", totals.bounced, sent, ("delivery", "bounced")),
-        bad("Failed", totals.failed, ended, ("phase", "failed")),
-        figure("Suppressed", totals.suppressed, ("phase", "suppressed")),
-        bad("Deferred", totals.deferred, sent, ("delivery", "forwarded")),
-        bad("Expired", totals.expired, ended, ("phase", "expired")),
-        bad(
+        bad("Bounced", totals.bounced, ("delivery", "bounced")),
+        optional(bad("Deferred", totals.deferred, ("delivery", "forwarded"))),
+        optional(bad(
             "Complained",
             totals.complained,
-            sent,
             ("delivery", "complained"),
-        ),
+        )),
+        bad("Failed", totals.failed, ("phase", "failed")),
+        optional(bad("Expired", totals.expired, ("phase", "expired"))),
+        optional(bad(
+            "Unconfirmed",
+            totals.unconfirmed,
+            ("phase", "unconfirmed"),
+        )),
+        figure("Suppressed", totals.suppressed, ("phase", "suppressed")),
+        optional(figure(
+            "Cancelled",
+            totals.cancelled,
+            ("phase", "cancelled"),
+        )),
+        optional(figure(
+            "Superseded",
+            totals.superseded,
+            ("phase", "superseded"),
+        )),
     ]
 }
 
@@ -168,6 +202,26 @@ mod tests {
     fn a_share_is_never_rounded_to_0_or_100_percent() {
         let shares = [0, 1, 12_345, 99_999, 100_000].map(|part| share(part, 100_000));
         assert_eq!(shares, ["0%", "<0.1%", "12.3%", "99.9%", "100%"]);
+    }
+
+    #[test]
+    fn shares_count_every_message_that_was_meant_to_be_sent() {
+        let totals = Totals {
+            sent: 20,
+            delivered: 20,
+            expired: 70,
+            unconfirmed: 10,
+            cancelled: 900,
+            ..Totals::default()
+        };
+        let all = figures(&totals, None).into_iter();
+        let shares: Vec<_> = all
+            .filter_map(|one| Some(format!("{} {}", one.label, one.note?)))
+            .collect();
+        assert_eq!(
+            shares,
+            ["Delivered 20.0%", "Expired 70.0%", "Unconfirmed 10.0%"]
+        );
     }
 
     #[test]

@@ -6,24 +6,25 @@ use super::links;
 use crate::domain::health::{FindingCode, Level};
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ops::status::findings::HealthFinding;
+use crate::ops::status::overdue::IN_QUEUE;
 use crate::output::rich_text::RichText;
 
 /// What the findings cover, as shown to operators.
 pub fn checks(has_broker: bool) -> Vec<&'static str> {
     let mut all = vec![
         "notifications in doubt or parked",
-        "overdue notifications and lasting retries",
+        "overdue messages and lasting retries",
         "unavailable providers and pauses",
         "missing and crash-looping workers",
         "channels and providers missing from the configuration",
-        "messages quarantined within the last hour",
+        "messages in quarantine",
         "undelivered events",
         "unreadable or delayed outboxes",
         "delivery, deferral, refusal, bounce and complaint rates",
         "SMS to consecutive numbers",
         "missing or rejected receipts, and failing lookups",
         "budgets, and backlogs that will expire",
-        "messages that expired or were dropped by a limit",
+        "messages that were lost or dropped within the last day",
         "the last reconciliation",
         "messages refused over HTTP or SMTP",
         "overdue pruning",
@@ -115,34 +116,43 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
     );
     let list =
         |(name, value): (&str, &str)| ("View", filtered(&[(name, value), ("since", &since)]));
+    let ended = |conditions: &[(&str, &str)]| {
+        (
+            "View",
+            filtered(&[conditions, &[("ended_since", &*since)]].concat()),
+        )
+    };
     let page = |path: &str, name: &Option<String>| Some(format!("{path}/{}", name.as_ref()?));
     match finding.code {
-        FindingCode::Undelivered => list(("delivery", "undelivered")),
+        FindingCode::Undelivered => ended(&[("delivery", "undelivered")]),
         FindingCode::Deferred => list(("delivery", "forwarded")),
         FindingCode::Pumping => list(("phase", "any")),
-        FindingCode::Refusals => list(("phase", "failed")),
-        FindingCode::Bounces => list(("delivery", "bounced")),
-        FindingCode::Complaints => list(("delivery", "complained")),
+        FindingCode::Refusals => ended(&[("phase", "refused")]),
+        FindingCode::Bounces => ended(&[("delivery", "bounced")]),
+        FindingCode::Complaints => ended(&[("delivery", "complained")]),
         FindingCode::ReceiptsStopped | FindingCode::ReceiptsRejected => list(("phase", "sent")),
         FindingCode::Parked => ("Decide", filtered(&[("cause", cause)])),
-        FindingCode::Dropped | FindingCode::Unsent => {
-            ("View", filtered(&[("error", cause), ("since", "2d")]))
-        }
+        FindingCode::Dropped => ended(&[("phase", "suppressed"), ("error", cause)]),
+        FindingCode::Unsent => ended(&[("phase", "lost")]),
         FindingCode::LogUnreliable
         | FindingCode::LookupsFailing
         | FindingCode::InDoubt
-        | FindingCode::ResolverStalled => ("View", filtered(&[("phase", "sending")])),
-        FindingCode::ProviderUnavailable
-        | FindingCode::Paused
-        | FindingCode::Overdue
-        | FindingCode::Retrying => ("View queued", filtered(&[("phase", "queued")])),
+        | FindingCode::ResolverStalled => ("View", filtered(&[("phase", "resolving")])),
+        FindingCode::Overdue if cause != IN_QUEUE => ("View", filtered(&[("phase", "due")])),
+        FindingCode::Retrying => ("View", filtered(&[("phase", "retrying")])),
+        FindingCode::ProviderUnavailable | FindingCode::Paused => {
+            ("View queued", filtered(&[("phase", "queued")]))
+        }
         FindingCode::NotConfigured if finding.provider.is_some() => ("View", filtered(&[])),
         FindingCode::NotConfigured => ("View", filtered(&[("phase", "queued,sending,parked")])),
         FindingCode::Unrenderable => {
             let key = finding.example.as_deref().unwrap_or_default();
             ("View example", links::href("/find", &[("q", key)]))
         }
-        FindingCode::Budget | FindingCode::BacklogExpiring | FindingCode::DeadLetters => {
+        FindingCode::Budget
+        | FindingCode::Overdue
+        | FindingCode::BacklogExpiring
+        | FindingCode::DeadLetters => {
             let href = page("/channels", &finding.channel);
             ("View channel", href.unwrap_or_default())
         }

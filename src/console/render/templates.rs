@@ -18,7 +18,7 @@ pub const SOURCES: &[(&str, &str)] = templates! {
         "audit", "channel", "decision", "found", "frame", "list", "login", "notification", "person", "plan",
         "quarantine", "quarantined", "reconciliation", "reconciliations", "refusal", "start", "stats", "suppression", "workers",
     ],
-    "parts": ["address", "bulk", "chart", "delivery", "figures", "filter", "pager", "phase", "providers", "tabs", "verdict"],
+    "parts": ["address", "balance", "bulk", "chart", "delivery", "figures", "filter", "pager", "phase", "providers", "tabs", "verdict"],
 };
 
 static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {

@@ -2,6 +2,7 @@
 //! so they cannot disagree. `docs/operations/health.md` lists the thresholds.
 
 pub mod backlog;
+pub mod balance;
 pub mod outbox;
 pub mod rates;
 #[cfg(test)]
@@ -74,7 +75,7 @@ codes! {
         BrokerUnreachable = "broker_unreachable",
         /// Messages wait, and no worker is running or consumes their queue.
         NoWorker = "no_worker",
-        /// Notifications have been due for too long.
+        /// Notifications have been due for too long, or messages will wait too long in RabbitMQ.
         Overdue = "overdue",
         /// Notifications have been failing and waiting for retries for too long.
         Retrying = "retrying",
@@ -92,11 +93,11 @@ codes! {
         DeadLetters = "dead_letters",
         /// A blocked range suppresses messages, or a send limit those of an at-least-once channel.
         Dropped = "dropped",
-        /// Many notifications have expired or run out of attempts.
+        /// Too many notifications were lost: see [`balance`].
         Unsent = "unsent",
         /// An operator has paused a channel or provider.
         Paused = "paused",
-        /// Messages were quarantined recently.
+        /// Messages are in quarantine.
         Quarantined = "quarantined",
         /// Many messages were refused over HTTP or SMTP.
         IntakeRefused = "intake_refused",

@@ -139,6 +139,21 @@ impl Totals {
         self.time_to_send.merge(&other.time_to_send);
     }
 
+    /// The notifications that ended in this phase.
+    #[must_use]
+    pub const fn in_phase(&self, phase: Phase) -> u64 {
+        match phase {
+            Phase::Queued | Phase::Sending | Phase::Parked => 0,
+            Phase::Sent => self.sent,
+            Phase::Failed => self.failed,
+            Phase::Expired => self.expired,
+            Phase::Superseded => self.superseded,
+            Phase::Suppressed => self.suppressed,
+            Phase::Cancelled => self.cancelled,
+            Phase::Unconfirmed => self.unconfirmed,
+        }
+    }
+
     /// Adds notifications with a stored [`status`]. One that a newer version has added is ignored.
     pub fn add(&mut self, status: &str, count: u64) {
         let counters: &mut [&mut u64] = match status {

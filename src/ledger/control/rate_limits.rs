@@ -80,6 +80,21 @@ impl Ledger {
         })
     }
 
+    /// The send rates per second that were learned from these providers' throttling, and still apply.
+    pub async fn learned_rates(
+        &self,
+        providers: &[String],
+    ) -> Result<Vec<(String, f64)>, LedgerError> {
+        let query = sqlx::query!(
+            r#"select name, rate as "rate!" from provider_limit
+             where name = any($1) and rate is not null and throttled_at > now() - make_interval(secs => $2)"#,
+            providers,
+            seconds(FORGET_AFTER),
+        );
+        let rows = self.fetch_all(query).await?.into_iter();
+        Ok(rows.map(|row| (row.name, row.rate)).collect())
+    }
+
     /// Replaces the controller's state and starts a new sample. Returns `false` if another process did so first.
     pub async fn adjust_limit(
         &self,

@@ -45,7 +45,36 @@ pub struct QuarantineLine {
     pub detail: String,
 }
 
+/// The messages from one queue that are still in quarantine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HeldMessages {
+    pub queue: String,
+    pub count: i64,
+    /// When the latest arrived.
+    pub last_at: DateTime<Utc>,
+    /// The most frequent reason.
+    pub reason: String,
+    /// The database's clock at the time of the query.
+    pub now: DateTime<Utc>,
+}
+
 impl Ledger {
+    /// Counts the held messages of one queue or of all, the largest group first.
+    pub async fn held_by_queue(
+        &self,
+        only: Option<&str>,
+    ) -> Result<Vec<HeldMessages>, LedgerError> {
+        let query = sqlx::query_as!(
+            HeldMessages,
+            r#"select queue, count(*) as "count!", max(last_at) as "last_at!",
+                mode() within group (order by reason) as "reason!", now() as "now!"
+             from quarantine where state = 'held' and ($1::text is null or queue = $1)
+             group by queue order by 2 desc, queue"#,
+            only,
+        );
+        self.fetch_all(query).await
+    }
+
     /// Counts quarantined messages by reason, most frequent first. Applies only the filter's `queue` and `held`.
     pub async fn quarantine_counts(
         &self,

@@ -36,6 +36,53 @@ impl Moment {
     }
 }
 
+/// A part of some phases that a finding counts. Operators name it like a phase.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subset {
+    /// See [`crate::domain::health::balance`].
+    Lost,
+    /// Failed, without having run out of attempts.
+    Refused,
+    /// Queued, and its time has come.
+    Due,
+    /// Queued for a retry, 15 minutes or more after it first came due.
+    Retrying,
+    /// Sending, and in doubt.
+    Resolving,
+}
+
+impl Subset {
+    pub const ALL: [Self; 5] = [
+        Self::Lost,
+        Self::Refused,
+        Self::Due,
+        Self::Retrying,
+        Self::Resolving,
+    ];
+
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Lost => "lost",
+            Self::Refused => "refused",
+            Self::Due => "due",
+            Self::Retrying => "retrying",
+            Self::Resolving => "resolving",
+        }
+    }
+
+    /// The phases that it is a part of. Only at-least-once channels also lose `suppressed` notifications.
+    #[must_use]
+    pub const fn phases(self) -> &'static [Phase] {
+        match self {
+            Self::Lost => &[Phase::Failed, Phase::Expired, Phase::Unconfirmed],
+            Self::Refused => &[Phase::Failed],
+            Self::Due | Self::Retrying => &[Phase::Queued],
+            Self::Resolving => &[Phase::Sending],
+        }
+    }
+}
+
 /// Selects notifications, quarantined messages or messages in a queue. All given conditions must hold, and the default
 /// selects everything. `ops::filter` says which conditions operators can set, and what each applies to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,6 +97,10 @@ pub struct Filter {
     pub stuck: bool,
     /// In one of these phases.
     pub phases: Vec<Phase>,
+    /// In this part of those phases.
+    pub subset: Option<Subset>,
+    /// For [`Subset::Lost`]: the channels on which a send limit causes a loss.
+    pub at_least_once: Vec<String>,
     /// On this channel.
     pub channel: Option<String>,
     /// Last sent, or to be sent, through this provider.
@@ -69,6 +120,8 @@ pub struct Filter {
     pub since: Option<Moment>,
     /// Accepted, or last quarantined, before this time.
     pub until: Option<Moment>,
+    /// Sent, or else final, at or after this time, which is when statistics count it.
+    pub ended_since: Option<Moment>,
     /// To this recipient, in canonical form. Case-insensitive.
     pub to: Option<String>,
     pub stream: Option<String>,
@@ -135,6 +188,22 @@ impl Filter {
             || self.key_prefix.is_some()
             || self.send_from.is_some()
             || self.send_before.is_some()
+    }
+
+    /// Whether it asks only for delivery statuses whose receipts write a history line, and so have an index.
+    pub(crate) fn has_only_bad_deliveries(&self) -> bool {
+        let is_bad = |delivery: &Delivery| match delivery {
+            Delivery::Undelivered | Delivery::Bounced | Delivery::Complained => true,
+            Delivery::Accepted | Delivery::Forwarded | Delivery::Delivered => false,
+        };
+        !self.deliveries.is_empty() && self.deliveries.iter().all(is_bad)
+    }
+
+    /// Whether an index finds its matches without a time of acceptance, as `ended_since` requires.
+    pub(crate) fn has_only_failures(&self) -> bool {
+        let is_unsent = |phase: &Phase| phase.is_final() && *phase != Phase::Sent;
+        self.has_only_bad_deliveries()
+            || (!self.phases.is_empty() && self.phases.iter().all(is_unsent))
     }
 
     /// The regular expressions that the recipient must match.

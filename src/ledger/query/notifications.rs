@@ -4,9 +4,10 @@ use std::cmp::Reverse;
 
 use uuid::Uuid;
 
-use super::filter::{Filter, SortKey, moment_params};
+use super::filter::{Filter, SortKey, Subset, moment_params};
 use super::row::{HistoryEntry, Row};
 use crate::domain::failure;
+use crate::domain::health::balance;
 use crate::domain::notification::Content;
 use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
@@ -96,7 +97,27 @@ macro_rules! matching {
                         else error.reason <> 'expired' and last_text ~ $26 end)
                 -- A message's copies stand for the marker that cancels further ones.
                 and (recipient <> no_recipient() or $27::bool or content <> '{}'
-                    or (select true from message_copy where message_id = n.id and recipients is null limit 1) is null)"#],
+                    or (select true from message_copy where message_id = n.id and recipients is null limit 1) is null)
+                and (num_nonnulls($28::timestamptz, $29::float8) = 0 or in_period(
+                    least(settled_at, case when phase = 'sent' then last_request_at end), $28, $29, null, null))
+                and ($30::text is null or case $30
+                    when 'due' then due_at <= now()
+                    when 'retrying' then sends > 0 and due_at > now()
+                        and greatest(accepted_at, send_at) < now() - interval '15 minutes'
+                    when 'resolving' then doubt_since is not null or lease_end(due_at, last_request_at) <= now()
+                    when 'refused' then error.reason <> 'attempts_exhausted'
+                    when 'lost' then case phase
+                        when 'suppressed' then n.channel = any($31) and error.reason = any($32)
+                        -- Unless it was cancelled ahead, closed by a person or a cancellation, or superseded.
+                        when 'unconfirmed' then not (attempt = 0 and recipient = no_recipient())
+                            and (select h.event = 'person' or h.actor = 'ledger' from history h
+                                where h.notification_id = n.id
+                                    and h.at between n.settled_at and n.settled_at + interval '30 seconds'
+                                order by h.id limit 1) is not true
+                            and (expires_at <= settled_at or not exists (select from stream newest
+                                where newest.channel = n.channel and newest.name = n.stream
+                                    and is_behind_stream(n.seq, n.id, newest.seq, newest.taken_by)))
+                        else true end end)"#],
             "case when $1 is null and cardinality($23) = 1 and 'sent' <> all($23) then entry_phase end desc,
              -- Keeps Postgres from scanning the time index when ids are given.
              case when $1 is null then accepted_at else accepted_at + interval '0' end desc",
@@ -105,6 +126,11 @@ macro_rules! matching {
             $filter.error,
             $filter.error.as_deref().map(failure::code_pattern),
             $filter.with_markers,
+            moment_params($filter.ended_since).0,
+            moment_params($filter.ended_since).1,
+            $filter.subset.map(Subset::as_str),
+            &$filter.at_least_once,
+            &balance::lost_suppressions() as &[&str],
         )
     };
 }
@@ -219,15 +245,15 @@ impl Ledger {
             select accepted_at as "accepted_at!", id as "id!" from notification n
             left join lateral (
                 select * from notification_error(id, attempt, phase::text, settled_at, delivery::text, delivery_at)
-                -- The offset lets Postgres skip the function unless the filter has an error.
-                where $25::text is not null offset 0
+                -- The offset lets Postgres skip the function unless the filter needs it.
+                where $25::text is not null or $30::text is not null offset 0
             ) error on true"#
         );
         let rows = self.fetch_all(query).await?.into_iter();
         Ok(rows.map(|row| (Reverse(row.accepted_at), row.id)).collect())
     }
 
-    /// Up to `limit` open notifications that match the filter, ignoring its deliveries, in the order of
+    /// Up to `limit` open notifications that match the filter, ignoring its deliveries and subset, in the order of
     /// [`Ledger::rows`].
     pub(crate) async fn open_ids(
         &self,
@@ -269,8 +295,7 @@ impl Ledger {
                 and not $25::bool"#],
             "accepted_at desc",
             phases as &[Phase],
-            // Rows in doubt have always been attempted.
-            phases.contains(&Phase::Queued) && filter.cause.is_none(),
+            phases.contains(&Phase::Queued) && !filter.has_only_attempted(),
             filter.error.is_some(),
         );
         self.fetch_all(query).await

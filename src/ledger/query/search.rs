@@ -2,9 +2,10 @@
 
 use std::cmp::Reverse;
 
+use chrono::TimeDelta;
 use uuid::Uuid;
 
-use super::filter::{Filter, SortKey, moment_params};
+use super::filter::{Filter, Moment, SortKey, Subset, moment_params};
 use super::row::Row;
 use super::stuck::MAX_DETAIL_MATCHES;
 use super::time_ranges::{TimeRange, TimeRangeCursor};
@@ -20,6 +21,9 @@ const MAX_INDEX_MATCHES: u32 = 50_000;
 
 /// The same limit for metadata, whose matches are spread over the whole table.
 const MAX_METADATA_MATCHES: u32 = 10_000;
+
+/// A receipt can precede the time at which statistics count its notification as sent, by up to a lease.
+const MAX_RECEIPT_LEAD: TimeDelta = TimeDelta::hours(1);
 
 const MAY_BE_IN_DOUBT: [Phase; 4] = [
     Phase::Queued,
@@ -64,7 +68,11 @@ impl Filter {
     /// Whether every match in this phase has been attempted. A queued row that is in doubt has been.
     fn is_tried(&self, phase: Phase) -> bool {
         [Phase::Sending, Phase::Parked].contains(&phase)
-            || (phase == Phase::Queued && self.cause.is_some())
+            || (phase == Phase::Queued && self.has_only_attempted())
+    }
+
+    pub(super) fn has_only_attempted(&self) -> bool {
+        self.cause.is_some() || self.subset == Some(Subset::Retrying)
     }
 }
 
@@ -149,8 +157,8 @@ impl Ledger {
         let has_phases = !part.phases.is_empty();
         let is_tried = part.stuck || (has_phases && phases.all(|phase| part.is_tried(*phase)));
         if part.ids.is_none() && is_tried {
-            // `open_ids` ignores the delivery status, so the limit cannot apply yet.
-            let max = if part.deliveries.is_empty() {
+            // `open_ids` ignores these conditions, so the limit cannot apply yet.
+            let max = if part.deliveries.is_empty() && part.subset.is_none() {
                 limit
             } else {
                 MAX_DETAIL_MATCHES
@@ -189,8 +197,11 @@ impl Ledger {
         Ok(rows)
     }
 
-    /// Candidates from the optional indexes. `None` if no index applies, or there are too many.
+    /// Candidates from an index for one condition. `None` if no index applies, or there are too many.
     async fn by_details(&self, filter: &Filter) -> Result<Option<Vec<Uuid>>, LedgerError> {
+        if let (Some(Subset::Due), Some(channel)) = (filter.subset, &filter.channel) {
+            return self.due_ids(channel).await;
+        }
         let needed = [
             (BY_RECIPIENT, filter.to.is_some()),
             (BY_STREAM, filter.stream.is_some()),
@@ -222,6 +233,17 @@ impl Ledger {
             return Ok(None);
         };
         Ok(Some(ids).filter(|ids| ids.len() < max as usize))
+    }
+
+    /// A channel's due notifications, which may be few among millions of scheduled ones. `None` if there are many.
+    async fn due_ids(&self, channel: &str) -> Result<Option<Vec<Uuid>>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select id from entry where channel = $1 and due_at <= now() order by due_at limit $2",
+            channel,
+            i64::from(MAX_INDEX_MATCHES),
+        );
+        let ids = self.fetch_all(query).await?;
+        Ok(Some(ids).filter(|ids| ids.len() < MAX_INDEX_MATCHES as usize))
     }
 
     /// Up to `limit` notifications with these details, newest first.
@@ -292,18 +314,15 @@ impl Ledger {
 
     /// Candidates from the receipt index, if the filter asks only for failed deliveries and there are few.
     async fn with_bad_receipts(&self, filter: &Filter) -> Result<Option<Vec<Uuid>>, LedgerError> {
-        // Every receipt with one of these statuses writes a history line.
-        let is_bad = |delivery: &Delivery| match delivery {
-            Delivery::Undelivered | Delivery::Bounced | Delivery::Complained => true,
-            Delivery::Accepted | Delivery::Forwarded | Delivery::Delivered => false,
-        };
-        if filter.deliveries.is_empty()
-            || !filter.deliveries.iter().all(is_bad)
-            || self.valid_indexes(&[BY_RECEIPT]).await?.is_empty()
+        if !filter.has_only_bad_deliveries() || self.valid_indexes(&[BY_RECEIPT]).await?.is_empty()
         {
             return Ok(None);
         }
-        let (since, since_ago) = moment_params(filter.since);
+        let since = match filter.ended_since {
+            Some(sent) => Some(Moment::At(sent.at(self.now().await?) - MAX_RECEIPT_LEAD)),
+            None => filter.since,
+        };
+        let (since, since_ago) = moment_params(since);
         // Earlier releases write only a line, which names the status unless it was erased. Both only narrow the
         // candidates, because reading each notification takes ten times as long: `entry.delivery` decides.
         let patterns = filter.deliveries.iter().map(|status| format!("%{status}%"));

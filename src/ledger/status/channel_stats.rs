@@ -11,7 +11,7 @@ use crate::ledger::{Ledger, LedgerError, seconds};
 pub const MAX_COUNTED: i64 = 10_000;
 
 /// One channel's open notifications.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ChannelCounts {
     #[serde(rename = "name")]
     pub channel: String,
@@ -23,6 +23,9 @@ pub struct ChannelCounts {
     pub expiring: i64,
     /// Notifications scheduled for later, up to one more than [`MAX_COUNTED`].
     pub later: i64,
+    /// Notifications that wait for their turn in a stream, up to one more than [`MAX_COUNTED`].
+    #[serde(skip)]
+    pub in_line: i64,
     /// Notifications that a worker is sending.
     pub in_flight: i64,
     /// Notifications in doubt that the resolver works on.
@@ -84,7 +87,9 @@ impl Ledger {
             select c.name as "channel!", w.waiting as "waiting!", w.since as "waiting_since?",
                 w.expiring as "expiring!", l.later as "later!", coalesce(t.in_flight, 0) as "in_flight!",
                 coalesce(t.in_doubt, 0) as "in_doubt!", coalesce(t.neglected, 0) as "neglected!", coalesce(t.parked, 0) as "parked!",
-                coalesce(t.retrying, 0) as "retrying!", t.since as "doubt_since?", now() as "now!"
+                coalesce(t.retrying, 0) as "retrying!", t.since as "doubt_since?", now() as "now!",
+                (select count(*) from (select from entry where channel = c.name and waits_since is not null
+                    order by stream, seq limit $2::bigint + 1) line) as "in_line!"
             from unnest($1::text[]) with ordinality c(name, ordinal)
             left join tried t on t.channel = c.name
             cross join lateral (

@@ -15,6 +15,8 @@ pub struct ChannelExpiry {
     /// The median time that its latest notifications had left when they were accepted. `None` if there are none, or if
     /// most do not expire.
     pub observed_lifetime: Option<TimeDelta>,
+    /// When the last of those was accepted.
+    pub last_accepted_at: Option<DateTime<Utc>>,
 }
 
 impl Ledger {
@@ -25,7 +27,7 @@ impl Ledger {
     ) -> Result<Vec<ChannelExpiry>, LedgerError> {
         let (names, stopped): (Vec<&str>, Vec<_>) = channels.iter().copied().unzip();
         let query = sqlx::query!(
-            r#"select c.name as "channel!", w.minutes, w.counts, l.seconds
+            r#"select c.name as "channel!", w.minutes, w.counts, l.seconds, l.last_accepted_at
              from unnest($1::text[], $2::timestamptz[]) c(name, stopped_at)
              cross join lateral (
                 select array_agg(minutes) as minutes, array_agg(count) as counts from (
@@ -38,9 +40,10 @@ impl Ledger {
              cross join lateral (
                 -- There is no index by channel and time, so this samples the latest rows of all channels.
                 select case when 2 * count(lifetime) > count(*)
-                    then percentile_disc(0.5) within group (order by lifetime) end as seconds
+                    then percentile_disc(0.5) within group (order by lifetime) end as seconds,
+                    max(accepted_at) as last_accepted_at
                 from (
-                    select extract(epoch from expires_at - accepted_at)::bigint as lifetime
+                    select accepted_at, extract(epoch from expires_at - accepted_at)::bigint as lifetime
                     from (select channel, accepted_at, expires_at from entry
                         where accepted_at between coalesce(c.stopped_at, now()) - interval '1 hour'
                             and coalesce(c.stopped_at + interval '5 seconds', now())
@@ -58,6 +61,7 @@ impl Ledger {
                 channel: row.channel,
                 due: left.zip(counts).collect(),
                 observed_lifetime: row.seconds.map(TimeDelta::seconds),
+                last_accepted_at: row.last_accepted_at,
             }
         });
         Ok(expiries.collect())

@@ -1,44 +1,122 @@
-//! Notifications that recently ended without being sent or refused.
+//! What became of the notifications that ended within the last day.
 
-use chrono::{DateTime, Utc};
+use std::time::Duration;
 
+use chrono::{DateTime, TimeDelta, Utc};
+
+use crate::config::ConfiguredNames;
+use crate::domain::health::balance::{CLOSED_ON_PURPOSE, ChannelOutcomes, FinalGroup};
+use crate::domain::phase::Phase;
+use crate::domain::policy::Policy;
+use crate::domain::stats::Dimension;
+use crate::domain::stats::period::floor;
+use crate::ledger::query::filter::{Filter, Moment, Subset};
+use crate::ledger::stats::{StatsGroup, StatsQuery};
 use crate::ledger::{Ledger, LedgerError};
 
-/// The notifications of one channel that ended for one reason.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Loss {
-    pub channel: String,
-    /// See [`crate::domain::failure`].
-    pub reason: String,
-    pub count: i64,
-    /// The channel's notifications that were sent, failed or expired within the last hour.
-    pub ended: i64,
-    /// The start of the earliest period that has any.
-    pub since: DateTime<Utc>,
+/// The history of at most this many unconfirmed notifications of a channel is read: two bulk decisions. If there are
+/// more, all count as lost.
+const MAX_UNCONFIRMED: u32 = 200_000;
+
+/// The start of the last day. It is on the half hour, like that of the console's charts.
+#[must_use]
+pub fn day_start(now: DateTime<Utc>) -> DateTime<Utc> {
+    floor(now - TimeDelta::days(1), 1800)
 }
 
 impl Ledger {
-    /// Those that were suppressed within a day, and those that expired or ran out of attempts within an hour.
-    pub async fn recent_losses(&self, channels: &[String]) -> Result<Vec<Loss>, LedgerError> {
-        let query = sqlx::query_as!(
-            Loss,
-            r#"with last_hour as (
-                select channel, status, count, at from stats_rollup
-                where seconds = 60 and detail = 0 and at > now() - interval '1 hour'
-                    -- The first two count notifications a second time, and the others were not meant to be sent.
-                    and status not in ('accepted', 'deferred', 'suppressed', 'cancelled', 'superseded')
-             )
-             select channel as "channel!", reason as "reason!", sum(count)::bigint as "count!", min(at) as "since!",
-                (select coalesce(sum(h.count), 0)::bigint from last_hour h where h.channel = lost.channel) as "ended!"
-             from (
-                select channel, error as reason, count, at from stats_rollup
-                where seconds = 3600 and detail = 2 and at > now() - interval '1 day' and status = 'suppressed'
-                union all
-                select * from last_hour where status in ('expired', 'attempts_exhausted')
-             ) lost
-             where channel = any($1) group by channel, reason order by 1, 2"#,
-            channels,
-        );
-        self.fetch_all(query).await
+    /// The outcomes of each configured channel, in their order.
+    pub async fn outcomes_since(
+        &self,
+        names: &ConfiguredNames,
+        since: DateTime<Utc>,
+    ) -> Result<Vec<ChannelOutcomes>, LedgerError> {
+        let query = StatsQuery {
+            since: Moment::At(since),
+            ..StatsQuery::last(Duration::ZERO, &[Dimension::Channel, Dimension::Error])
+        };
+        let stats = self.stats(&query).await?.groups;
+        let mut all = Vec::new();
+        for channel in &names.channels {
+            let own = stats.iter();
+            let own = own.filter(|one| one.key.channel.as_ref() == Some(channel));
+            let mut outcomes = ChannelOutcomes {
+                channel: channel.clone(),
+                policy: match names.at_least_once.contains(channel) {
+                    true => Policy::AtLeastOnce,
+                    false => Policy::AtMostOnce,
+                },
+                groups: own.flat_map(final_groups).collect(),
+                peak_hour: 0,
+            };
+            let with_unconfirmed = self.separate_closes(&mut outcomes, since).await?;
+            if outcomes.depends_on_peak() {
+                outcomes.peak_hour = self.peak_hour(channel, since, with_unconfirmed).await?;
+            }
+            all.push(outcomes);
+        }
+        Ok(all)
     }
+
+    /// Moves deliberate closes, which the statistics do not distinguish, to a group of their own. Returns whether any
+    /// unconfirmed notification is lost.
+    async fn separate_closes(
+        &self,
+        outcomes: &mut ChannelOutcomes,
+        since: DateTime<Utc>,
+    ) -> Result<bool, LedgerError> {
+        let mut groups = outcomes.groups.iter_mut();
+        let Some(unconfirmed) = groups.find(|one| one.phase == Phase::Unconfirmed) else {
+            return Ok(false);
+        };
+        let all = unconfirmed.count;
+        if all <= MAX_UNCONFIRMED.into() {
+            let filter = Filter {
+                channel: Some(outcomes.channel.clone()),
+                phases: vec![Phase::Unconfirmed],
+                subset: Some(Subset::Lost),
+                ended_since: Some(Moment::At(since)),
+                ..Filter::default()
+            };
+            let lost = self.count_rows(&filter, MAX_UNCONFIRMED).await?;
+            unconfirmed.count = all.min(lost as u64);
+        }
+        let closed = all - unconfirmed.count;
+        outcomes.groups.push(FinalGroup {
+            phase: Phase::Unconfirmed,
+            cause: CLOSED_ON_PURPOSE.to_owned(),
+            count: closed,
+        });
+        outcomes.groups.retain(|group| group.count > 0);
+        Ok(closed < all)
+    }
+
+    /// See [`ChannelOutcomes::peak_hour`].
+    async fn peak_hour(
+        &self,
+        channel: &str,
+        since: DateTime<Utc>,
+        with_unconfirmed: bool,
+    ) -> Result<u64, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select max(lost)::bigint from (
+                select sum(count) over (order by at range interval '59 minutes' preceding) as lost from stats_rollup
+                where seconds = 60 and detail = 0 and at >= $2 and channel = $1
+                    and (status in ('expired', 'attempts_exhausted') or $3 and status = 'unconfirmed')) hours",
+            channel,
+            since,
+            with_unconfirmed,
+        );
+        let peak = self.fetch_one(query).await?.unwrap_or_default();
+        Ok(u64::try_from(peak).unwrap_or_default())
+    }
+}
+
+fn final_groups(stats: &StatsGroup) -> impl Iterator<Item = FinalGroup> {
+    let groups = Phase::ALL.into_iter().map(|phase| FinalGroup {
+        phase,
+        cause: (stats.key.error.as_deref().unwrap_or(phase.as_str())).to_owned(),
+        count: stats.totals.in_phase(phase),
+    });
+    groups.filter(|group| group.count > 0)
 }

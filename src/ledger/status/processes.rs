@@ -57,7 +57,7 @@ pub struct ProcessInfo {
 }
 
 /// A process that has run within the last hour.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProcessRecord {
     /// See [`ProcessInfo`].
     pub host: String,

@@ -185,7 +185,8 @@ impl StatusSnapshot {
         all.extend(budgets.filter_map(|(channel, quota, usage)| {
             self.budget(names, channel, *quota, *usage, now)
         }));
-        all.extend((self.health.losses.iter()).filter_map(|loss| losses::finding(loss, names)));
+        let outcomes = self.health.outcomes.iter();
+        all.extend(outcomes.flat_map(|one| losses::findings(one, self.health.day_start)));
         for status in &self.health.evidence {
             all.extend(evidence::failing_lookups(status));
             if posts_receipts(&status.provider) {
@@ -213,8 +214,12 @@ impl StatusSnapshot {
         );
         all.extend((self.health.intake_refusals.iter()).filter_map(intake_refusals::finding));
         all.extend(self.health.is_prune_overdue.then(overdue_prune));
-        let stale = (self.health.counted_until).filter(|at| now - *at > STATS_STALE_AFTER);
-        all.extend(stale.map(|at| stale_stats(at, now)));
+        // A process begins to collect them when it starts.
+        let first_start = self.processes.iter().map(|one| one.started_at).min();
+        let expected_since = self.health.counted_until.or(first_start);
+        if expected_since.is_some_and(|at| now - at > STATS_STALE_AFTER) {
+            all.push(stale_stats(self.health.counted_until, now));
+        }
         all
     }
 }
@@ -241,7 +246,7 @@ fn rate(finding: &RateFinding<'_>, now: DateTime<Utc>) -> HealthFinding {
     let share = percent(count, total);
     let counts = format!("{} of {} messages", number(count), number(total));
     let period = format!("since {}", format::since(since, now));
-    let mut filter = format!("--since {}", age(since, now));
+    let mut filter = String::new();
     let mut route = String::new();
     if let Some(channel) = channel {
         filter += &format!(" --channel {channel}");
@@ -254,46 +259,49 @@ fn rate(finding: &RateFinding<'_>, now: DateTime<Utc>) -> HealthFinding {
             route += &format!(" to {name}");
         }
     }
-    let by_error = format!("nuncio stats {filter} --by error");
-    let by_channel = format!("nuncio stats {filter} --by channel");
+    let start = timestamp(since);
+    let list = |condition| format!("nuncio list {condition}{filter} --ended-since {start}");
     let text = match code {
         FindingCode::Refusals => [
             format!("{share} refused on {route}"),
             format!("Provider {provider} refused {counts} {period}. They are not retried."),
-            by_error,
+            list("--phase refused"),
         ],
         FindingCode::Deferred => [
             format!("{share} deferred on {route}"),
             format!(
                 "{counts} sent {period} are still deferred. Provider {provider} retries them: do not resend."
             ),
-            by_error,
+            format!("nuncio stats --since {start}{filter} --by error"),
         ],
         FindingCode::Bounces => [
             format!("{share} bounced at {provider}{route}"),
             format!(
                 "{counts} bounced {period}. Providers may review an account at 5 %, and suspend it at 10 %."
             ),
-            by_channel,
+            list("--delivery bounced"),
         ],
         FindingCode::Complaints => [
             format!("{share} spam complaints at {provider}"),
             format!(
                 "{counts} were reported as spam {period}. Providers may review an account at 0.1 %, and suspend it at 0.5 %."
             ),
-            by_channel,
+            list("--delivery complained"),
         ],
         FindingCode::ReceiptsStopped => [
             format!("Receipts from {provider} have stopped"),
             format!(
                 "{counts} sent {period} have no receipt. Failed deliveries and opt-outs go unnoticed."
             ),
-            format!("nuncio reconcile --full {filter}"),
+            format!(
+                "nuncio reconcile --full --since {}{filter}",
+                age(since, now)
+            ),
         ],
         _ => [
             format!("{share} undelivered on {route}"),
             format!("Provider {provider} reported {counts} sent {period} as undelivered."),
-            by_error,
+            list("--delivery undelivered"),
         ],
     };
     HealthFinding {
@@ -383,12 +391,21 @@ fn reconciliation(
     }
 }
 
-fn stale_stats(counted_until: DateTime<Utc>, now: DateTime<Utc>) -> HealthFinding {
-    let at = format::ago(counted_until, now);
+fn stale_stats(counted_until: Option<DateTime<Utc>>, now: DateTime<Utc>) -> HealthFinding {
+    let (details, command) = match counted_until.map(|at| format::ago(at, now)) {
+        Some(at) => (
+            format!("Statistics were last collected at {at}. Every running process collects them."),
+            "nuncio workers",
+        ),
+        None => (
+            "No statistics are collected. Run this command as the schema's owner.".to_owned(),
+            "nuncio migrate",
+        ),
+    };
     let text = [
         "Delivery health is unknown".to_owned(),
-        format!("Statistics were last collected at {at}. Every running process collects them."),
-        "nuncio workers".to_owned(),
+        details,
+        command.to_owned(),
     ];
     HealthFinding::new(FindingCode::StatsStale, Level::Warning, text)
 }
@@ -401,6 +418,11 @@ fn overdue_prune() -> HealthFinding {
     ];
     let text = text.map(str::to_owned);
     HealthFinding::new(FindingCode::PruneOverdue, Level::Warning, text)
+}
+
+/// The start of a minute, as commands and the console's filters take it.
+pub(crate) fn timestamp(at: DateTime<Utc>) -> String {
+    at.format("%FT%RZ").to_string()
 }
 
 /// A value for `--since` that includes `since`, with a margin for the time it takes to run the command.

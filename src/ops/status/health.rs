@@ -8,6 +8,7 @@ use super::StatusSnapshot;
 use super::outages::Outages;
 use crate::config::ConfiguredNames;
 use crate::domain::health::backlog::{EXPIRY_HORIZON, Progress, WaitingMessages};
+use crate::domain::health::balance::ChannelOutcomes;
 use crate::domain::health::outbox::OutboxStatus;
 use crate::domain::health::rates::Cohort;
 use crate::domain::health::runs::ReconciliationHistory;
@@ -18,7 +19,7 @@ use crate::ledger::control::log_controls::MissingControl;
 use crate::ledger::status::evidence::EvidenceStatus;
 use crate::ledger::status::expiry::ChannelExpiry;
 use crate::ledger::status::intake_refusals::ChannelRefusals;
-use crate::ledger::status::losses::Loss;
+use crate::ledger::status::losses::day_start;
 use crate::ledger::status::ranges::DenseRange;
 use crate::ledger::{Ledger, LedgerError};
 
@@ -40,7 +41,11 @@ pub(crate) struct HealthData {
     unresolved: Vec<Reconciliation>,
     pub budgets: Vec<(String, Quota, BudgetUsage)>,
     pub evidence: Vec<EvidenceStatus>,
-    pub losses: Vec<Loss>,
+    /// Of each configured channel, since `day_start`.
+    pub outcomes: Vec<ChannelOutcomes>,
+    pub day_start: DateTime<Utc>,
+    /// By provider, per second.
+    pub learned_rates: Vec<(String, f64)>,
     pub dense_ranges: Vec<DenseRange>,
     pub outboxes: Vec<OutboxStatus>,
     pub missing_controls: Vec<MissingControl>,
@@ -60,10 +65,13 @@ impl HealthData {
         let usages = ledger.budget_usages(&names.budgets).await?;
         let budgets = names.budgets.iter().zip(usages);
         let budgets = budgets.map(|((channel, budget), usage)| (channel.clone(), *budget, usage));
+        let day_start = day_start(recent.now);
         Ok(Self {
             budgets: budgets.collect(),
             evidence: ledger.evidence_statuses(&names.providers).await?,
-            losses: ledger.recent_losses(&names.channels).await?,
+            outcomes: ledger.outcomes_since(names, day_start).await?,
+            day_start,
+            learned_rates: ledger.learned_rates(&names.providers).await?,
             dense_ranges: ledger.dense_ranges(&names.sms_channels).await?,
             outboxes: ledger.outbox_statuses(&names.outboxes).await?,
             missing_controls: ledger.missing_controls(&names.providers).await?,

@@ -1,18 +1,15 @@
 //! The finding about messages that were refused over HTTP and SMTP.
 
 use super::findings::HealthFinding;
+use crate::domain::health::balance::is_notable_loss;
 use crate::domain::health::{FindingCode, Level};
 use crate::ledger::status::intake_refusals::ChannelRefusals;
 use crate::output::format::number;
 
-/// A few invalid messages are part of a healthy day: fewer than this, or than [`MIN_PERCENT`] of those submitted.
-const MIN_REFUSED: u64 = 3;
-const MIN_PERCENT: u64 = 1;
-
 pub(super) fn finding(refusals: &ChannelRefusals) -> Option<HealthFinding> {
     let (channel, count) = (&refusals.channel, refusals.refused());
     let total = count + refusals.accepted;
-    if count < MIN_REFUSED || count * 100 < total * MIN_PERCENT {
+    if !is_notable_loss(count, total) {
         return None;
     }
     let reasons = refusals.reasons.iter();

@@ -1,8 +1,8 @@
 //! Findings about parts of the system that do not work: providers, pauses, processes, the broker, intake and events.
 
+use super::StatusSnapshot;
 use super::findings::HealthFinding;
 use super::outages::{describe_pause, describe_provider};
-use super::{MAX_QUARANTINED, StatusSnapshot};
 use crate::broker::queue_depth::QueueDepth;
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode;
@@ -10,7 +10,7 @@ use crate::domain::health::Level::{Critical, Warning};
 use crate::ledger::control::breakers::UnavailableProvider;
 use crate::ledger::control::pauses::{Pause, PauseTarget};
 use crate::ledger::event::EventBacklog;
-use crate::ledger::quarantine::review::QuarantinedRow;
+use crate::ledger::quarantine::review::HeldMessages;
 use crate::ledger::status::waiting::capped;
 use crate::ops::workers::crash_loops;
 use crate::output::format::{self, number};
@@ -31,7 +31,10 @@ impl StatusSnapshot {
         }));
         all.extend(self.queues.error.as_deref().map(broker_unreachable));
         all.extend(self.queues.dead_letters().map(dead_letters));
-        all.extend(quarantined(&self.quarantined));
+        all.extend(quarantined(
+            &self.quarantined,
+            self.quarantined_on.as_deref(),
+        ));
         all.extend((self.events.iter().filter(|one| one.is_late())).map(late_events));
         all
     }
@@ -146,25 +149,27 @@ fn dead_letters(dead: &QueueDepth) -> HealthFinding {
         .on_channel(&dead.channel, dead.messages.into())
 }
 
-fn quarantined(rows: &[QuarantinedRow]) -> Option<HealthFinding> {
-    let last = rows.first()?;
-    let messages = match rows.len() {
-        1 => "1 message".to_owned(),
-        all if all < MAX_QUARANTINED as usize => format!("{all} messages"),
-        all => format!("{} or more messages", number(all)),
+fn quarantined(held: &[HeldMessages], channel: Option<&str>) -> Option<HealthFinding> {
+    let (most, last_at) = (held.first()?, held.iter().map(|one| one.last_at).max()?);
+    let count: u64 = held.iter().map(|one| one.count.unsigned_abs()).sum();
+    let headline = match count {
+        1 => "1 message quarantined".to_owned(),
+        many => format!("{} messages quarantined", number(many)),
     };
     let details = text![
-        format!("{messages} quarantined within the last hour. The latest, at "),
-        RichText::since(last.last_at, last.now),
-        format!(", has the reason {}.", format::name(&last.reason)),
+        format!(
+            "The main reason is {}. The latest arrived at ",
+            format::name(&most.reason)
+        ),
+        RichText::since(last_at, most.now),
+        ". They stay unsent until you release or drop them.",
     ];
-    let (headline, command) = (
-        format!("{messages} quarantined"),
-        "nuncio quarantine list".to_owned(),
-    );
+    let filter = channel.map_or_else(String::new, |name| format!(" --channel {name}"));
+    let command = format!("nuncio quarantine list{filter}");
     Some(HealthFinding {
-        count: rows.len() as u64,
-        total: rows.len() as u64,
+        channel: channel.map(str::to_owned),
+        count,
+        total: count,
         ..HealthFinding::with_times(
             FindingCode::Quarantined,
             Warning,

@@ -1,104 +1,96 @@
 //! Findings about notifications that ended without being sent.
 
-use super::findings::HealthFinding;
-use crate::config::ConfiguredNames;
+use chrono::{DateTime, Utc};
+
+use super::findings::{HealthFinding, percent, timestamp};
 use crate::domain::failure::ATTEMPTS_EXHAUSTED;
 use crate::domain::health::FindingCode::{Dropped, Unsent};
-use crate::domain::health::Level;
-use crate::ledger::status::losses::Loss;
-use crate::output::format::number;
+use crate::domain::health::Level::Warning;
+use crate::domain::health::balance::{ChannelOutcomes, FinalClass, FinalGroup};
+use crate::domain::outcome::NotSent;
+use crate::domain::phase::Phase;
+use crate::output::format::{self, number};
 
-/// A few foreign numbers are part of a healthy day.
-const MIN_FOREIGN: i64 = 10;
+/// The causes that a finding names.
+const MAX_CAUSES: usize = 3;
 
-/// So are a few expired codes: fewer than this, or than [`MIN_UNSENT_PERCENT`] of the channel's messages.
-const MIN_UNSENT: i64 = 3;
-const MIN_UNSENT_PERCENT: i64 = 1;
+pub(super) fn findings(outcomes: &ChannelOutcomes, since: DateTime<Utc>) -> Vec<HealthFinding> {
+    let groups = outcomes.groups.iter();
+    let groups = groups.filter(|group| outcomes.is_dropped(group));
+    let dropped = groups.map(|group| dropped(&outcomes.channel, group, since));
+    dropped.chain(unsent(outcomes, since)).collect()
+}
 
-/// On an at-least-once channel this many are reported however small their share is.
-const MANY_UNSENT: i64 = 10;
-
-pub(super) fn finding(loss: &Loss, names: &ConfiguredNames) -> Option<HealthFinding> {
-    let Loss {
-        channel,
-        reason,
-        count,
-        ..
-    } = loss;
-    // An at-most-once channel prefers a loss, so there a limit works as intended.
-    let is_at_least_once = names.at_least_once.contains(channel);
-    let is_many = (*count >= MIN_UNSENT && count * 100 >= loss.ended * MIN_UNSENT_PERCENT)
-        || (is_at_least_once && *count >= MANY_UNSENT);
-    let list = |phase| {
-        format!("nuncio list --channel {channel} --phase {phase} --error {reason} --since 2d")
+fn dropped(channel: &str, group: &FinalGroup, since: DateTime<Utc>) -> HealthFinding {
+    let (cause, count) = (&group.cause, number(group.count));
+    let (headline, details) = if cause == NotSent::RangeBlocked.as_str() {
+        (
+            format!("{count} dropped by a block on {channel}"),
+            "Their numbers were in a blocked range within the last day. If a block is too wide or no longer needed, find it with `nuncio block list`.".to_owned(),
+        )
+    } else {
+        let setting = match cause == NotSent::OutsideRegions.as_str() {
+            true => "regions",
+            false => "per_recipient",
+        };
+        (
+            format!("{count} dropped by a limit on {channel}"),
+            format!(
+                "`{setting}` suppressed them within the last day, although the channel is at-least-once."
+            ),
+        )
     };
-    let (code, state, details, command) = match reason.as_str() {
-        "over_recipient_limit" if is_at_least_once => (
-            Dropped,
-            "dropped by a limit",
-            "`per_recipient` suppressed them within the last day, although the channel is at-least-once.",
-            list("suppressed"),
+    let command = format!(
+        "nuncio list --channel {channel} --phase suppressed --error {cause} --ended-since {}",
+        timestamp(since)
+    );
+    let finding = HealthFinding::new(Dropped, Warning, [headline, details, command]);
+    HealthFinding {
+        cause: Some(cause.clone()),
+        since: Some(since),
+        ..finding.on_channel(channel, group.count)
+    }
+}
+
+fn unsent(outcomes: &ChannelOutcomes, since: DateTime<Utc>) -> Option<HealthFinding> {
+    let (channel, losses) = (&outcomes.channel, outcomes.losses());
+    let main = losses.first().filter(|_| outcomes.has_too_many_losses())?;
+    let (count, total) = (outcomes.count(FinalClass::Lost), outcomes.intended());
+    let (named, others) = losses.split_at(losses.len().min(MAX_CAUSES));
+    let mut causes: Vec<_> = named.iter().copied().map(describe).collect();
+    if let others @ 1.. = others.iter().map(|group| group.count).sum::<u64>() {
+        causes.push(format!("{} had other causes", number(others)));
+    }
+    let text = [
+        format!("{} ended unsent on {channel}", number(count)),
+        format!(
+            "That is {} of {} messages within the last day: {}.",
+            percent(count, total),
+            number(total),
+            causes.join(", ")
         ),
-        "outside_regions" if is_at_least_once && *count >= MIN_FOREIGN => (
-            Dropped,
-            "dropped by a limit",
-            "`regions` suppressed them within the last day, although the channel is at-least-once.",
-            list("suppressed"),
+        format!(
+            "nuncio list --channel {channel} --phase lost --ended-since {}",
+            timestamp(since)
         ),
-        "blocked_range" => (
-            Dropped,
-            "dropped by a block",
-            "Their numbers were in a blocked range within the last day. Remove a block that is too wide or no longer needed.",
-            "nuncio block list".to_owned(),
-        ),
-        "expired" if is_many => (
-            Unsent,
-            "ended unsent",
-            "They expired within the last hour.",
-            list("expired"),
-        ),
-        ATTEMPTS_EXHAUSTED if is_many => (
-            Unsent,
-            "ended unsent",
-            "They ran out of attempts within the last hour.",
-            list("failed"),
-        ),
-        _ => return None,
-    };
-    let headline = format!("{} {state} on {channel}", number(*count));
-    let text = [headline, details.to_owned(), command];
-    let total = if code == Unsent { loss.ended } else { *count };
+    ];
     Some(HealthFinding {
-        cause: Some(reason.clone()),
-        since: Some(loss.since),
-        total: total.unsigned_abs(),
-        ..HealthFinding::new(code, Level::Warning, text).on_channel(channel, count.unsigned_abs())
+        cause: Some(main.cause.clone()),
+        since: Some(since),
+        total,
+        ..HealthFinding::new(Unsent, Warning, text).on_channel(channel, count)
     })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_small_share_of_expiries_is_reported_only_on_an_at_least_once_channel() {
-        let names = ConfiguredNames {
-            at_least_once: vec!["warnings".to_owned()],
-            ..ConfiguredNames::default()
-        };
-        for (channel, count, is_reported) in [
-            ("warnings", 10, true),
-            ("warnings", 9, false),
-            ("offers", 900, false),
-        ] {
-            let loss = Loss {
-                channel: channel.to_owned(),
-                reason: "expired".to_owned(),
-                count,
-                ended: 100_000,
-                since: chrono::DateTime::UNIX_EPOCH,
-            };
-            assert_eq!(finding(&loss, &names).is_some(), is_reported, "{loss:?}");
-        }
+/// "12 expired", "3 refused with 21211".
+fn describe(group: &FinalGroup) -> String {
+    let (count, cause) = (number(group.count), format::name(&group.cause));
+    match (group.phase, group.cause.as_str()) {
+        (Phase::Failed, ATTEMPTS_EXHAUSTED) => format!("{count} ran out of attempts"),
+        (Phase::Failed, "refused" | "failed") => format!("{count} refused"),
+        (Phase::Failed, _) => format!("{count} refused with {cause}"),
+        (Phase::Suppressed, _) => format!("{count} suppressed as {cause}"),
+        (Phase::Unconfirmed, _) => format!("{count} ended in doubt"),
+        (phase, _) => format!("{count} {phase}"),
     }
 }

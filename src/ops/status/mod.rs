@@ -3,6 +3,9 @@
 //! Each consumer names the sections it needs, and only their queries run. `StatusSnapshot::findings` alone decides
 //! what is wrong; the consumers render its result.
 
+pub(crate) mod balance;
+#[cfg(test)]
+mod balance_tests;
 mod capacity;
 pub(crate) mod database;
 mod evidence;
@@ -13,11 +16,10 @@ mod interruptions;
 mod losses;
 pub(crate) mod outages;
 mod outboxes;
+pub(crate) mod overdue;
 mod pumping;
 pub mod queues;
 mod stalls;
-
-use std::time::Duration;
 
 use chrono::TimeDelta;
 
@@ -27,8 +29,8 @@ use self::queues::QueueDepths;
 use crate::config::ConfiguredNames;
 pub(crate) use crate::domain::health::backlog::EXPIRY_HORIZON;
 use crate::ledger::event::EventBacklog as WaitingEvents;
-use crate::ledger::quarantine::review::QuarantinedRow;
-use crate::ledger::query::filter::{Filter, Moment};
+use crate::ledger::quarantine::review::HeldMessages;
+use crate::ledger::query::filter::Filter;
 use crate::ledger::query::stuck::StuckGroup;
 use crate::ledger::schema::sequences::SequenceScope;
 use crate::ledger::status::backlog::Backlog;
@@ -43,12 +45,6 @@ use crate::ledger::{Ledger, LedgerError};
 
 /// Busy workers do not explain a notification that has been due for longer than this.
 pub(crate) const OVERDUE_AFTER: TimeDelta = TimeDelta::minutes(5);
-
-/// Quarantined messages are counted up to this number.
-const MAX_QUARANTINED: u32 = 1000;
-
-/// How far back quarantined messages are reported.
-const QUARANTINE_WINDOW: Duration = Duration::from_secs(3600);
 
 /// A part of a [`StatusSnapshot`], named after the field it fills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,8 +92,9 @@ pub(crate) struct StatusSnapshot {
     pub missing_templates: Vec<MissingTemplate>,
     pub orphans: Vec<Orphans>,
     pub processes: Vec<ProcessRecord>,
-    /// Recently quarantined messages, newest first.
-    pub quarantined: Vec<QuarantinedRow>,
+    pub quarantined: Vec<HeldMessages>,
+    /// The channel to which `quarantined` is limited.
+    quarantined_on: Option<String>,
     pub events: Vec<WaitingEvents>,
     pub health: HealthData,
     /// Loaded with `Health`.
@@ -109,7 +106,7 @@ pub(crate) struct StatusSnapshot {
 }
 
 impl StatusSnapshot {
-    /// Reads `sections` in order. `filter` narrows the stuck groups, missing templates and orphans.
+    /// Reads `sections` in order. `filter` narrows the stuck groups, missing templates, orphans and the quarantine.
     pub(crate) async fn read(
         ledger: &Ledger,
         names: &ConfiguredNames,
@@ -153,12 +150,11 @@ impl StatusSnapshot {
             StatusSection::Orphans => self.orphans = ledger.orphans(names, filter).await?,
             StatusSection::Processes => self.processes = ledger.processes().await?,
             StatusSection::Quarantined => {
-                let recent = Filter {
-                    since: Some(Moment::Ago(QUARANTINE_WINDOW)),
-                    held: true,
-                    ..Filter::default()
-                };
-                self.quarantined = ledger.quarantined(&recent, Some(MAX_QUARANTINED)).await?;
+                // A channel that is not configured has no queue.
+                let queue = |channel| names.queues.get(channel).map_or("", String::as_str);
+                let queue = filter.channel.as_ref().map(queue);
+                self.quarantined = ledger.held_by_queue(queue).await?;
+                self.quarantined_on.clone_from(&filter.channel);
             }
             StatusSection::Events => self.events = ledger.event_backlog().await?,
             StatusSection::Health => {

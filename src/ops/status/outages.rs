@@ -89,18 +89,19 @@ impl Outages {
         })
     }
 
-    /// The channels that are paused or have no usable provider.
-    pub(crate) fn stopped_channels<'n>(&self, names: &'n ConfiguredNames) -> Vec<&'n str> {
+    /// Whether a channel is paused or has no usable provider.
+    pub(super) fn is_stopped(&self, names: &ConfiguredNames, channel: &str) -> bool {
         let is_unusable = |name: &String| {
             self.pause(PauseTarget::Provider, name).is_some() || self.provider(name).is_some()
         };
-        let is_stopped = |channel: &&str| {
-            let providers = names.providers_of(channel);
-            self.pause(PauseTarget::Channel, channel).is_some()
-                || (!providers.is_empty() && providers.iter().all(is_unusable))
-        };
+        let providers = names.providers_of(channel);
+        self.pause(PauseTarget::Channel, channel).is_some()
+            || (!providers.is_empty() && providers.iter().all(is_unusable))
+    }
+
+    pub(crate) fn stopped_channels<'n>(&self, names: &'n ConfiguredNames) -> Vec<&'n str> {
         let channels = names.channels.iter().map(String::as_str);
-        channels.filter(is_stopped).collect()
+        (channels.filter(|name| self.is_stopped(names, name))).collect()
     }
 }
 

@@ -7,9 +7,7 @@ use super::{OVERDUE_AFTER, StatusSnapshot};
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode;
 use crate::domain::health::Level::{Critical, Warning};
-use crate::domain::health::backlog::Progress;
 use crate::domain::outcome::{Doubt, describe_doubt};
-use crate::domain::rate::Rate;
 use crate::ledger::query::stuck::StuckGroup;
 use crate::ledger::status::channel_stats::{ChannelCounts, MAX_COUNTED};
 use crate::ledger::status::missing_template::MissingTemplate;
@@ -24,24 +22,15 @@ const UNCLAIMED_AFTER: TimeDelta = TimeDelta::seconds(30);
 /// Fewer notifications in doubt are reported only after [`OVERDUE_AFTER`]: a healthy day has some timeouts.
 const MANY_IN_DOUBT: i64 = 20;
 
-/// A channel that reaches this share of its provider's `rate` is sending as fast as it was configured to.
-const PACED_SHARE: f64 = 0.8;
-
-/// Beyond this delay the `rate` may be too low for the traffic, so that the backlog never drains.
-const MAX_PACED_DELAY: TimeDelta = TimeDelta::hours(1);
-
 impl StatusSnapshot {
     pub(super) fn stalls(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
         let mut all: Vec<_> = self.stuck.iter().filter_map(parked).collect();
-        let stopped = self.outages.stopped_channels(names);
         for counts in &self.channels {
-            let channel = counts.channel.as_str();
-            // An outage or a budget has its own finding, which says what waits.
-            if !stopped.contains(&channel) && self.health.exhausted_budget(channel).is_none() {
-                let progress = self.progress(names, channel, counts.now);
-                let provider = names.providers_of(channel).first();
-                let rate = provider.and_then(|name| names.rates.get(name));
-                all.extend((self.no_worker(counts)).or_else(|| overdue(counts, progress, rate)));
+            if !self.is_held(names, &counts.channel) {
+                match self.no_worker(counts) {
+                    Some(finding) => all.push(finding),
+                    None => all.extend(self.overdue(names, counts)),
+                }
                 all.extend(retrying(counts));
             }
             all.extend(self.in_doubt(counts));
@@ -100,7 +89,7 @@ impl StatusSnapshot {
                 FindingCode::InDoubt,
                 Warning,
                 outlook,
-                format!("nuncio list --phase sending --channel {channel}"),
+                format!("nuncio list --phase resolving --channel {channel}"),
             )
         } else {
             return None;
@@ -132,7 +121,11 @@ fn parked(group: &StuckGroup) -> Option<HealthFinding> {
         format!(": {cause}."),
     ];
     let headline = format!("{} parked on {channel}", number(group.parked));
-    let command = format!("nuncio list --phase parked --channel {channel}");
+    let command = format!(
+        "nuncio list --phase parked --channel {channel} --provider {} --cause {}",
+        format::name(&group.provider),
+        format::name(&group.cause)
+    );
     let finding =
         HealthFinding::with_times(FindingCode::Parked, Critical, headline, details, command);
     (group.parked > 0).then(|| HealthFinding {
@@ -142,55 +135,12 @@ fn parked(group: &StuckGroup) -> Option<HealthFinding> {
     })
 }
 
-fn overdue(
-    counts: &ChannelCounts,
-    progress: Option<Progress>,
-    rate: Option<&Rate>,
-) -> Option<HealthFinding> {
-    let channel = &counts.channel;
-    let since = (counts.waiting_since).filter(|since| counts.now - *since > OVERDUE_AFTER)?;
-    let per_minute = match progress {
-        Some(Progress::Sending(per_minute)) => per_minute,
-        Some(Progress::Stopped { .. }) | None => 0,
-    };
-    let is_paced =
-        rate.is_some_and(|rate| per_minute as f64 >= rate.per_second() * 60.0 * PACED_SHARE);
-    if is_paced && counts.now - since < MAX_PACED_DELAY {
-        return None;
-    }
-    // Requests in flight show a channel that has not sent for long enough to be measured.
-    let (level, cause) = match (per_minute, counts.in_flight) {
-        (0, 0) => (
-            Critical,
-            ". Nothing is being sent. Is a worker running for this channel?",
-        ),
-        _ => (
-            Warning,
-            ". Workers are sending, but the providers cannot keep up.",
-        ),
-    };
-    let details = text![
-        "The oldest has been due since ",
-        RichText::since(since, counts.now),
-        cause
-    ];
-    let headline = format!("{} overdue on {channel}", notifications(counts.waiting));
-    let finding = HealthFinding::with_times(
-        FindingCode::Overdue,
-        level,
-        headline,
-        details,
-        list_queued(channel),
-    );
-    Some(finding.on_channel(channel, counts.waiting.unsigned_abs()))
-}
-
 fn retrying(counts: &ChannelCounts) -> Option<HealthFinding> {
     let (channel, count) = (&counts.channel, counts.retrying.unsigned_abs());
     let text = [
         format!("{} waiting for a retry on {channel}", number(count)),
         "They came due over 15 minutes ago, and no provider has accepted them yet.".to_owned(),
-        list_queued(channel),
+        format!("nuncio list --phase retrying --channel {channel}"),
     ];
     (count > 0).then(|| {
         HealthFinding::new(FindingCode::Retrying, Warning, text).on_channel(channel, count)
@@ -234,10 +184,6 @@ fn not_configured(summary: &OrphanSummary<'_>) -> HealthFinding {
         provider: summary.provider.map(str::to_owned),
         ..finding.on_channel(summary.channel, summary.count().unsigned_abs())
     }
-}
-
-fn list_queued(channel: &str) -> String {
-    format!("nuncio list --phase queued --channel {channel}")
 }
 
 /// "1 notification", "10,000 or more notifications".

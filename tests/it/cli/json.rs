@@ -84,7 +84,7 @@ async fn an_unknown_name_is_listed_in_warnings() {
         // No process has collected statistics.
         assert_eq!(code, Some(if line.starts_with("stats") { 2 } else { 0 }));
     }
-    let (_, json) = run_json(&world, "list --channel sms").await;
+    let (_, json) = run_json(&world, "list --channel sms --since 1h").await;
     assert_eq!(json["warnings"], serde_json::json!([]));
     let (_, json) = run_json(&world, &format!("list --keys {}", keys.display())).await;
     let warning = json["warnings"][0].as_str().unwrap_or_default();

@@ -119,6 +119,51 @@ async fn suppressed_messages_and_domains_have_figures_that_link_to_their_notific
 }
 
 #[tokio::test]
+async fn expired_messages_are_in_the_balance_the_tiles_and_the_share_of_delivered_ones() {
+    let world = World::new().await;
+    let mut process = world.start_with_roles(&config(&world, ""), "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    let codes = "
+        insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, settled_at,
+            settled_by, delivery, delivery_at)
+        select gen_random_uuid(), 'sms', 'k-' || n, '+4917112345' || n, '{}', at - interval '2 days',
+            case when n <= 20 then 'sent' else 'expired' end::phase, 0, 0, 'sms', at, case when n <= 20 then 'answer' end,
+            case when n <= 20 then 'delivered'::delivery end, case when n <= 20 then at end
+        from generate_series(1, 100) n, (select now() - interval '65 minutes' as at) time";
+    for statement in [codes, "delete from stats_state"] {
+        let done = sqlx::query(statement).execute(&world.database.pool).await;
+        done.expect("the fixture is valid");
+    }
+    let accept = [("accept", "application/json")];
+    let start = wait_until("they are counted", async || {
+        Some(console.get("/", &accept).await.json()).filter(|page| page["balance"][0]["lost"] == 80)
+    })
+    .await;
+    assert_eq!(start["troubles"][0]["code"], "unsent");
+    let html = console.get("/", &[]).await.text;
+    assert!(html.contains("20</a> <small>20.0%</small>"), "{html}");
+    let markers = [
+        "data-label=\"Lost\"",
+        "<dt>Expired</dt>",
+        "data-label=\"Expired\"",
+    ];
+    let finding = start["troubles"][0]["href"].as_str().expect("a link");
+    for href in markers
+        .map(|marker| link_after(&html, marker))
+        .iter()
+        .map(String::as_str)
+        .chain([finding])
+    {
+        assert_eq!(
+            console.get(href, &accept).await.json()["count"],
+            80,
+            "{href}"
+        );
+    }
+    process.stop().await;
+}
+
+#[tokio::test]
 async fn an_incomplete_reconciliation_says_why_and_is_not_green() {
     let world = World::new().await;
     let mut process = world.start_with_roles(&config(&world, ""), "console").await;

@@ -17,10 +17,14 @@ async fn anyone_exports_a_whole_list_but_full_recipients_need_the_act_role() {
     let console = ConsoleClient::new(address(&mut process).await);
     send_campaign(&world.database.pool, "spring", 150).await;
     send_campaign(&world.database.pool, "other", 5).await;
-    let query = "phase=sent&since=1d&metadata=campaign%3Dspring";
+    // They are three hours old: the page's default period hides them, and that of an export must not.
+    let query = "phase=sent&metadata=campaign%3Dspring";
     let (csv, xlsx) = (format!("/list.csv?{query}"), format!("/list.xlsx?{query}"));
     let bob = [("authorization", "Bearer bobbob")];
 
+    let page = console.get(&format!("/list?{query}"), &bob).await.text;
+    assert!(page.contains("No notifications.") && page.contains("1h (default)"));
+    assert!(page.contains("accepted within the last hour"), "{page}");
     let masked = console.get(&csv, &bob).await;
     assert!(masked.header("content-disposition").contains(".csv"));
     let path = world.file(&config).with_file_name("masked.csv");

@@ -383,7 +383,7 @@ const BENCHMARK: &str = "docs/operations/benchmark.md";
 
 /// The arguments of the `nuncio list` statement: defaults, with `overrides` by parameter number.
 fn list_arguments(overrides: &[(usize, &str)]) -> String {
-    let mut all = ["null"; 27];
+    let mut all = ["null"; 32];
     for (position, unset) in [
         (2, "false"),
         (27, "false"),
@@ -427,6 +427,15 @@ async fn every_list_filter_uses_an_index() {
             "entry_phase",
         ),
         (vec![(23, "'{queued}'"), (13, "-900")], "entry_phase"),
+        (vec![(23, "'{expired}'"), (29, "3600")], "entry_phase"),
+        (
+            vec![(23, "'{unconfirmed}'"), (29, "3600"), (30, "'lost'")],
+            "history_of_notification",
+        ),
+        (
+            vec![(23, "'{unconfirmed}'"), (29, "3600"), (30, "'lost'")],
+            "entry_phase",
+        ),
         (vec![(23, "'{sent}'")], newest),
         (vec![(3, "'sms'")], newest),
         (vec![(4, "'p'")], newest),

@@ -118,34 +118,6 @@ fn lasting_doubt_and_retries_are_reported_while_they_back_off() {
 }
 
 #[test]
-fn recently_expired_notifications_are_reported_by_their_share() {
-    on_a_fresh_ledger(async |h| {
-        let expired = |count| Sent {
-            phase: "expired",
-            ..Sent::new(count, None)
-        };
-        expired(50).ago(70).insert(&h).await;
-        expired(2).insert(&h).await;
-        collect(&h).await;
-        assert_eq!(stuck(&h, &[]).await, NONE);
-        expired(1).insert(&h).await;
-        collect(&h).await;
-        assert_eq!(stuck(&h, &[]).await, ["warning unsent - 3"]);
-        Sent::new(398, Some("delivered")).insert(&h).await;
-        collect(&h).await;
-        assert_eq!(stuck(&h, &[]).await, NONE);
-        expired(1).insert(&h).await;
-        collect(&h).await;
-        assert_eq!(stuck(&h, &[]).await, NONE);
-        expired(1).insert(&h).await;
-        collect(&h).await;
-        assert_eq!(stuck(&h, &[]).await, ["warning unsent - 5"]);
-        let list = h.list(&["--phase", "expired", "--error", "expired"]).await;
-        assert!(list.contains("5 notifications"), "{list}");
-    });
-}
-
-#[test]
 fn receipts_that_stopped_days_ago_are_still_reported() {
     on_a_fresh_ledger(async |h| {
         Sent::new(30, None).ago(30).insert(&h).await;

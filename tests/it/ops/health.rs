@@ -161,9 +161,11 @@ fn recent_and_hourly_statistics_both_reach_the_rules() {
             "critical refusals DE 30",
             "warning undelivered FR 40",
             "warning bounces - 15",
+            "warning unsent - 30",
         ];
         assert_eq!(stuck(&h, &[]).await, expected);
-        assert_eq!(stuck(&h, &["--provider", "gateway"]).await, expected);
+        // The last concerns only the channel, for which this fixture names no provider.
+        assert_eq!(stuck(&h, &["--provider", "gateway"]).await, expected[..3]);
         assert_eq!(stuck(&h, &["--channel", "mail"]).await, [""; 0]);
         assert!(!h.list(&["--stuck"]).await.contains("Nothing is stuck"));
 

@@ -34,13 +34,16 @@ fn the_stuck_list_counts_by_cause_and_sorts_oldest_first() {
         insta::assert_snapshot!(normalize(&h.list(&["--stuck"]).await), @r"
         CRITICAL: 2 parked on sms
         2 notifications parked for your decision, in doubt since TIME (SPAN): no complete response within the request timeout.
-        Next: nuncio list --phase parked --channel sms
+        Next: nuncio list --phase parked --channel sms --provider gateway --cause timeout
         See runbook.md#task-settle-a-parked-notification
 
         CRITICAL: 1 in doubt on sms
         The oldest doubt began at TIME (SPAN). They are not being checked. Is a process with the role `resolver` running? Resolver backlog at gateway: 1 to check. No estimate yet.
         Next: nuncio workers
         See runbook.md#task-the-resolver-is-stalled
+
+        LAST DAY SENT STOPPED ON TIME TOO LONG LOST REFUSED AT INTAKE
+        sms ? ? 1 3 ? 0
 
         CHANNEL PROVIDER CAUSE PARKED RESOLVING OLDEST (UTC)
         sms gateway timeout 2 0 TIME (SPAN)
@@ -184,7 +187,7 @@ fn filters_and_the_limit_narrow_the_list() {
 #[test]
 fn an_invalid_filter_is_refused_with_the_valid_values() {
     for line in [
-        &["--phase", "lost"][..],
+        &["--phase", "gone"][..],
         &["--cause", "moon"],
         &["--since", "soon"],
         &["--limit", "0"],
@@ -196,10 +199,10 @@ fn an_invalid_filter_is_refused_with_the_valid_values() {
             "{error}"
         );
     }
-    let error = try_args::<ListArgs>(&["--phase", "lost"])
+    let error = try_args::<ListArgs>(&["--phase", "gone"])
         .unwrap_err()
         .to_string();
-    insta::assert_snapshot!(lines_with(&error, "lost"), @r#"error: invalid value 'lost' for '--phase <PHASE>': there is no phase "lost". There are cancelled, expired, failed, parked, queued, sending, sent, superseded, suppressed and unconfirmed"#);
+    insta::assert_snapshot!(lines_with(&error, "gone"), @r#"error: invalid value 'gone' for '--phase <PHASE>': there is no phase "gone". There are cancelled, due, expired, failed, lost, parked, queued, refused, resolving, retrying, sending, sent, superseded, suppressed and unconfirmed"#);
 }
 
 #[test]

@@ -8,6 +8,7 @@
 )]
 
 pub mod audit;
+mod balance;
 mod bounces;
 mod bulk;
 mod explain;

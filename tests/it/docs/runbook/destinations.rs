@@ -102,10 +102,14 @@ pub async fn assert_solved(task: &Task, system: &System) {
     let stuck = json("list --stuck --json").await;
     let mut findings = stuck["health"].as_array().expect("findings").iter();
     let dropped = findings.find(|one| one["cause"] == "blocked_range");
+    let dropped = dropped.expect("a finding");
     assert_eq!(
-        dropped.map(|one| ["level", "count", "command"].map(|field| one[field].clone())),
-        Some(["warning".into(), 2.into(), "nuncio block list".into()])
+        (&dropped["level"], &dropped["count"]),
+        (&"warning".into(), &2.into())
     );
+    let command = dropped["command"].as_str().expect("a command");
+    let listed = json(&format!("{} --json", &command["nuncio ".len()..])).await;
+    assert_eq!(listed["rows"].as_array().map(Vec::len), Some(2));
 
     let resend = "resolve --channel sms --prefix +4917112342 --suppressed-by blocked_range --since 1h --resend --reason users --by ann --dry-run";
     let plan = world

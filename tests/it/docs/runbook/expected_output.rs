@@ -151,8 +151,11 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
         "bounces were false",
         &[
             ("--lift-bounces", "Lift 20 bounces?"),
-            ("--delivery", "Skipping 1: The send gate would stop it"),
-            ("--delivery", "19 notifications changed"),
+            (
+                "--delivery bounced --resend",
+                "Skipping 1: The send gate would stop it",
+            ),
+            ("--delivery bounced --resend", "19 notifications changed"),
             ("--suppressed-by", "4 notifications changed"),
         ],
     ),

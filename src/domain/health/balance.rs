@@ -1,0 +1,197 @@
+//! Sorts a channel's final notifications into sent, stopped on purpose and lost. Only what is listed here is intended.
+
+use std::cmp::Reverse;
+
+use crate::domain::failure::ATTEMPTS_EXHAUSTED;
+use crate::domain::outcome::NotSent;
+use crate::domain::phase::Phase;
+use crate::domain::policy::Policy;
+
+/// The cause of an `unconfirmed` notification that was closed, cancelled or superseded.
+pub const CLOSED_ON_PURPOSE: &str = "closed";
+
+/// A healthy day has a few losses: fewer than this, or than [`MIN_LOST_PERCENT`] of the channel's messages.
+const MIN_LOST: u64 = 3;
+const MIN_LOST_PERCENT: u64 = 1;
+
+/// Every list has invalid recipients, so refusals count only from this share.
+const MIN_REFUSED_PERCENT: u64 = 10;
+
+/// On an at-least-once channel, this many losses within an hour are reported at any share.
+pub const MANY_LOST: u64 = 10;
+
+/// A few foreign numbers are part of a healthy day.
+const MIN_FOREIGN: u64 = 10;
+
+/// Whether losing `count` of `total` messages is more than a healthy day does.
+#[must_use]
+pub const fn is_notable_loss(count: u64, total: u64) -> bool {
+    reaches(count, total, MIN_LOST_PERCENT)
+}
+
+const fn reaches(count: u64, total: u64, percent: u64) -> bool {
+    count >= MIN_LOST && count * 100 >= total * percent
+}
+
+/// What became of a final notification.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FinalClass {
+    Sent,
+    /// A person, the producer or a setting meant it not to be sent.
+    Stopped,
+    Lost,
+}
+
+/// Classifies a final notification. `cause` is its error code or reason in the statistics.
+#[must_use]
+pub fn classify(phase: Phase, cause: &str, policy: Policy) -> FinalClass {
+    match phase {
+        Phase::Sent => FinalClass::Sent,
+        Phase::Cancelled | Phase::Superseded => FinalClass::Stopped,
+        Phase::Unconfirmed if cause == CLOSED_ON_PURPOSE => FinalClass::Stopped,
+        Phase::Suppressed => match NotSent::ALL.iter().find(|one| one.as_str() == cause) {
+            Some(guard) => classify_guard(*guard, policy),
+            // The provider refused it as an opt-out, and this is its code.
+            None => FinalClass::Stopped,
+        },
+        Phase::Failed | Phase::Expired | Phase::Unconfirmed => FinalClass::Lost,
+        // Statistics count no open notification.
+        Phase::Queued | Phase::Sending | Phase::Parked => FinalClass::Lost,
+    }
+}
+
+/// The causes of the suppressed notifications that an at-least-once channel has lost.
+#[must_use]
+pub fn lost_suppressions() -> Vec<&'static str> {
+    let is_loss =
+        |guard: &&NotSent| classify_guard(**guard, Policy::AtLeastOnce) == FinalClass::Lost;
+    (NotSent::ALL
+        .iter()
+        .filter(is_loss)
+        .map(|guard| guard.as_str()))
+    .collect()
+}
+
+const fn classify_guard(guard: NotSent, policy: Policy) -> FinalClass {
+    use NotSent as N;
+    match guard {
+        N::Suppressed | N::NotInOnlyTo | N::SameText | N::RangeBlocked => FinalClass::Stopped,
+        N::OverRecipientLimit | N::OutsideRegions => match policy {
+            Policy::AtMostOnce => FinalClass::Stopped,
+            Policy::AtLeastOnce => FinalClass::Lost,
+        },
+        // None of these suppresses a notification.
+        N::Unreachable
+        | N::Throttled
+        | N::NotProcessed
+        | N::Account
+        | N::Unattributed
+        | N::RefusalRun
+        | N::Unrenderable
+        | N::Unavailable
+        | N::Paused
+        | N::ProviderLeft
+        | N::RecipientLimitPending
+        | N::OverBudget
+        | N::OutsideWindow
+        | N::NoRoute
+        | N::SameTextInFlight
+        | N::Superseded
+        | N::Undecodable
+        | N::TooOld
+        | N::LeaseTooShort
+        | N::ShuttingDown => FinalClass::Lost,
+    }
+}
+
+/// Final notifications with one phase and cause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FinalGroup {
+    pub phase: Phase,
+    pub cause: String,
+    pub count: u64,
+}
+
+impl FinalGroup {
+    /// Whether a provider refused them.
+    #[must_use]
+    pub fn is_refusal(&self) -> bool {
+        self.phase == Phase::Failed && self.cause != ATTEMPTS_EXHAUSTED
+    }
+
+    fn is_suppressed_by(&self, guard: NotSent) -> bool {
+        self.phase == Phase::Suppressed && self.cause == guard.as_str()
+    }
+}
+
+/// One channel's final notifications of the last day.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChannelOutcomes {
+    pub channel: String,
+    pub policy: Policy,
+    pub groups: Vec<FinalGroup>,
+    /// The most that expired, ran out of attempts or ended unconfirmed within an hour. It is read only if
+    /// [`Self::depends_on_peak`].
+    pub peak_hour: u64,
+}
+
+impl ChannelOutcomes {
+    fn of_class(&self, class: FinalClass) -> impl Iterator<Item = &FinalGroup> {
+        let groups = self.groups.iter();
+        groups.filter(move |one| classify(one.phase, &one.cause, self.policy) == class)
+    }
+
+    #[must_use]
+    pub fn count(&self, class: FinalClass) -> u64 {
+        self.of_class(class).map(|group| group.count).sum()
+    }
+
+    /// The messages that were meant to be sent.
+    #[must_use]
+    pub fn intended(&self) -> u64 {
+        self.count(FinalClass::Sent) + self.count(FinalClass::Lost)
+    }
+
+    /// The lost ones, largest group first.
+    #[must_use]
+    pub fn losses(&self) -> Vec<&FinalGroup> {
+        let mut losses: Vec<_> = self.of_class(FinalClass::Lost).collect();
+        losses.sort_by_key(|group| Reverse(group.count));
+        losses
+    }
+
+    /// Whether the finding `dropped` reports this group.
+    #[must_use]
+    pub fn is_dropped(&self, group: &FinalGroup) -> bool {
+        let is_over_limit = group.is_suppressed_by(NotSent::OverRecipientLimit)
+            || (group.is_suppressed_by(NotSent::OutsideRegions) && group.count >= MIN_FOREIGN);
+        group.is_suppressed_by(NotSent::RangeBlocked)
+            || (is_over_limit && self.policy == Policy::AtLeastOnce)
+    }
+
+    /// Whether the finding `unsent` applies.
+    #[must_use]
+    pub fn has_too_many_losses(&self) -> bool {
+        self.exceeds_daily_share() || (self.depends_on_peak() && self.peak_hour >= MANY_LOST)
+    }
+
+    /// Whether only the timing of the losses can decide [`Self::has_too_many_losses`].
+    #[must_use]
+    pub fn depends_on_peak(&self) -> bool {
+        self.policy == Policy::AtLeastOnce
+            && self.unreported(false) >= MANY_LOST
+            && !self.exceeds_daily_share()
+    }
+
+    fn exceeds_daily_share(&self) -> bool {
+        is_notable_loss(self.unreported(false), self.intended())
+            || reaches(self.unreported(true), self.intended(), MIN_REFUSED_PERCENT)
+    }
+
+    /// The refusals, or else the other losses, that `dropped` does not report.
+    fn unreported(&self, refusals: bool) -> u64 {
+        let losses = self.of_class(FinalClass::Lost);
+        let losses = losses.filter(|one| one.is_refusal() == refusals && !self.is_dropped(one));
+        losses.map(|group| group.count).sum()
+    }
+}

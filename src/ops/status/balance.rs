@@ -1,0 +1,126 @@
+//! The balance of each channel: every message that is open, or ended within the last day, is in exactly one class.
+
+use chrono::{DateTime, Utc};
+use serde::Serialize;
+
+use super::StatusSnapshot;
+use super::findings::HealthFinding;
+use super::overdue::IN_QUEUE;
+use crate::config::ConfiguredNames;
+use crate::domain::health::FindingCode::{self, InDoubt, NoWorker, Overdue, ResolverStalled};
+use crate::domain::health::balance::{ChannelOutcomes, FinalClass};
+use crate::ledger::status::channel_stats::{ChannelCounts, MAX_COUNTED};
+use crate::ledger::status::intake_refusals::ChannelRefusals;
+
+/// The messages of one channel, by class.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct Balance {
+    /// `None` for rows in outboxes, and for quarantined messages that belong to no channel.
+    pub channel: Option<String>,
+    /// The start of the period in which the final ones ended.
+    pub since: DateTime<Utc>,
+    /// The final ones are counted up to this time. `None` if statistics are not collected.
+    pub counted_until: Option<DateTime<Utc>>,
+    pub sent: u64,
+    pub stopped: u64,
+    pub waiting_on_time: u64,
+    pub waiting_too_long: u64,
+    pub lost: u64,
+    /// Refused over HTTP or SMTP. They were never accepted, and so are in no class.
+    pub refused_at_intake: u64,
+    /// More may wait: counting stopped at its limit, or RabbitMQ could not be queried.
+    pub waiting_is_partial: bool,
+}
+
+impl Balance {
+    fn add_waiting(&mut self, count: u64, is_late: bool) {
+        match is_late {
+            true => self.waiting_too_long += count,
+            false => self.waiting_on_time += count,
+        }
+    }
+}
+
+impl StatusSnapshot {
+    /// The balances, if the sections `Channels` and `Health` were loaded. What one of the `findings` reports has waited
+    /// too long, so the two cannot disagree.
+    pub(crate) fn balances(
+        &self,
+        names: &ConfiguredNames,
+        findings: &[HealthFinding],
+    ) -> Vec<Balance> {
+        let empty = Balance {
+            since: self.health.day_start,
+            counted_until: self.health.counted_until,
+            ..Balance::default()
+        };
+        let channels = self.channels.iter().zip(&self.health.outcomes);
+        let mut all: Vec<_> = channels
+            .map(|(counts, outcomes)| self.balance(names, findings, counts, outcomes, &empty))
+            .collect();
+        let mut rest = empty.clone();
+        for outbox in &self.health.outboxes {
+            let is_late = (findings.iter()).any(|one| one.outbox.as_ref() == Some(&outbox.name));
+            rest.add_waiting(outbox.waiting().map_or(0, |rows| rows.count), is_late);
+        }
+        for held in &self.quarantined {
+            let channel = names.queues.iter().find(|(_, queue)| **queue == held.queue);
+            let channel = channel.map(|(channel, _)| channel);
+            let balance = all.iter_mut().find(|one| one.channel.as_ref() == channel);
+            (balance.unwrap_or(&mut rest)).add_waiting(held.count.unsigned_abs(), true);
+        }
+        all.extend((rest != empty).then_some(rest));
+        all
+    }
+
+    fn balance(
+        &self,
+        names: &ConfiguredNames,
+        findings: &[HealthFinding],
+        counts: &ChannelCounts,
+        outcomes: &ChannelOutcomes,
+        empty: &Balance,
+    ) -> Balance {
+        let channel = &counts.channel;
+        let own = || (findings.iter()).filter(|one| one.channel.as_ref() == Some(channel));
+        let has = |code: FindingCode| own().any(|one| one.code == code);
+        let is_held = self.is_held(names, channel) || has(NoWorker);
+        let is_overdue =
+            |cause| own().any(|one| one.code == Overdue && one.cause.as_deref() == cause);
+        let largest = counts.waiting.max(counts.later).max(counts.in_line);
+        let mut balance = Balance {
+            channel: Some(channel.clone()),
+            sent: outcomes.count(FinalClass::Sent),
+            stopped: outcomes.count(FinalClass::Stopped),
+            lost: outcomes.count(FinalClass::Lost),
+            refused_at_intake: (self.health.intake_refusals.iter())
+                .find(|one| one.channel == *channel)
+                .map_or(0, ChannelRefusals::refused),
+            waiting_is_partial: largest > MAX_COUNTED || self.queues.error.is_some(),
+            ..empty.clone()
+        };
+        for (count, is_late) in [
+            (counts.in_flight, false),
+            ((counts.later - counts.retrying).max(0), false),
+            (counts.retrying, true),
+            (counts.waiting, is_held || is_overdue(None)),
+            (counts.in_doubt, has(InDoubt) || has(ResolverStalled)),
+            (counts.parked, true),
+        ] {
+            balance.add_waiting(count.unsigned_abs(), is_late);
+        }
+        // They wait for the heads of their streams.
+        balance.add_waiting(counts.in_line.unsigned_abs(), balance.waiting_too_long > 0);
+        if let Some(queues) = self.queues.get(channel) {
+            let is_late = is_held || is_overdue(Some(IN_QUEUE));
+            balance.add_waiting(queues.own.messages.into(), is_late);
+            balance.add_waiting(queues.dead.messages.into(), true);
+        }
+        balance
+    }
+
+    /// Whether a pause, an outage or a budget stops the channel. Each has a finding that says what waits.
+    pub(super) fn is_held(&self, names: &ConfiguredNames, channel: &str) -> bool {
+        self.outages.is_stopped(names, channel) || self.health.exhausted_budget(channel).is_some()
+    }
+}
