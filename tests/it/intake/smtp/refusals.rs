@@ -74,6 +74,9 @@ async fn refused_emails_have_a_finding_and_failed_logins_only_a_log_line() {
         json!(["level", "channel", "cause", "count", "total"].map(|field| &finding[field])),
         json!(["warning", "mail", "key_conflict", 4, 5])
     );
+    let mut balances = list["balance"].as_array().unwrap().iter();
+    let balance = balances.find(|it| it["channel"] == "mail").unwrap();
+    assert_eq!(balance["refused_at_intake"], 4);
 }
 
 #[tokio::test]
