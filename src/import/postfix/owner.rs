@@ -72,6 +72,12 @@ impl<'a> RelayMatcher<'a> {
                 && row.due.claimed(row.request_period()).is_some_and(is_in)
         };
         let near: Vec<_> = candidates.into_iter().flatten().filter(could_be).collect();
+        if near.is_empty() && email.message_id.is_some() {
+            // The relay's clock or zone may be wrong, so the time alone does not make it another sender's.
+            let same = candidates.into_iter().flatten();
+            let same = same.filter(|(_, id)| *id == email.message_id);
+            return Owner::Possible(same.map(|(row, _)| row.id).collect());
+        }
         let has_queue_id = |row: &ComparedRow| {
             let mut ids = row.provider_id.iter().chain(&row.earlier_ids);
             ids.any(|id| Some(&**id) == email.queue_id)

@@ -32,7 +32,7 @@ use uuid::Uuid;
 use self::columns::ExportColumns;
 pub(crate) use self::columns::{ColumnRole, role};
 pub(crate) use self::controls::Controls;
-use self::relay::RelayLog;
+pub(crate) use self::relay::RelayLog;
 pub(crate) use self::statuses::{ExportStatus, StatusDefinitions, parse_status_definition};
 pub(crate) use self::stream::{ExportFormat, RecordStream};
 pub(crate) use self::table::send_key;

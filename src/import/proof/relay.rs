@@ -3,7 +3,7 @@
 //! A log is much longer than an export. Only the emails that may concern a notification in doubt become lines; of the
 //! others, just enough is kept to recognize the controls.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
 use uuid::Uuid;
@@ -26,18 +26,23 @@ pub(crate) struct RelayLog {
     pub(super) emails: usize,
     /// The line and send key of each accepted email that is not among the lines.
     pub(super) other_keys: Vec<(u64, Uuid)>,
-    /// A hash of each email's queue id and recipient.
-    fingerprints: HashSet<u64>,
+    /// By a hash of each email's queue id and recipient: a hash of its Message-ID, unless that has a send key.
+    fingerprints: HashMap<u64, Option<u64>>,
     hasher: RandomState,
     /// The lines of emails that were neither accepted nor rejected, as far as the log shows.
     undecided: HashSet<u64>,
 }
 
 impl RelayLog {
-    /// Whether it has an email with this queue id, to this [normalized](normalize_recipient) recipient or to an unknown one.
-    pub(crate) fn lists(&self, queue_id: &str, to: &str) -> bool {
+    /// Finds the email with this queue id, to this [normalized](normalize_recipient) recipient or to an unknown one.
+    /// Returns the hash of its Message-ID, if it has one without a send key.
+    pub(crate) fn find(&self, queue_id: &str, to: &str) -> Option<Option<u64>> {
         let fingerprints = [Some(to), None].map(|to| self.hasher.hash_one((queue_id, to)));
-        fingerprints.iter().any(|it| self.fingerprints.contains(it))
+        (fingerprints.iter()).find_map(|it| self.fingerprints.get(it).copied())
+    }
+
+    pub(crate) fn hash_message_id(&self, message_id: &str) -> u64 {
+        self.hasher.hash_one(message_id)
     }
 }
 
@@ -55,8 +60,12 @@ impl ProofFile {
             for RelayRecord { line, record } in page {
                 let (id, to) = (record.provider_id.unwrap_or_default(), record.to);
                 relay.emails += 1;
-                (relay.fingerprints).insert(relay.hasher.hash_one((&*id, to.as_deref())));
                 let key = record.reference;
+                let message_id = record.text.as_deref().filter(|_| key.is_none());
+                relay.fingerprints.insert(
+                    relay.hasher.hash_one((&*id, to.as_deref())),
+                    message_id.map(|id| relay.hash_message_id(id)),
+                );
                 let is_relevant = key.is_some_and(|key| ids.contains(&notification_of(key)))
                     || to.as_ref().is_none_or(|to| recipients.contains(to));
                 if !is_relevant {

@@ -31,6 +31,8 @@ pub(crate) struct LedgerContext {
     pub(crate) compared: HashMap<Uuid, ComparedRow>,
     /// The notifications whose queue ids are in a relay's log.
     pub(crate) listed: HashSet<Uuid>,
+    /// One of those has another Message-ID there than it was sent with.
+    pub(crate) has_rewritten_ids: bool,
 }
 
 impl LedgerContext {

@@ -8,8 +8,10 @@ use uuid::Uuid;
 use super::BulkRequest;
 use crate::domain::identity::notification_of;
 use crate::domain::phase::Phase;
+use crate::import::postfix::MESSAGE_ID_FIELD;
 use crate::import::proof::{
-    LedgerContext, Period, ProofFile, RequestedNotification, normalize_recipient, request_period,
+    LedgerContext, Period, ProofFile, RelayLog, RequestedNotification, normalize_recipient,
+    request_period,
 };
 use crate::ledger::Ledger;
 use crate::ledger::query::export_evidence::{NEARBY, Requested};
@@ -41,6 +43,7 @@ pub(super) async fn gather(
     for line in &file.lines {
         provider_ids.extend(line.ids.iter().map(|id| (&**id, line.to.as_deref())));
     }
+    let mut logged_ids = HashMap::new();
     for period in search_periods(period, rows, NEARBY + file.tolerance) {
         let visit = |one: Requested| {
             let (to, is_own) = (
@@ -56,8 +59,10 @@ pub(super) async fn gather(
                 return;
             }
             let logged = file.relay.as_ref().zip(one.provider_id.as_deref());
-            if logged.is_some_and(|(log, queue_id)| log.lists(queue_id, &to)) {
+            if let Some(message_id) = logged.and_then(|(log, queue_id)| log.find(queue_id, &to)) {
                 others.listed.insert(one.id);
+                let is_sampled = logged_ids.len() < CONTENT_PAGE_SIZE;
+                logged_ids.extend(message_id.filter(|_| is_sampled).map(|hash| (one.id, hash)));
             }
             if let Some(provider_id) = one
                 .provider_id
@@ -82,6 +87,9 @@ pub(super) async fn gather(
             }
         };
         ledger.requested_between(period, visit).await?;
+    }
+    if let Some(log) = &file.relay {
+        others.has_rewritten_ids = has_rewritten_ids(ledger, log, &logged_ids).await?;
     }
     let provider_ids: Vec<_> = provider_ids.into_iter().collect();
     for page in provider_ids.chunks(PAGE_SIZE) {
@@ -123,6 +131,25 @@ pub(super) async fn gather(
         }
     }
     Ok(others)
+}
+
+/// Whether the relay replaces Message-IDs. Emails in doubt have no queue id, so they would all look absent. `logged` has
+/// the hashes of the Message-IDs that confirmed emails have in the log, where those contain no send key.
+async fn has_rewritten_ids(
+    ledger: &Ledger,
+    log: &RelayLog,
+    logged: &HashMap<Uuid, u64>,
+) -> Result<bool, OpsError> {
+    let ids = Vec::from_iter(logged.keys().copied());
+    let sent = ledger
+        .content_field(&ids, MESSAGE_ID_FIELD)
+        .await?
+        .into_iter();
+    let sent: HashMap<_, _> = sent
+        .map(|(id, own)| (id, log.hash_message_id(&own)))
+        .collect();
+    let mut rows = ledger.compared_rows(&ids).await?.into_iter();
+    Ok(rows.any(|row| !row.content_erased && sent.get(&row.id) != logged.get(&row.id)))
 }
 
 /// Disjoint periods of acceptance to search. A scheduled campaign was accepted long before the file's period, together

@@ -242,15 +242,44 @@ async fn a_log_that_lacks_a_confirmed_email_or_may_have_lost_lines_resends_nothi
         "{} relay rsyslogd: 9 messages lost due to rate-limiting",
         at(10)
     );
+    let spam_id = case("spam");
+    let spam_id = spam_id.split("message-id=").nth(1).unwrap().lines().next();
+    let spam_id = spam_id.unwrap().to_owned();
+    let replacing = |id: &str| -> Vec<String> {
+        let lines = whole.iter();
+        lines
+            .map(|line| line.replace(id, "<1@relay.example>"))
+            .collect()
+    };
     for (lines, expected) in [
         (without_control.cloned().collect(), "it lacks 1 of"),
         ([whole.clone(), vec![loss]].concat(), "reports a loss"),
+        (replacing("<order-1@shop.example>"), "replaces Message-IDs"),
+        (replacing(&spam_id), "replaces Message-IDs"),
     ] {
         relay.lines = lines;
         let (_, plan, _) = relay.resolve(dry_run).await;
         let why = plan["file"]["rest_refused"].as_str().unwrap_or_default();
         assert!(why.contains(expected) && plan["again"] == 0, "{plan:#}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_email_whose_message_id_is_logged_at_another_time_is_not_resent() {
+    let relay = Relay::with_all_cases().await;
+    let skewed = "update entry set (accepted_at, first_request_at, last_request_at) =
+        (select at, at, at from (select accepted_at + interval '1 hour' as at) later) where key = 'application-id'";
+    let skewed = sqlx::query(skewed)
+        .execute(&relay.world.database.pool)
+        .await;
+    assert_eq!(skewed.unwrap().rows_affected(), 1);
+    let (_, plan, stderr) = relay
+        .resolve("--rest resend --proof-complete --dry-run")
+        .await;
+    assert_eq!(plan["again"], REJECTED.len() + 1, "{plan:#}{stderr}");
+    let id = json!(notification_id("c", "application-id"));
+    let unclear = plan["file"]["unclear"].as_array().unwrap();
+    assert!(unclear.contains(&id), "{plan:#}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
