@@ -336,6 +336,31 @@ fn a_queue_is_overdue_by_its_estimated_wait_and_the_finding_names_what_holds_it(
 }
 
 #[test]
+fn a_paced_queue_is_overdue_once_the_channel_has_been_at_its_rate_for_an_hour() {
+    for (minutes, depth, expected) in [(30, 6400, None), (60, 6400, Some(Overdue)), (60, 600, None)]
+    {
+        let mut day = Day::new(AtLeastOnce, 120);
+        day.queue(depth);
+        day.names
+            .rates
+            .extend("2/s".parse().map(|rate| ("gateway".to_owned(), rate)));
+        let recent = day.status.health.cohorts[0].clone();
+        day.status
+            .health
+            .cohorts
+            .extend((5..minutes).map(|age| Cohort {
+                start: NOW - TimeDelta::minutes(age),
+                ..recent.clone()
+            }));
+        assert_eq!(
+            day.assess().0,
+            Vec::from_iter(expected),
+            "{minutes} {depth}"
+        );
+    }
+}
+
+#[test]
 fn a_queue_whose_rate_is_not_measured_yet_is_on_time_while_its_consumer_works() {
     let mut day = Day::new(AtLeastOnce, 5);
     day.queue(6400);

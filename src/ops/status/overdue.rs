@@ -31,6 +31,8 @@ struct Pace {
     per_minute: u64,
     /// The longest wait that is on time.
     max_wait: TimeDelta,
+    /// It has sent at its `rate` for [`MAX_PACED_DELAY`], so a backlog may be that old already.
+    is_saturated: bool,
     /// A sentence on what limits it.
     limit: String,
 }
@@ -56,6 +58,11 @@ impl StatusSnapshot {
         let providers = names.providers_of(channel);
         let rate = providers.first().and_then(|name| names.rates.get(name));
         let is_paced = rate.is_some_and(|rate| reaches(per_minute, rate.per_second()));
+        let last_hour = self.health.cohorts.iter();
+        let last_hour =
+            last_hour.filter(|one| one.channel == channel && now - one.start <= MAX_PACED_DELAY);
+        let average = last_hour.map(|one| one.sent + one.refused).sum::<u64>()
+            / MAX_PACED_DELAY.num_minutes().unsigned_abs();
         // Channels share a provider's rate.
         let limit = providers.iter().find_map(|name| {
             let cohorts = (self.health.cohorts.iter()).filter(|one| one.provider == *name);
@@ -75,6 +82,7 @@ impl StatusSnapshot {
         });
         Pace {
             per_minute,
+            is_saturated: rate.is_some_and(|rate| reaches(average, rate.per_second())),
             max_wait: if is_paced {
                 MAX_PACED_DELAY
             } else {
@@ -93,8 +101,17 @@ impl StatusSnapshot {
         let details = match (ahead * 60).checked_div(pace.per_minute) {
             Some(seconds) => {
                 let wait = TimeDelta::try_seconds(seconds.cast_signed())?;
-                let (wait, rate) = ((wait > pace.max_wait).then_some(wait)?, pace.per_minute);
-                let (wait, rate, limit) = (format::span(wait), number(rate), &pace.limit);
+                if wait
+                    <= if pace.is_saturated {
+                        OVERDUE_AFTER
+                    } else {
+                        pace.max_wait
+                    }
+                {
+                    return None;
+                }
+                let (wait, rate, limit) =
+                    (format::span(wait), number(pace.per_minute), &pace.limit);
                 format!("At {rate} a minute, the last will wait about {wait}. {limit}")
             }
             None if counts.in_flight > 0 || self.was_active(channel, now - STALLED_AFTER) => {
