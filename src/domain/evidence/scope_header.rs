@@ -25,7 +25,9 @@ impl ScopeHeader {
     /// Those of an email, each with the part of its value that matters. That part is no content, so it outlasts
     /// `keep_content`. [`Self::MessageId`] comes last.
     pub fn find_all(content: &Content) -> impl Iterator<Item = (Self, &str)> {
-        let named = content.headers.iter().filter_map(|(name, value)| {
+        let repeated = content.extended.iter().flat_map(|it| &it.repeated_headers);
+        let all = (content.headers.iter()).chain(repeated.map(|(name, value)| (name, value)));
+        let named = all.filter_map(|(name, value)| {
             let name = name.replace('_', "-");
             let mut all = Self::ALL.iter();
             let header = *all.find(|one| one.as_str().eq_ignore_ascii_case(&name))?;

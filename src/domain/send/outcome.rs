@@ -236,12 +236,12 @@ impl Outcome {
 
     /// Interprets the outcome of a replay. A provider that replays its first response also refused the first request.
     /// Others may check the recipient before the key, so their refusal says nothing about the first request. Nor does
-    /// one that may be the account's, which any provider may check before the key.
+    /// one that may be the account's or the route's, which any provider may check before the key.
     #[must_use]
     pub fn of_replay(self, dedupe: &Dedupe) -> Self {
         match self {
             Self::Refused {
-                blames: Blame::Unknown,
+                blames: Blame::Unknown | Blame::Route,
                 text,
                 ..
             } => Self::NotSent {
@@ -406,4 +406,28 @@ pub enum LookupResult {
         /// What went wrong, sanitized and truncated.
         text: String,
     },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_replays_refusal_of_the_message_shows_that_the_first_request_was_refused() {
+        let window = Duration::from_secs(60);
+        for (blames, expected) in [
+            (Blame::Message, "refused"),
+            (Blame::Route, "account_refused"),
+            (Blame::Unknown, "account_refused"),
+        ] {
+            let refusal = Outcome::Refused {
+                opted_out: false,
+                blames,
+                error_code: None,
+                text: String::new(),
+            };
+            let outcome = refusal.of_replay(&Dedupe::Replay { window });
+            assert_eq!(label(&outcome), expected, "{blames:?}");
+        }
+    }
 }

@@ -70,6 +70,19 @@ fn a_relay_is_not_searched_by_recipient() {
 }
 
 #[test]
+fn a_repeated_header_can_hide_an_email_from_the_lookup() {
+    let repeated = Content {
+        extended: Some(Box::new(ExtendedEmail {
+            repeated_headers: vec![("X-SMTPAPI".into(), r#"{"send_at":1}"#.into())],
+            ..ExtendedEmail::default()
+        })),
+        ..content("hi")
+    };
+    let header = hiding_header(&provider(&[RELAY, LOOKUP]), &repeated);
+    assert_eq!(header, Some(ScopeHeader::SendGridOptions));
+}
+
+#[test]
 fn the_applications_message_id_hides_an_email_only_from_a_relays_lookup() {
     let own = Content {
         extended: Some(Box::new(ExtendedEmail {
