@@ -5,6 +5,7 @@ use serde::Serialize;
 use super::links;
 use super::page::is_json;
 use crate::console::forms::list_query::ANY_PHASE;
+use crate::domain::phase::Phase;
 use crate::domain::stats::{GroupKey, Totals};
 use crate::output::format;
 
@@ -99,7 +100,7 @@ impl FigureRow {
     }
 }
 
-/// Templates skip the first few, so the order matters. Shares are of the messages that were meant to be sent.
+/// Templates skip the first few, so the order matters. Shares are of all final messages, so they add up.
 fn figures(totals: &Totals, filter: Option<ListFilter<'_>>) -> Vec<Figure> {
     let figure = |label, value: u64, condition: (&str, &str)| Figure {
         label,
@@ -117,11 +118,20 @@ fn figures(totals: &Totals, filter: Option<ListFilter<'_>>) -> Vec<Figure> {
         }),
     };
     let sent = totals.sent;
-    let ended = sent + totals.failed + totals.expired + totals.unconfirmed;
-    let bad = |label, value: u64, condition| Figure {
+    let ended: u64 = Phase::ALL.map(|phase| totals.in_phase(phase)).iter().sum();
+    let part = |label, value: u64, condition| Figure {
         note: (value > 0).then(|| share(value, ended)),
-        notable: value > 0 && value * 100 >= ended * NOTABLE_PERCENT,
         ..figure(label, value, condition)
+    };
+    let bad = |label, value: u64, condition| Figure {
+        notable: value > 0 && value * 100 >= ended * NOTABLE_PERCENT,
+        ..part(label, value, condition)
+    };
+    // Some of the final ones may have been accepted before the period.
+    let open = totals.accepted.saturating_sub(ended);
+    let accepted = Figure {
+        note: (open > 0).then(|| format!("{}+ open", format::number(open))),
+        ..figure("Accepted", totals.accepted, ANY_PHASE)
     };
     let optional = |figure| Figure {
         optional: true,
@@ -135,8 +145,8 @@ fn figures(totals: &Totals, filter: Option<ListFilter<'_>>) -> Vec<Figure> {
         ..figure("Delivered", totals.delivered, ("delivery", "delivered"))
     };
     vec![
-        figure("Accepted", totals.accepted, ANY_PHASE),
-        figure("Sent", sent, ("phase", "sent")),
+        accepted,
+        part("Sent", sent, ("phase", "sent")),
         delivered,
         bad(
             "Undelivered",
@@ -157,13 +167,9 @@ fn figures(totals: &Totals, filter: Option<ListFilter<'_>>) -> Vec<Figure> {
             totals.unconfirmed,
             ("phase", "unconfirmed"),
         )),
-        figure("Suppressed", totals.suppressed, ("phase", "suppressed")),
-        optional(figure(
-            "Cancelled",
-            totals.cancelled,
-            ("phase", "cancelled"),
-        )),
-        optional(figure(
+        part("Suppressed", totals.suppressed, ("phase", "suppressed")),
+        optional(part("Cancelled", totals.cancelled, ("phase", "cancelled"))),
+        optional(part(
             "Superseded",
             totals.superseded,
             ("phase", "superseded"),
@@ -205,13 +211,14 @@ mod tests {
     }
 
     #[test]
-    fn shares_count_every_message_that_was_meant_to_be_sent() {
+    fn shares_and_open_messages_add_up_to_the_accepted_ones() {
         let totals = Totals {
             sent: 20,
             delivered: 20,
             expired: 70,
             unconfirmed: 10,
-            cancelled: 900,
+            cancelled: 100,
+            accepted: 231,
             ..Totals::default()
         };
         let all = figures(&totals, None).into_iter();
@@ -220,7 +227,14 @@ mod tests {
             .collect();
         assert_eq!(
             shares,
-            ["Delivered 20.0%", "Expired 70.0%", "Unconfirmed 10.0%"]
+            [
+                "Accepted 31+ open",
+                "Sent 10.0%",
+                "Delivered 10.0%",
+                "Expired 35.0%",
+                "Unconfirmed 5.0%",
+                "Cancelled 50.0%"
+            ]
         );
     }
 
