@@ -71,7 +71,7 @@ impl StatusSnapshot {
         let name = format::name(&pause.name);
         let (count, blocked) = self.blocked_by(names, pause.part, &pause.name);
         let (headline, details) = (
-            format!("{name} is paused"),
+            format!("The {} {name} is paused", pause.part.as_str()),
             describe_pause(pause).then(blocked),
         );
         let command = format!("nuncio resume --{} {name}", pause.part.as_str());

@@ -213,7 +213,7 @@ impl Breakers {
             };
             let Some(change) = state.record(permit, outcome, schedule) else {
                 if health_signal(outcome) == HealthSignal::Failure && state.may_log_failure() {
-                    tracing::warn!(provider = %provider.name, why = detail(outcome), "provider request failed; will retry");
+                    tracing::warn!(provider = %provider.name, why = detail(outcome), "provider request failed");
                 }
                 return;
             };
