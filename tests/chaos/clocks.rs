@@ -21,6 +21,14 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/console/access/session.rs", "session expiry"),
     ("src/events/webhook.rs", "a signature's timestamp"),
     (
+        "src/import/proof/mod.rs",
+        "the year of a log line that has none",
+    ),
+    (
+        "src/worker/closed_window.rs",
+        "a guess at which claims need no turn, until the gate has read the database's clock",
+    ),
+    (
         "src/cli/publish.rs",
         "a message's creation time, by the publisher's clock",
     ),
