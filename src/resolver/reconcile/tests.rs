@@ -476,10 +476,11 @@ fn a_relayed_email_needs_recipient_and_time_besides_its_queue_id_or_message_id()
         (&sent, changed("a", unproven), [1, 0, 0, 0]),
         (&sent, changed("a", other_id), [0, 0, 1, 0]),
         (&sent, changed("a", other_recipient), [0, 0, 1, 0]),
-        (&sent, changed("a", earlier), [0, 0, 1, 0]),
+        // At another time it is no match, and no other sender's either: the relay's clock may be wrong.
+        (&sent, changed("a", earlier), [0, 0, 0, 0]),
         (&parked, vec![record("x")], [1, 1, 0, 0]),
         (&parked, changed("x", other_id), [0, 0, 1, 0]),
-        (&parked, changed("x", earlier), [0, 0, 1, 0]),
+        (&parked, changed("x", earlier), [0, 0, 0, 0]),
         (&parked, changed("x", no_message_id), [0, 0, 0, 0]),
         (&parked, changed("x", no_recipient), [0, 0, 0, 0]),
         (&parked, changed("x", unproven), [0, 0, 0, 0]),
