@@ -94,10 +94,13 @@ impl StatusSnapshot {
             Level::Critical => (
                 format!("The budget of {channel} is exhausted"),
                 format!(
-                    "Waiting: {} in the ledger{}. Up to {} will expire before then.",
+                    "Waiting: {} in the ledger{}.{}",
                     notifications(in_ledger),
                     self.describe_queued(messages.in_queue),
-                    number(expiring)
+                    match expiring {
+                        0 => String::new(),
+                        some => format!(" Up to {} will expire before then.", number(some)),
+                    }
                 ),
             ),
             Level::Warning => (
