@@ -130,6 +130,18 @@ fn an_incident_around_a_crash_is_recorded_once() {
 }
 
 #[test]
+fn a_failed_lookup_after_a_crash_is_an_incident_but_no_empty_read_of_a_fuzzy_log() {
+    for (log, empty_read) in [(EXACT, true), (FUZZY, false)] {
+        let case = Case {
+            cause: Doubt::WorkerLost,
+            ..case(AtMostOnce, Dedupe::None, log, failed_lookup(0))
+        };
+        let pause = Duration::from_secs(1);
+        assert_eq!(decide(&case), Verdict::Wait { pause, empty_read });
+    }
+}
+
+#[test]
 fn trust_absence_waives_the_later_control_or_all_proof() {
     for controls in NONE_LATER {
         both(&REQUEUE, |p| Case {

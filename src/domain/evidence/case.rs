@@ -146,7 +146,9 @@ impl Case {
     /// Whether this pass has seen the provider or its log misbehave.
     #[must_use]
     pub fn shows_incident(&self) -> bool {
-        self.provider_in_trouble || self.controls >= ControlResult::Incomplete
+        self.provider_in_trouble
+            || self.controls >= ControlResult::Incomplete
+            || (self.lookup_failed() && self.capability.look_up.proves_absence())
     }
 
     /// The time until failed lookups or lacking controls leave the decision to the policy.

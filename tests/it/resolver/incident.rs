@@ -179,6 +179,19 @@ async fn a_kill_during_an_incident_whose_signs_end_within_the_settle_time_is_no_
 }
 
 #[tokio::test]
+async fn a_kill_whose_lookup_has_failed_is_no_plain_crash() {
+    let (account, proxy) = kill_after(&["before"], Flow::HoldResponses).await;
+    proxy.set_flow(Flow::Refuse);
+    account.run(&["12 min"], STALLED).await;
+    proxy.set_flow(Flow::Pass);
+    account.run(&["2 min"; 2], STALLED).await;
+    assert_eq!(account.copies(["killed"]), [1]);
+    account
+        .assert_row("killed", Sending, NO_LATER_CONTROL)
+        .await;
+}
+
+#[tokio::test]
 async fn a_plain_crash_on_a_quiet_account_is_resent_despite_an_incident_long_ago() {
     let (account, _proxy) = kill_after(&["incident", "before"], Flow::Hold).await;
     let sql = "update entry set phase = 'parked', parked_at = now(), due_at = null,
