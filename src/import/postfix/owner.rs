@@ -72,18 +72,22 @@ impl<'a> RelayMatcher<'a> {
                 && row.due.claimed(row.request_period()).is_some_and(is_in)
         };
         let near: Vec<_> = candidates.into_iter().flatten().filter(could_be).collect();
-        if near.is_empty() && email.message_id.is_some() {
-            // The relay's clock or zone may be wrong, so the time alone does not make it another sender's.
-            let same = candidates.into_iter().flatten();
-            let same = same.filter(|(_, id)| *id == email.message_id);
-            return Owner::Possible(same.map(|(row, _)| row.id).collect());
-        }
         let has_queue_id = |row: &ComparedRow| {
             let mut ids = row.provider_id.iter().chain(&row.earlier_ids);
             ids.any(|id| Some(&**id) == email.queue_id)
         };
         if let Some((row, _)) = near.iter().find(|(row, _)| has_queue_id(row)) {
             return Owner::Certain(row.id);
+        }
+        let has_message_id = |(_, id): &&Candidate<'_>| id.is_some() && *id == email.message_id;
+        let mut same = candidates
+            .into_iter()
+            .flatten()
+            .filter(has_message_id)
+            .peekable();
+        if same.peek().is_some() && !near.iter().any(has_message_id) {
+            // The relay's clock or zone may be wrong, so the time alone does not make it another's.
+            return Owner::Possible(same.chain(near).map(|(row, _)| row.id).collect());
         }
         let may_lack_id =
             |row: &ComparedRow| row.provider_id.is_none() || row.counted_messages() > 1;

@@ -31,8 +31,8 @@ pub(crate) struct LedgerContext {
     pub(crate) compared: HashMap<Uuid, ComparedRow>,
     /// The notifications whose queue ids are in a relay's log.
     pub(crate) listed: HashSet<Uuid>,
-    /// One of those has another Message-ID there than it was sent with.
-    pub(crate) has_rewritten_ids: bool,
+    /// Why those do not show that the relay keeps Message-IDs.
+    pub(crate) message_id_problem: Option<&'static str>,
 }
 
 impl LedgerContext {

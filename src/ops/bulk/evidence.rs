@@ -25,6 +25,12 @@ const PAGE_SIZE: usize = 10_000;
 /// Fewer for content, which may be large.
 const CONTENT_PAGE_SIZE: usize = 500;
 
+const REWRITTEN_IDS: &str = "the relay replaces Message-IDs, so its log cannot show which emails in doubt it has. \
+    Remove that rule from its header_checks, and use --rest leave for now";
+
+const ERASED_IDS: &str = "keep_content has erased the Message-IDs of the confirmed emails in the log, so nothing shows \
+    that the relay keeps them. Use --rest leave, then decide about the rest without a file";
+
 /// Looks up the lines of a file, and what else was sent in its `period`.
 pub(super) async fn gather(
     ledger: &Ledger,
@@ -89,7 +95,7 @@ pub(super) async fn gather(
         ledger.requested_between(period, visit).await?;
     }
     if let Some(log) = &file.relay {
-        others.has_rewritten_ids = has_rewritten_ids(ledger, log, &logged_ids).await?;
+        others.message_id_problem = check_message_ids(ledger, log, &logged_ids).await?;
     }
     let provider_ids: Vec<_> = provider_ids.into_iter().collect();
     for page in provider_ids.chunks(PAGE_SIZE) {
@@ -133,13 +139,13 @@ pub(super) async fn gather(
     Ok(others)
 }
 
-/// Whether the relay replaces Message-IDs. Emails in doubt have no queue id, so they would all look absent. `logged` has
+/// Why the relay may replace Message-IDs. Emails in doubt have no queue id, so they would all look absent. `logged` has
 /// the hashes of the Message-IDs that confirmed emails have in the log, where those contain no send key.
-async fn has_rewritten_ids(
+async fn check_message_ids(
     ledger: &Ledger,
     log: &RelayLog,
     logged: &HashMap<Uuid, u64>,
-) -> Result<bool, OpsError> {
+) -> Result<Option<&'static str>, OpsError> {
     let ids = Vec::from_iter(logged.keys().copied());
     let sent = ledger
         .content_field(&ids, MESSAGE_ID_FIELD)
@@ -148,8 +154,13 @@ async fn has_rewritten_ids(
     let sent: HashMap<_, _> = sent
         .map(|(id, own)| (id, log.hash_message_id(&own)))
         .collect();
-    let mut rows = ledger.compared_rows(&ids).await?.into_iter();
-    Ok(rows.any(|row| !row.content_erased && sent.get(&row.id) != logged.get(&row.id)))
+    let mut rows = ledger.compared_rows(&ids).await?;
+    rows.retain(|row| !row.content_erased);
+    if rows.is_empty() && !logged.is_empty() {
+        return Ok(Some(ERASED_IDS));
+    }
+    let is_rewritten = |id| sent.get(&id) != logged.get(&id);
+    Ok((rows.iter().any(|row| is_rewritten(row.id))).then_some(REWRITTEN_IDS))
 }
 
 /// Disjoint periods of acceptance to search. A scheduled campaign was accepted long before the file's period, together

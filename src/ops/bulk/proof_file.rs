@@ -39,9 +39,6 @@ const UNCONFIRMED_LOG: &str = "a relay's log can lose lines without a trace. If 
 const UNVERIFIED_ZONE: &str = "its times have no zone, and no confirmed notification shows that they are in this \
     machine's: give --proof-zone, such as UTC or Europe/Berlin";
 
-const REWRITTEN_IDS: &str = "the relay replaces Message-IDs, so its log cannot show which emails in doubt it has. \
-    Remove that rule from its header_checks, and use --rest leave for now";
-
 const IN_GAP: &str = "They may have been sent during a gap in the ledger, through any provider and under any send key. \
     Apply each provider's export with --rest leave, then use --resend without a file.";
 
@@ -242,8 +239,8 @@ pub(super) async fn plan_by_file(
             .all(|line| line.status == ExportStatus::Failed);
     // The range, if any, in which absence from the file is evidence.
     let coverage = check_unmatched(&file, &found).and_then(|()| {
-        if others.has_rewritten_ids {
-            return Err(REWRITTEN_IDS.to_owned());
+        if let Some(problem) = others.message_id_problem {
+            return Err(problem.to_owned());
         }
         let Some(period) = period.filter(|_| !only_failures) else {
             return Ok(None);

@@ -52,6 +52,10 @@ const UNDECIDED: [&str; 4] = ["aborted", "held", "held-early", "too-large"];
 
 const REJECTED: [&str; 3] = ["rejected", "discarded", "held-deleted"];
 
+/// What `keep_content` leaves of an email.
+const ERASED: &[u8] =
+    br#"{"content_erased":{"erased":"","kind":"email","content":"","key":""},"segments":0}"#;
+
 /// The log of one case, moved to the day before yesterday.
 fn case(name: &str) -> String {
     let path = format!("{}/fuzz/corpus/postfix/{name}", env!("CARGO_MANIFEST_DIR"));
@@ -149,6 +153,11 @@ impl Relay {
         let ended = self.world.nuncio(&self.config, &line).await;
         let output = serde_json::from_str(&ended.stdout).unwrap_or_default();
         (ended.code, output, ended.stderr)
+    }
+
+    async fn erase_sent(&self) {
+        let query = sqlx::query("update entry set content = $1 where phase = 'sent'").bind(ERASED);
+        query.execute(&self.world.database.pool).await.unwrap();
     }
 
     async fn reconcile(&self) -> Value {
@@ -262,11 +271,27 @@ async fn a_log_that_lacks_a_confirmed_email_or_may_have_lost_lines_resends_nothi
         let why = plan["file"]["rest_refused"].as_str().unwrap_or_default();
         assert!(why.contains(expected) && plan["again"] == 0, "{plan:#}");
     }
+    relay.erase_sent().await;
+    let (_, plan, _) = relay.resolve(dry_run).await;
+    let why = plan["file"]["rest_refused"].as_str().unwrap_or_default();
+    assert!(
+        why.contains("keep_content") && plan["again"] == 0,
+        "{plan:#}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_email_whose_message_id_is_logged_at_another_time_is_not_resent() {
     let relay = Relay::with_all_cases().await;
+    // An erased email to the same recipient could have had any Message-ID.
+    let logged_at = relay.world.row("c", "application-id").await.last_request_at;
+    let erased = notification_id("c", "erased");
+    relay
+        .park(erased, "erased", ANN, None, logged_at.unwrap())
+        .await;
+    let close = "update entry set phase = 'unconfirmed', settled_at = now(), parked_at = null, content = $2 where id = $1";
+    let close = sqlx::query(close).bind(erased).bind(ERASED);
+    close.execute(&relay.world.database.pool).await.unwrap();
     let skewed = "update entry set (accepted_at, first_request_at, last_request_at) =
         (select at, at, at from (select accepted_at + interval '1 hour' as at) later) where key = 'application-id'";
     let skewed = sqlx::query(skewed)
