@@ -21,6 +21,9 @@ codes! {
     }
 }
 
+/// Stands for an erased Message-ID. Events would show a reserved name as metadata, in released versions too.
+const ERASED_MESSAGE_ID: &str = "X-Erased-Message-ID";
+
 impl ScopeHeader {
     /// Those of an email, each with the part of its value that matters. That part is no content, so it outlasts
     /// `keep_content`. [`Self::MessageId`] comes last.
@@ -41,10 +44,18 @@ impl ScopeHeader {
             };
             Some((header, part))
         });
-        // It is among the headers only after `keep_content`.
         let has_id = (content.extended.as_ref()).is_some_and(|it| it.message_id.is_some())
-            || content.headers.contains_key(Self::MessageId.as_str());
+            || content.headers.contains_key(ERASED_MESSAGE_ID);
         named.chain(has_id.then_some((Self::MessageId, "erased")))
+    }
+
+    /// The name under which it outlasts `keep_content`.
+    #[must_use]
+    pub fn erased_name(self) -> &'static str {
+        match self == Self::MessageId {
+            true => ERASED_MESSAGE_ID,
+            false => self.as_str(),
+        }
     }
 
     /// How to make later messages searchable.

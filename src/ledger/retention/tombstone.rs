@@ -87,7 +87,7 @@ impl ErasedContent {
                 .insert(ERASED_SENDER.into(), hash_sender(key, from));
         }
         let kept: BTreeMap<_, _> = ScopeHeader::find_all(&content)
-            .map(|(header, value)| (header.as_str(), value))
+            .map(|(header, value)| (header.erased_name(), value))
             .collect();
         if !kept.is_empty() {
             // Serializing strings cannot fail.
@@ -149,6 +149,7 @@ fn content_hash(to: &str, content: &Content) -> [u8; 32] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::claim::content::{read_content, read_metadata};
 
     #[test]
     fn the_content_hash_is_the_released_one() {
@@ -159,6 +160,21 @@ mod tests {
             hex::encode(content_hash("ann@example.org", &content)),
             released
         );
+    }
+
+    #[test]
+    fn an_erased_message_id_stays_known_and_is_not_in_the_metadata_of_events() {
+        let stored = r#"{"text":"t","extended":{"message_id":"<1@shop.example>"},"metadata":{"order":"42"}}"#;
+        let content: Content = serde_json::from_str(stored).expect("valid content");
+        let metadata = content.metadata.clone();
+        let erased =
+            ErasedContent::of(&ListKey::new(&[7; 32]), "ann@example.org", content).stored();
+        let content = read_content(&erased).expect("erased content");
+        let headers = Vec::from_iter(ScopeHeader::find_all(&content).map(|found| found.0));
+        assert_eq!(headers, [ScopeHeader::MessageId]);
+        let erased = String::from_utf8(erased).expect("JSON");
+        let end = &erased[erased.find("\"metadata\"").expect("metadata")..];
+        assert_eq!(read_metadata(end.as_bytes()), metadata);
     }
 
     #[test]
