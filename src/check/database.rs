@@ -48,12 +48,13 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) -> Result<()
         }
         Ok(()) | Err(_) => {}
     }
-    // An older schema has no pauses.
-    report.pauses = ledger
-        .availability_snapshot()
-        .await
-        .unwrap_or_default()
-        .pauses;
+    match ledger.availability_snapshot().await {
+        Ok(snapshot) => report.pauses = snapshot.pauses,
+        Err(error) if error.is_schema_missing() => {
+            report.skip("pauses", "the ledger is not migrated yet");
+        }
+        Err(error) => return Err(error.to_string()),
+    }
     let unenforced = settings_since_releases(config).join(", ");
     if !unenforced.is_empty() {
         // The first release's schema has no process registry, and a warning about it is already recorded.

@@ -4,7 +4,7 @@ use nuncio::domain::phase::Phase::{Sent, Suppressed};
 
 use super::FOURTH;
 use super::upgraded::Upgraded;
-use crate::harness::{HttpClient, Mailpit, SmtpClient};
+use crate::harness::{HttpClient, Mailpit, SmtpClient, World};
 
 const RECIPIENTS: [&str; 3] = ["ann@example.org", "bob@example.org", "cat@example.org"];
 
@@ -58,6 +58,21 @@ async fn repeated_emails_are_duplicates_and_only_the_waiting_copies_are_sent() {
     }
     recipients.sort();
     assert_eq!(recipients, RECIPIENTS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_says_that_it_cannot_read_pauses_before_the_migration() {
+    let world = World::new().await;
+    FOURTH.restore(&world).await;
+    let check = world
+        .nuncio(&FOURTH.config(&world), &["check", "--json"])
+        .await;
+    let report: serde_json::Value = serde_json::from_str(&check.stdout).expect("JSON");
+    let skipped = report["not_tested"].as_array().expect("a list");
+    assert!(
+        skipped.iter().any(|one| one["what"] == "pauses"),
+        "{report:#}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
