@@ -360,11 +360,15 @@ groups:
           summary: "Notifications on channel {{ $labels.channel }} lack a field that a request template needs"
           runbook_url: runbook.md#task-no-request-can-be-built-for-messages
 
+      # Names the reason for an hour, and lasts while any message is held.
       - alert: NuncioQuarantined
-        expr: sum by (cluster, namespace, job, reason) (increase(nuncio_quarantined_total[1h])) > 0
+        expr: |
+          sum by (cluster, namespace, job, reason) (increase(nuncio_quarantined_total[1h])) > 0
+          or on (cluster, namespace, job)
+          max by (cluster, namespace, job) (nuncio_health_finding{code="quarantined"}) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "Messages are being quarantined: {{ $labels.reason }}"
+          summary: "Messages are in quarantine{{ with $labels.reason }}: {{ . }}{{ end }}"
           runbook_url: runbook.md#task-messages-in-quarantine
 
       - alert: NuncioDeadLetters
