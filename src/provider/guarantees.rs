@@ -152,7 +152,7 @@ fn describe_receipts(receipts: ReceiptSupport) -> String {
 
 fn describe_in_doubt(capability: &Capability) -> String {
     match settlement_steps(capability).join(", then ") {
-        none if none.is_empty() => "nothing can be known".to_owned(),
+        none if none.is_empty() => "needs a log file, or a configured lookup".to_owned(),
         ways => ways,
     }
 }

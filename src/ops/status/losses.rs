@@ -62,7 +62,7 @@ fn unsent(outcomes: &ChannelOutcomes, since: DateTime<Utc>) -> Option<HealthFind
         causes.push(format!("{} had other causes", number(others)));
     }
     let text = [
-        format!("{} ended unsent on {channel}", number(count)),
+        format!("{} ended unsent or unconfirmed on {channel}", number(count)),
         format!(
             "That is {} of {} messages within the last day: {}.",
             percent(count, total),

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::decision::{Prices, decide};
 use super::probability::Probability;
 use super::situation::Situation;
-use super::text::{money, percent, plain};
+use super::text::{MIN_SHOWN, money, percent, plain};
 
 /// The input to vary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
@@ -131,6 +131,7 @@ pub fn chart(points: &[SweepPoint]) -> String {
     let max = points
         .iter()
         .flat_map(|point| [point.at_most_once, point.at_least_once])
+        .filter(|cost| *cost >= MIN_SHOWN)
         .fold(0.0, f64::max);
     let mut text = format!(
         "  {:>10}  {:<32}  {}\n",
@@ -138,7 +139,7 @@ pub fn chart(points: &[SweepPoint]) -> String {
     );
     for point in points {
         let (once, again) = (point.at_most_once, point.at_least_once);
-        let near = (once - again).abs() <= 1e-6 * once.max(again);
+        let near = (once - again).abs() <= 1e-6 * once.max(again) || once.max(again) < MIN_SHOWN;
         let star = |cheaper: bool| if cheaper && !near { '*' } else { ' ' };
         // Writing to a String cannot fail.
         let _ = writeln!(
@@ -206,8 +207,8 @@ mod tests {
     }
 
     #[test]
-    fn a_chart_of_zeros_has_no_bars() {
-        let text = chart(&[point(0.0, 0.0)]);
+    fn a_chart_of_costs_that_round_to_zero_has_no_bars() {
+        let text = chart(&[point(0.0, 0.0), point(0.001, 0.004)]);
         assert!(!text.contains(['█', '▏', '*']), "{text}");
     }
 

@@ -30,11 +30,14 @@ pub(super) fn spread(expected: ExpectedCount) -> String {
     format!("{} ± {}", count(expected.mean), count(sd))
 }
 
+/// Smaller amounts round to zero.
+pub(super) const MIN_SHOWN: f64 = 0.005;
+
 /// An amount of money: whole numbers, cents below 100, powers of ten when it no longer fits.
 pub(super) fn money(value: f64) -> String {
     match value.abs() {
         huge if huge >= 99_999_999.5 => format!("{value:.2e}"),
-        small if small > 0.0 && small < 0.005 => "<0.01".to_owned(),
+        small if small > 0.0 && small < MIN_SHOWN => "<0.01".to_owned(),
         small if small > 0.0 && small < 99.995 && small.fract() != 0.0 => format!("{value:.2}"),
         _ => grouped(format!("{value:.0}")),
     }

@@ -50,7 +50,8 @@ pub(crate) const SERVICE: Service = Service {
     carries: &[Kind::Email],
     capability: Some(Capability::NONE),
     remark: "A relay may take minutes to confirm an email that it has accepted (RFC 5321 allows ten). A longer \
-             `request_timeout` leaves fewer messages in doubt. A relay with an HTTP search can be given a `lookup`.",
+             `request_timeout` leaves fewer messages in doubt. Postfix's log settles them, with `nuncio reconcile \
+             --full --file`. A relay with an HTTP search can be given a `lookup`.",
     read,
 };
 
