@@ -40,10 +40,25 @@ const FACTORS: &[&[&str]] = &[
     &["", "resend-failures"],
     &["", "blind-log", "late-log", "forgetful-log"],
     &["", "several-recipients"],
+    &["", "avoided-route", "refused-sender"],
 ];
 
-/// Combinations of more than two levels that have had bugs, and one of each way to reach several recipients.
-pub const REGRESSIONS: [&[&str]; 9] = [
+/// Combinations of more than two levels that have had bugs, and one of each way to reach several recipients or a spare.
+pub const REGRESSIONS: [&[&str]; 11] = [
+    &[
+        "at-least-once",
+        "receipts",
+        "two-providers",
+        "refused-sender",
+        "pause-provider",
+    ],
+    &[
+        "at-most-once",
+        "log",
+        "two-providers",
+        "avoided-route",
+        "regions",
+    ],
     &["at-least-once", "replay", "same-text", "rate", "opt-out"],
     &["at-least-once", "log", "strict", "pause-channel"],
     &[
@@ -186,15 +201,20 @@ impl Case {
         self.has("latest") || self.has("strict")
     }
 
-    /// Regions and STOP need an SMS channel. SMTP, copies, attachments and the provider with receipts need email.
+    /// Regions, routes and STOP need an SMS channel. SMTP, copies, attachments and the provider with receipts need email.
     pub fn is_sms(&self) -> bool {
         let email_only = ["smtp", "several-recipients", "attachments", "receipts"];
-        (self.has("regions") || self.has("stop-start"))
+        (self.has("regions") || self.has("stop-start") || self.has("avoided-route"))
             && !email_only.iter().any(|level| self.has(level))
     }
 
     pub fn has_regions(&self) -> bool {
         self.has("regions") && self.is_sms()
+    }
+
+    /// Only the provider with receipts has a response that blames the sender.
+    pub fn has_refused_senders(&self) -> bool {
+        self.has("refused-sender") && self.has("receipts") && !self.has("smtp")
     }
 
     /// Whether the log shows every record from `settle` until `retention`.

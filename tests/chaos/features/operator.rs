@@ -59,7 +59,7 @@ impl Operator<'_> {
             let _ledger = self.stage.ledger_lock.read().await;
             self.run_command(level, index).await;
         });
-        let [pause_at, outage_at, stop_at] = [(); 3].map(|()| rng.i64(500..4000));
+        let [pause_at, outage_at, stop_at, avoid_at] = [(); 4].map(|()| rng.i64(500..4000));
         // One of them has a message that is submitted after START.
         let stops = [0, LATE_STREAMS].map(|recipient| self.stop_and_start(recipient, stop_at));
         let scheduled = self.workload.select(|message| {
@@ -81,7 +81,8 @@ impl Operator<'_> {
             join_all(reschedules),
             join_all(stops),
             self.pause(pause_at),
-            self.outage(outage_at)
+            self.outage(outage_at),
+            self.avoid_route(avoid_at)
         );
     }
 
@@ -396,6 +397,24 @@ impl Operator<'_> {
             self.workload.journal.sleep_until(at).await;
             *self.first_provider.outage.lock().expect("not poisoned") = outage.map(|found| found.1);
         }
+    }
+
+    /// Stores what a run of receipts that blame the route leaves. The SMS provider of these rounds has no receipts.
+    async fn avoid_route(&self, at: Millis) {
+        if !self.workload.case.has("avoided-route") {
+            return;
+        }
+        self.workload.journal.sleep_until(at).await;
+        let _ledger = self.stage.ledger_lock.read().await;
+        sqlx::query(
+            "insert into failing_route (channel, provider, country, recipients, avoided_until)
+             select $1, $1, unnest('{DE,GB}'::text[]), '{}', now() + $2 * interval '1 ms'",
+        )
+        .bind(&self.workload.channel)
+        .bind(INTERRUPTION)
+        .execute(&self.stage.world.database.pool)
+        .await
+        .expect("the ledger can be written");
     }
 
     async fn change(&self, command: &str) -> (bool, Value) {

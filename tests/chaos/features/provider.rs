@@ -47,6 +47,8 @@ pub enum Behavior {
     Refuse,
     /// Refuses every request, even a replay, in a way that does not show the account to be at fault.
     LackCredit,
+    /// Refuses the message's own sender, which the other provider accepts.
+    RefuseSender,
 }
 
 impl Behavior {
@@ -184,7 +186,11 @@ impl Provider {
         // A key that was accepted gets its original response, and no refusal.
         let scripted = scripted.filter(|behavior| !is_repeat || *behavior != Behavior::Refuse);
         let outage = *self.outage.lock().expect("not poisoned");
-        let behavior = outage.or(scripted).unwrap_or(Behavior::Accept);
+        let behavior = match outage.or(scripted).unwrap_or(Behavior::Accept) {
+            behavior @ (Behavior::LoseRequest | Behavior::Reject) => behavior,
+            _ if message.has_refused_sender && self.index == 0 => Behavior::RefuseSender,
+            behavior => behavior,
+        };
         let is_processed = matches!(
             behavior,
             Behavior::Accept
@@ -223,9 +229,18 @@ impl Provider {
         if matches!(behavior, Behavior::Refuse | Behavior::LackCredit) {
             journal.record(index, Fact::MayEnd(Phase::Failed));
         }
-        let (code, text) = match matches!(behavior, Behavior::Refuse) {
-            true => (300, format!("Invalid recipient {to} for {}", message.code)),
-            false => (405, "Request declined".to_owned()),
+        let (code, text) = if behavior == Behavior::Refuse {
+            (300, format!("Invalid recipient {to} for {}", message.code))
+        } else if behavior == Behavior::RefuseSender {
+            // With a spare, only doubt keeps the message from it.
+            let end = match self.workload.case.has("two-providers") {
+                true => Phase::Unconfirmed,
+                false => Phase::Failed,
+            };
+            journal.record(index, Fact::MayEnd(end));
+            (400, "Sender signature not defined".to_owned())
+        } else {
+            (405, "Request declined".to_owned())
         };
         let error = json!({ "message": text, "Message": text, "ErrorCode": code });
         (behavior, record.cloned().ok_or(error))
@@ -264,7 +279,7 @@ async fn send(
     }
     match (behavior, record) {
         (Behavior::LoseRequest | Behavior::LoseResponse, _) => Err(StatusCode::GATEWAY_TIMEOUT),
-        (Behavior::Refuse | Behavior::LackCredit, Err(error)) => {
+        (Behavior::Refuse | Behavior::LackCredit | Behavior::RefuseSender, Err(error)) => {
             Ok((StatusCode::UNPROCESSABLE_ENTITY, Json(error)))
         }
         (_, Err(_)) => Err(StatusCode::SERVICE_UNAVAILABLE),

@@ -178,6 +178,11 @@ impl Round {
     async fn judge(&self, stage: &Stage<'_>) -> Tally {
         let mut tally = Tally::default();
         let ledger = LedgerDump::read(stage).await;
+        for evidence in stage.wrong_balances().await {
+            tally.count("violations", 1);
+            tally.count("violations: wrong balance", 1);
+            eprintln!("VIOLATION wrong balance: {} {evidence}", self.name());
+        }
         for workload in stage.workloads {
             let (case, all) = (&workload.case, &ledger.outcomes(workload));
             let start = workload.journal.time(0).timestamp_millis();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nuncio::domain::phase::Phase;
+use nuncio::ledger::Ledger;
 use serde_json::Value;
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
@@ -150,6 +151,48 @@ impl<'a> Stage<'a> {
                 }
             }
         }
+    }
+
+    /// Describes each channel whose balance disagrees with its rows. No worker may be running.
+    pub async fn wrong_balances(&self) -> Vec<String> {
+        let ledger = Ledger::open(self.world.database.url.as_str()).expect("the URL is valid");
+        ledger
+            .catch_up_stats()
+            .await
+            .expect("statistics are collected");
+        ledger.close().await;
+        let (rows, (_, output)) = (self.world.rows().await, self.nuncio("list --stuck").await);
+        let balances = output["balance"]
+            .as_array()
+            .unwrap_or_else(|| panic!("{output}"));
+        let mut wrong = Vec::new();
+        for Workload { channel, case, .. } in self.workloads.iter().map(AsRef::as_ref) {
+            let balance = balances.iter().find(|one| one["channel"] == *channel);
+            let balance = balance.expect("each channel has a balance");
+            let class = |name: &str| balance[name].as_u64().expect("a count");
+            let lost = self
+                .list(
+                    &format!("--channel {channel} --phase lost --ended-since 1d"),
+                    "id",
+                )
+                .await;
+            let mut expected = [0, 0, lost.len() as u64, 0];
+            for row in rows.iter().filter(|row| row.channel == *channel) {
+                match row.phase {
+                    Phase::Sent => expected[0] += 1,
+                    Phase::Queued | Phase::Sending | Phase::Parked => expected[3] += 1,
+                    _ if lost.contains(&row.id.to_string()) => {}
+                    _ => expected[1] += 1,
+                }
+            }
+            let waiting = class("waiting_on_time") + class("waiting_too_long");
+            if [class("sent"), class("stopped"), class("lost"), waiting] != expected {
+                wrong.push(format!(
+                    "[{case}] {balance}, but the rows give {expected:?}"
+                ));
+            }
+        }
+        wrong
     }
 
     /// Journals when a timer and a commit run late: an overloaded machine freezes workers too.

@@ -68,6 +68,8 @@ pub struct Message {
     pub is_outside_regions: bool,
     /// Only the second provider serves its recipient's region.
     pub needs_fallback: bool,
+    /// It has its own sender, which the first provider refuses.
+    pub has_refused_sender: bool,
     /// What the providers do with its first requests. They accept all later ones.
     pub script: Vec<Behavior>,
 }
@@ -214,6 +216,7 @@ impl Workload {
             "channel": self.channel,
             "key": message.submitted_key,
             "to": to,
+            "from": message.has_refused_sender.then_some("unverified@example.com"),
             "cc": address(1),
             "bcc": address(2),
             "subject": (!self.case.is_sms()).then_some(&message.text),
@@ -275,6 +278,7 @@ fn draw_stream(
             is_at_night,
             is_outside_regions: case.has_regions() && number == FRENCH,
             needs_fallback: case.has_regions() && case.has("two-providers") && number == BRITISH,
+            has_refused_sender: case.has_refused_senders() && group.is_multiple_of(2),
             ..Message::default()
         }
     };
