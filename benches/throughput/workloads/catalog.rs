@@ -113,33 +113,42 @@ impl Workload {
         }
     }
 
-    /// The targets in a comparison with `other`. Those for nuncio assume release 5bacbaa as the baseline.
+    /// The targets in a comparison with `other`. Those for nuncio assume release 60142e7 as the baseline.
     pub(super) fn targets(self, other: &Subject) -> Vec<(Figure, Target)> {
         use Target::{Max, MaxRatio, Min, MinRatio};
         const SAME: Target = MaxRatio(1.0);
+        const AS_FAST: (Figure, Target) = (Figure::Rate, MinRatio(1.0));
 
         match (self, other) {
             (Self::Backlog, Subject::Peer(Peer::Celery)) => vec![(Figure::Rate, MinRatio(16.0))],
             (Self::Backlog, Subject::Peer(Peer::Node)) => vec![(Figure::Rate, MinRatio(4.9))],
             (_, Subject::Peer(_)) => vec![(Figure::TotalCpu, SAME)],
             (Self::Backlog | Self::SlowBacklog, _) => {
-                vec![(Figure::PostgresCpu, SAME), (Figure::Commits, SAME)]
+                vec![
+                    AS_FAST,
+                    (Figure::PostgresCpu, SAME),
+                    (Figure::Commits, SAME),
+                ]
             }
             (Self::Steady, _) => vec![
                 (Figure::SendCpu, SAME),
                 (Figure::ReceiptCpu, SAME),
                 (Figure::DelayP50, SAME),
             ],
-            (Self::Limited, _) => vec![(Figure::RateShare, Min(0.7)), (Figure::Commits, Max(0.3))],
+            (Self::Limited, _) => vec![
+                AS_FAST,
+                (Figure::RateShare, Min(0.7)),
+                (Figure::Commits, Max(0.3)),
+            ],
             (Self::LimitedSteady, _) => {
-                vec![(Figure::Commits, MaxRatio(0.5)), (Figure::DelayP50, SAME)]
+                vec![(Figure::Commits, SAME), (Figure::DelayP50, SAME)]
             }
             (Self::Failover, _) => vec![(Figure::Commits, Max(0.2))],
             (Self::Outbox, _) => vec![(Figure::RepeatedReads, Max(5.0))],
             (Self::Mail, _) => vec![(Figure::PostgresCpu, SAME)],
             (Self::Idle, _) => vec![(Figure::StatementRate, Max(20.0))],
             (Self::LongTransaction | Self::FullLedger, _) => vec![(Figure::CpuGrowth, Max(1.25))],
-            (Self::SerialSmtp | Self::ParallelSmtp, _) => vec![(Figure::Rate, MinRatio(1.0))],
+            (Self::SerialSmtp | Self::ParallelSmtp, _) => vec![AS_FAST],
         }
     }
 }
