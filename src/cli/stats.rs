@@ -76,10 +76,8 @@ fn parse_counted_prefix(text: &str) -> Result<String, String> {
 }
 
 fn dimension() -> impl TypedValueParser<Value = Dimension> {
-    PossibleValuesParser::new(Dimension::ALL.map(Dimension::as_str)).try_map(|name| {
-        let mut all = Dimension::ALL.into_iter();
-        all.find(|one| one.as_str() == name).ok_or("unknown group")
-    })
+    PossibleValuesParser::new(Dimension::ALL.map(Dimension::as_str))
+        .try_map(|name| Dimension::from_name(&name).ok_or("unknown group"))
 }
 
 /// Prints the statistics. Exits with [`COULD_NOT_RUN`] if no part of the period is covered.

@@ -148,7 +148,7 @@ pub(super) async fn show(
 impl StatsParams {
     fn dimension(&self) -> Result<Dimension, ConsoleError> {
         let name = self.by.as_deref().unwrap_or("channel");
-        let found = Dimension::ALL.into_iter().find(|one| one.as_str() == name);
+        let found = Dimension::from_name(name);
         let names = Dimension::ALL.map(Dimension::as_str);
         found.ok_or_else(|| ConsoleError::bad_request(unknown_name("dimension", name, names)))
     }

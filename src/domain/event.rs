@@ -7,38 +7,15 @@ use uuid::Uuid;
 
 use super::phase::Phase;
 use super::receipt::Delivery;
+use crate::domain::outcome::codes;
 
-/// Where events go. Each has a queue of its own in the ledger.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Destination {
-    /// The topic exchange.
-    Exchange,
-    /// The configured URL.
-    Webhook,
-}
-
-impl Destination {
-    pub const ALL: [Self; 2] = [Self::Exchange, Self::Webhook];
-
-    /// The name used in the ledger and the metrics.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Exchange => "exchange",
-            Self::Webhook => "webhook",
-        }
-    }
-
-    /// The inverse of [`Destination::as_str`].
-    #[must_use]
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|one| one.as_str() == name)
-    }
-}
-
-impl fmt::Display for Destination {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
+codes! {
+    /// Where events go. Each has a queue of its own in the ledger. Its name is used in the ledger and the metrics.
+    Destination {
+        /// The topic exchange.
+        Exchange = "exchange",
+        /// The configured URL.
+        Webhook = "webhook",
     }
 }
 

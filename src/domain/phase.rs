@@ -4,30 +4,35 @@ use std::fmt;
 
 use thiserror::Error;
 
-/// The state of a notification: the `phase` enum in the migrations.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, sqlx::Type)]
-#[sqlx(type_name = "phase", rename_all = "lowercase")]
-pub enum Phase {
-    /// Waiting in the ledger until it is due.
-    Queued,
-    /// Claimed by one worker until its lease ends; past the lease it is in doubt.
-    Sending,
-    /// In doubt, and waiting for an operator.
-    Parked,
-    /// Accepted by the provider, with evidence.
-    Sent,
-    /// Certainly not sent: permanently refused, or out of attempts.
-    Failed,
-    /// Certainly not sent: too old.
-    Expired,
-    /// Certainly not sent: a newer notification of its stream was claimed first.
-    Superseded,
-    /// Certainly not sent: stopped by the suppression list or another guard.
-    Suppressed,
-    /// Certainly not sent: cancelled by an operator or the producer.
-    Cancelled,
-    /// In doubt and closed: will not be sent again, may have been sent.
-    Unconfirmed,
+use crate::domain::outcome::codes;
+
+codes! {
+    /// The state of a notification: the `phase` enum in the migrations.
+    /// In lifecycle order. The names are used in the ledger, the metrics and on the command line.
+    #[derive(sqlx::Type)]
+    #[sqlx(type_name = "phase", rename_all = "lowercase")]
+    Phase {
+        /// Waiting in the ledger until it is due.
+        Queued = "queued",
+        /// Claimed by one worker until its lease ends; past the lease it is in doubt.
+        Sending = "sending",
+        /// In doubt, and waiting for an operator.
+        Parked = "parked",
+        /// Accepted by the provider, with evidence.
+        Sent = "sent",
+        /// Certainly not sent: permanently refused, or out of attempts.
+        Failed = "failed",
+        /// Certainly not sent: too old.
+        Expired = "expired",
+        /// Certainly not sent: a newer notification of its stream was claimed first.
+        Superseded = "superseded",
+        /// Certainly not sent: stopped by the suppression list or another guard.
+        Suppressed = "suppressed",
+        /// Certainly not sent: cancelled by an operator or the producer.
+        Cancelled = "cancelled",
+        /// In doubt and closed: will not be sent again, may have been sent.
+        Unconfirmed = "unconfirmed",
+    }
 }
 
 /// A transition that is not in the table.
@@ -53,20 +58,6 @@ macro_rules! transition {
 pub(crate) use transition;
 
 impl Phase {
-    /// Every phase, in lifecycle order.
-    pub const ALL: [Self; 10] = [
-        Self::Queued,
-        Self::Sending,
-        Self::Parked,
-        Self::Sent,
-        Self::Failed,
-        Self::Expired,
-        Self::Superseded,
-        Self::Suppressed,
-        Self::Cancelled,
-        Self::Unconfirmed,
-    ];
-
     /// Checks a transition at run time. For constants, use `transition!`.
     pub const fn check_transition(self, to: Self) -> Result<(), IllegalTransition> {
         let mut rest = self.successors();
@@ -133,29 +124,6 @@ impl Phase {
             self,
             Self::Failed | Self::Expired | Self::Superseded | Self::Suppressed | Self::Cancelled
         )
-    }
-
-    /// The name used in the ledger, the metrics and on the command line.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Queued => "queued",
-            Self::Sending => "sending",
-            Self::Parked => "parked",
-            Self::Sent => "sent",
-            Self::Failed => "failed",
-            Self::Expired => "expired",
-            Self::Superseded => "superseded",
-            Self::Suppressed => "suppressed",
-            Self::Cancelled => "cancelled",
-            Self::Unconfirmed => "unconfirmed",
-        }
-    }
-}
-
-impl fmt::Display for Phase {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 

@@ -1,33 +1,26 @@
 //! How many connections each listener may hold, so that clients cannot use up the file descriptors that sending needs.
 
+use std::fmt;
+
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// One of the listeners of a process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ListenerKind {
-    /// Liveness, readiness and metrics.
-    Probes,
-    /// The HTTP API and SMTP submission, together.
-    Intake,
-    /// Providers' webhooks and unsubscribe links.
-    Receipts,
-    /// The web console.
-    Console,
+use crate::domain::outcome::codes;
+
+codes! {
+    /// One of the listeners of a process. Its name is used in logs and metrics.
+    ListenerKind {
+        /// Liveness, readiness and metrics.
+        Probes = "probes",
+        /// The HTTP API and SMTP submission, together.
+        Intake = "intake",
+        /// Providers' webhooks and unsubscribe links.
+        Receipts = "receipts",
+        /// The web console.
+        Console = "console",
+    }
 }
 
 impl ListenerKind {
-    const ALL: [Self; 4] = [Self::Probes, Self::Intake, Self::Receipts, Self::Console];
-
-    /// Its name in logs and metrics.
-    pub(super) fn as_str(self) -> &'static str {
-        match self {
-            Self::Probes => "probes",
-            Self::Intake => "intake",
-            Self::Receipts => "receipts",
-            Self::Console => "console",
-        }
-    }
-
     /// The configuration key of its HTTP address.
     pub(crate) fn setting(self) -> &'static str {
         match self {

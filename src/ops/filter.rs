@@ -67,7 +67,7 @@ pub(crate) const FIELDS: &[FilterField] = &[
         set: |filter, text| {
             set(
                 &mut filter.cause,
-                one_of("cause", Doubt::ALL, Doubt::as_str, text),
+                one_of("cause", &Doubt::ALL, Doubt::as_str, text),
             )
         },
         get: |filter| strings(filter.cause),
@@ -368,16 +368,13 @@ fn metadata(text: &str) -> Result<(String, String), String> {
 }
 
 fn add_phase(filter: &mut Filter, name: &str) -> Result<(), String> {
-    let subset = Subset::ALL.into_iter().find(|one| one.as_str() == name);
+    let subset = Subset::from_name(name);
     if let Some(subset) = filter
         .subset
         .or(subset)
         .filter(|_| !filter.phases.is_empty())
     {
-        return Err(format!(
-            "{} cannot be combined with other phases",
-            subset.as_str()
-        ));
+        return Err(format!("{subset} cannot be combined with other phases"));
     }
     filter.subset = subset;
     match subset {
@@ -396,8 +393,7 @@ fn phase(text: &str) -> Result<Phase, String> {
         );
     }
     let names = (Phase::ALL.map(Phase::as_str).into_iter()).chain(Subset::ALL.map(Subset::as_str));
-    let found = Phase::ALL.into_iter().find(|one| one.as_str() == text);
-    found.ok_or_else(|| unknown_name("phase", text, names))
+    Phase::from_name(text).ok_or_else(|| unknown_name("phase", text, names))
 }
 
 fn delivery(text: &str) -> Result<Delivery, String> {

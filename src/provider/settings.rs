@@ -300,7 +300,7 @@ fn trust_absence_changes_no_template_and_needs_a_lookup_to_trust() {
     };
     let plain = provider("brevo", "").expect("valid").remove(0);
     assert_eq!(plain.trust_absence, AbsenceTrust::Checked);
-    for &trust in AbsenceTrust::ALL {
+    for trust in AbsenceTrust::ALL {
         let line = format!("trust_absence = \"{trust}\"");
         let set = provider("brevo", &line).expect("valid").remove(0);
         assert_eq!(set.trust_absence, trust);

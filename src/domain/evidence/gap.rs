@@ -3,9 +3,12 @@
 //! A ledger restored from a backup, or promoted from a lagging standby, does not know what was sent since. Heartbeats
 //! reveal that through properties that a copy cannot preserve: see `migrations/0013_restored.sql`.
 
+use std::fmt;
+
 use chrono::{DateTime, TimeDelta, Utc};
 
 use crate::domain::notification::Notification;
+use crate::domain::outcome::codes;
 
 /// What a gap adds to a row's attempt number, so that a worker that still holds a lost attempt cannot change the row.
 pub const FENCE: i32 = 1000;
@@ -34,33 +37,21 @@ pub struct StoredHeartbeat {
     pub copied: bool,
 }
 
-/// How a gap was detected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GapSignal {
-    /// The tables were recreated from a dump.
-    Restored,
-    /// Its server has begun a new timeline: a standby was promoted, or a recovery ended at a point in time.
-    Promoted,
-    /// A heartbeat that this process wrote is missing.
-    WentBack,
-    /// An operator reported it.
-    Manual,
+codes! {
+    /// How a gap was detected. Its name is stored in the ledger.
+    GapSignal {
+        /// The tables were recreated from a dump.
+        Restored = "restored",
+        /// Its server has begun a new timeline: a standby was promoted, or a recovery ended at a point in time.
+        Promoted = "promoted",
+        /// A heartbeat that this process wrote is missing.
+        WentBack = "went_back",
+        /// An operator reported it.
+        Manual = "by_hand",
+    }
 }
 
 impl GapSignal {
-    pub const ALL: [Self; 4] = [Self::Restored, Self::Promoted, Self::WentBack, Self::Manual];
-
-    /// The name used in the ledger.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Restored => "restored",
-            Self::Promoted => "promoted",
-            Self::WentBack => "went_back",
-            Self::Manual => "by_hand",
-        }
-    }
-
     /// What happened, as part of a sentence about the ledger.
     #[must_use]
     pub const fn describe(self) -> &'static str {
@@ -70,12 +61,6 @@ impl GapSignal {
             Self::WentBack => "it went back in time",
             Self::Manual => "it was restored, as reported by an operator",
         }
-    }
-
-    /// Reads a name written by [`GapSignal::as_str`].
-    #[must_use]
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|sign| sign.as_str() == name)
     }
 }
 

@@ -6,61 +6,36 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use crate::domain::consent::{InboundText, SuppressionReason};
+use crate::domain::outcome::codes;
 use crate::domain::phase::Phase;
 
-/// The delivery status of an accepted message. A later variant replaces an earlier one, never the reverse, whatever the
-/// order of arrival. It is not a phase: a failed delivery never causes a resend.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, sqlx::Type)]
-#[sqlx(type_name = "delivery", rename_all = "lowercase")]
-pub enum Delivery {
-    /// The provider has it.
-    Accepted,
-    /// Handed on to a carrier or another mail server, which has not said what became of it.
-    Forwarded,
-    /// It did not arrive, and the provider has given up.
-    Undelivered,
-    /// It arrived. After `Undelivered`, since a message of several parts can have both.
-    Delivered,
-    /// A hard bounce. After `Delivered`, since a mail server may accept an email and return it later.
-    Bounced,
-    /// The recipient called it spam.
-    Complained,
+codes! {
+    /// The delivery status of an accepted message. A later variant replaces an earlier one, never the reverse, whatever the
+    /// order of arrival. It is not a phase: a failed delivery never causes a resend.
+    /// Its name is used in the ledger, the metrics and on the command line.
+    #[derive(sqlx::Type)]
+    #[sqlx(type_name = "delivery", rename_all = "lowercase")]
+    Delivery {
+        /// The provider has it.
+        Accepted = "accepted",
+        /// Handed on to a carrier or another mail server, which has not said what became of it.
+        Forwarded = "forwarded",
+        /// It did not arrive, and the provider has given up.
+        Undelivered = "undelivered",
+        /// It arrived. After `Undelivered`, since a message of several parts can have both.
+        Delivered = "delivered",
+        /// A hard bounce. After `Delivered`, since a mail server may accept an email and return it later.
+        Bounced = "bounced",
+        /// The recipient called it spam.
+        Complained = "complained",
+    }
 }
 
 impl Delivery {
-    /// Every one, in order.
-    pub const ALL: [Self; 6] = [
-        Self::Accepted,
-        Self::Forwarded,
-        Self::Undelivered,
-        Self::Delivered,
-        Self::Bounced,
-        Self::Complained,
-    ];
-
     /// Whether it reports a problem, for which there may be an error code.
     #[must_use]
     pub const fn is_failure(self) -> bool {
         matches!(self, Self::Undelivered | Self::Bounced | Self::Complained)
-    }
-
-    /// The name used in the ledger, the metrics and on the command line.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Accepted => "accepted",
-            Self::Forwarded => "forwarded",
-            Self::Undelivered => "undelivered",
-            Self::Bounced => "bounced",
-            Self::Delivered => "delivered",
-            Self::Complained => "complained",
-        }
-    }
-}
-
-impl fmt::Display for Delivery {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 

@@ -1,36 +1,26 @@
 //! Consent: which messages an opt-out applies to.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::Arc;
 
 use url::Url;
 
 pub use super::keyword::{InboundText, Keyword};
 use crate::domain::notification::Kind;
+use crate::domain::outcome::codes;
 
-/// Why a recipient is on the suppression list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SuppressionReason {
-    /// The recipient opted out, by STOP or by unsubscribing.
-    OptedOut,
-    /// The recipient reported a message as spam.
-    Complained,
-    /// The address does not exist, or permanently rejects messages.
-    Bounced,
-    /// An operator or an application added it.
-    ByHand,
-}
-
-impl SuppressionReason {
-    /// The name used in the ledger.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::OptedOut => "opted_out",
-            Self::Complained => "complained",
-            Self::Bounced => "bounced",
-            Self::ByHand => "by_hand",
-        }
+codes! {
+    /// Why a recipient is on the suppression list. Its name is stored in the ledger.
+    SuppressionReason {
+        /// The recipient opted out, by STOP or by unsubscribing.
+        OptedOut = "opted_out",
+        /// The recipient reported a message as spam.
+        Complained = "complained",
+        /// The address does not exist, or permanently rejects messages.
+        Bounced = "bounced",
+        /// An operator or an application added it.
+        ByHand = "by_hand",
     }
 }
 

@@ -13,30 +13,24 @@ use uuid::Uuid;
 use super::attachment::{Attachment, max_body_bytes};
 use super::email::ExtendedEmail;
 use super::{email_headers, identity, trace};
+use crate::domain::outcome::codes;
 
 /// The bytes that a large body keeps in its row, for operators to recognize it.
 const BODY_START_BYTES: usize = 4096;
 
-/// What a channel carries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Kind {
-    /// SMS to E.164 numbers.
-    Sms,
-    /// Email to addresses with an ASCII domain (A-labels).
-    Email,
+codes! {
+    /// What a channel carries. Its name is used in the configuration.
+    #[derive(Serialize, Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    Kind {
+        /// SMS to E.164 numbers.
+        Sms = "sms",
+        /// Email to addresses with an ASCII domain (A-labels).
+        Email = "email",
+    }
 }
 
 impl Kind {
-    /// The name used in the configuration.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Sms => "sms",
-            Self::Email => "email",
-        }
-    }
-
     /// The kind of channel that an address is for.
     #[must_use]
     pub fn of(address: &str) -> Self {
@@ -45,12 +39,6 @@ impl Kind {
         } else {
             Self::Sms
         }
-    }
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 

@@ -3,9 +3,10 @@
 //! One account refusal or a series of failures makes the provider unavailable for all messages and workers, so that
 //! they need not each fail first. [`crate::worker::breakers`] holds the state.
 
+use std::fmt;
 use std::time::Duration;
 
-use super::outcome::{Doubt, NotSent, Outcome};
+use super::outcome::{Doubt, NotSent, Outcome, codes};
 use super::schedule::Schedule;
 
 /// Consecutive failures in one worker that trip the breaker. Fewer would trip on a provider that fails every other
@@ -34,15 +35,16 @@ pub const RECEIPT_TRIP_PAUSE: Duration = Duration::from_secs(5 * 60);
 /// within seconds.
 pub const RECEIPT_WAIT: Duration = Duration::from_secs(2 * 60);
 
-/// Why a provider is unavailable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum TripCause {
-    /// It refuses the account: credentials, suspension or a wrong URL. An operator must fix that.
-    Account,
-    /// Too many consecutive requests were not processed or have an unknown outcome.
-    Failing,
-    /// It is rate limiting.
-    Throttled,
+codes! {
+    /// Why a provider is unavailable. Its name is used in the ledger and the metrics.
+    TripCause {
+        /// It refuses the account: credentials, suspension or a wrong URL. An operator must fix that.
+        Account = "account_refused",
+        /// Too many consecutive requests were not processed or have an unknown outcome.
+        Failing = "failing",
+        /// It is rate limiting.
+        Throttled = "throttled",
+    }
 }
 
 /// What an outcome indicates about the provider's health.
@@ -70,24 +72,6 @@ pub enum Availability {
 }
 
 impl TripCause {
-    pub const ALL: [Self; 3] = [Self::Account, Self::Failing, Self::Throttled];
-
-    /// The name used in the ledger and the metrics.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Account => "account_refused",
-            Self::Failing => "failing",
-            Self::Throttled => "throttled",
-        }
-    }
-
-    /// Reads a name written by [`TripCause::as_str`].
-    #[must_use]
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|t| t.as_str() == name)
-    }
-
     /// Whether recovery must be shown by a probe. A `Retry-After` is trusted.
     #[must_use]
     pub const fn needs_probe(self) -> bool {

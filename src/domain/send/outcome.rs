@@ -62,7 +62,7 @@ pub enum Blame {
     Unknown,
 }
 
-/// Defines an enum of codes with their names in the ledger and the metrics.
+/// Defines an enum of codes, each beside the name under which it is stored, measured and shown.
 macro_rules! codes {
     ($(#[$doc:meta])* $kind:ident { $($(#[$why:meta])* $cause:ident = $name:literal,)* }) => {
         $(#[$doc])*
@@ -70,12 +70,19 @@ macro_rules! codes {
         pub enum $kind { $($(#[$why])* $cause,)* }
 
         impl $kind {
-            pub const ALL: &[Self] = &[$(Self::$cause),*];
+            /// Every code, in the order of declaration.
+            pub const ALL: [Self; [$($name),*].len()] = [$(Self::$cause),*];
 
-            /// The name used in the ledger and the metrics.
+            /// The name of the code.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$cause => $name,)* }
+            }
+
+            /// Reads a name written by `as_str`. If codes share it, this is the first.
+            #[must_use]
+            pub fn from_name(name: &str) -> Option<Self> {
+                Self::ALL.into_iter().find(|code| code.as_str() == name)
             }
         }
 
@@ -86,7 +93,7 @@ macro_rules! codes {
         }
     };
 }
-pub(in crate::domain) use codes;
+pub(crate) use codes;
 
 codes! {
     /// Why an attempt certainly had no effect.
@@ -213,14 +220,6 @@ impl NotSent {
                 | Self::Unrenderable
                 | Self::Unavailable
         )
-    }
-}
-
-impl Doubt {
-    /// Reads a name written by [`Doubt::as_str`].
-    #[must_use]
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|d| d.as_str() == name)
     }
 }
 

@@ -1,8 +1,9 @@
 //! The sender's decision: the phase transition of a claim after its attempt.
 
+use std::fmt;
 use std::time::Duration;
 
-use super::outcome::{Doubt, NotSent, Outcome};
+use super::outcome::{Doubt, NotSent, Outcome, codes};
 use super::schedule::Schedule;
 use crate::domain::change::{Change, DoubtAfter};
 use crate::domain::gap::FENCE;
@@ -13,35 +14,21 @@ use crate::domain::phase::Phase;
 /// A refused sender is retried without a limit, but a notification has only 65,535 send keys.
 const MAX_KEY_ROTATIONS: u32 = 10_000;
 
-/// What proves that a notification was sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Source {
-    /// The provider's response to the request.
-    Response,
-    /// The provider's response to the same request under the same key.
-    Replay,
-    /// A record under our reference in the provider's log.
-    LookUp,
-    /// The only record in the provider's log that matches recipient and time.
-    Inferred,
-    /// The provider's delivery receipt.
-    Receipt,
-    /// An operator who gave a reason.
-    Operator,
-}
-
-impl Source {
-    /// The name used in the ledger.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Response => "answer",
-            Self::Replay => "replay",
-            Self::LookUp => "look_up",
-            Self::Inferred => "inferred",
-            Self::Receipt => "receipt",
-            Self::Operator => "person",
-        }
+codes! {
+    /// What proves that a notification was sent. Its name is stored in the ledger.
+    Source {
+        /// The provider's response to the request.
+        Response = "answer",
+        /// The provider's response to the same request under the same key.
+        Replay = "replay",
+        /// A record under our reference in the provider's log.
+        LookUp = "look_up",
+        /// The only record in the provider's log that matches recipient and time.
+        Inferred = "inferred",
+        /// The provider's delivery receipt.
+        Receipt = "receipt",
+        /// An operator who gave a reason.
+        Operator = "person",
     }
 }
 
@@ -392,7 +379,7 @@ mod tests {
 
     #[test]
     fn every_unknown_outcome_stays_in_doubt_and_a_mismatch_is_parked() {
-        for &cause in Doubt::ALL {
+        for cause in Doubt::ALL {
             let change = decide(attempt(9, false), &unknown(cause));
             let is_parked = cause == Doubt::KeyMismatch;
             let phase = if is_parked {

@@ -4,50 +4,30 @@ mod histogram;
 pub mod period;
 pub mod rollup;
 
+use std::fmt;
+
 use serde::Serialize;
 
 pub use self::histogram::Histogram;
 use super::failure::{ATTEMPTS_EXHAUSTED, DEFERRED};
 use super::phase::Phase;
 use super::receipt::Delivery;
+use crate::domain::outcome::codes;
 
-/// What statistics can be grouped by.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dimension {
-    Channel,
-    /// The provider of the last attempt.
-    Provider,
-    /// See [`super::country`].
-    Country,
-    /// Of an email address: one of the largest, or [`super::destination::OTHER`].
-    Domain,
-    /// Up to seven digits of a phone number, likewise.
-    Prefix,
-    /// The provider's error code, or else the reason: see [`super::failure`].
-    Error,
-}
-
-impl Dimension {
-    pub const ALL: [Self; 6] = [
-        Self::Channel,
-        Self::Provider,
-        Self::Country,
-        Self::Domain,
-        Self::Prefix,
-        Self::Error,
-    ];
-
-    /// The name on the command line and in JSON.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Channel => "channel",
-            Self::Provider => "provider",
-            Self::Country => "country",
-            Self::Domain => "domain",
-            Self::Prefix => "prefix",
-            Self::Error => "error",
-        }
+codes! {
+    /// What statistics can be grouped by. Its name is used on the command line and in JSON.
+    Dimension {
+        Channel = "channel",
+        /// The provider of the last attempt.
+        Provider = "provider",
+        /// See [`super::country`].
+        Country = "country",
+        /// Of an email address: one of the largest, or [`super::destination::OTHER`].
+        Domain = "domain",
+        /// Up to seven digits of a phone number, likewise.
+        Prefix = "prefix",
+        /// The provider's error code, or else the reason: see [`super::failure`].
+        Error = "error",
     }
 }
 

@@ -1,77 +1,41 @@
 //! Bulk decisions: stored exactly as they were shown to the operator, then applied page by page.
 
 use std::collections::HashSet;
+use std::fmt;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::bulk_action::BulkAction;
+use crate::domain::outcome::codes;
 use crate::ledger::{Ledger, LedgerError, count, seconds};
 
-/// What an operator does with a notification.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Action {
-    /// Mark it as sent.
-    Sent,
-    /// Send it again.
-    Resend,
-    /// Never send it again, whether or not it was sent.
-    Close,
-    /// Stop it from being sent, or sent again.
-    Cancel,
-    /// Lift the suppression that its bounce caused.
-    LiftBounces,
-}
-
-impl Action {
-    const ALL: [Self; 5] = [
-        Self::Sent,
-        Self::Resend,
-        Self::Close,
-        Self::Cancel,
-        Self::LiftBounces,
-    ];
-
-    /// The stored code.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Sent => "sent",
-            Self::Resend => "resend",
-            Self::Close => "close",
-            Self::Cancel => "cancel",
-            Self::LiftBounces => "lift_bounces",
-        }
-    }
-
-    /// Parses a stored code.
-    #[must_use]
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|action| action.as_str() == name)
+codes! {
+    /// What an operator does with a notification. Its name is stored in the ledger.
+    Action {
+        /// Mark it as sent.
+        Sent = "sent",
+        /// Send it again.
+        Resend = "resend",
+        /// Never send it again, whether or not it was sent.
+        Close = "close",
+        /// Stop it from being sent, or sent again.
+        Cancel = "cancel",
+        /// Lift the suppression that its bounce caused.
+        LiftBounces = "lift_bounces",
     }
 }
 
-/// The result of applying a bulk decision to one notification.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum ItemResult {
-    /// Changed as planned.
-    Done,
-    /// Skipped, because it changed after it was shown.
-    Moved,
-    /// Skipped, because the action is no longer allowed, for example after expiry.
-    Refused,
-}
-
-impl ItemResult {
-    /// The stored code.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Done => "done",
-            Self::Moved => "moved",
-            Self::Refused => "refused",
-        }
+codes! {
+    /// The result of applying a bulk decision to one notification. Its name is stored in the ledger.
+    ItemResult {
+        /// Changed as planned.
+        Done = "done",
+        /// Skipped, because it changed after it was shown.
+        Moved = "moved",
+        /// Skipped, because the action is no longer allowed, for example after expiry.
+        Refused = "refused",
     }
 }
 

@@ -1,35 +1,21 @@
 //! Operators' pauses of channels and providers. See [`crate::worker::breakers`] for their effect.
 
+use std::fmt;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 
 use crate::domain::breaker::PAUSED_DETAIL;
+use crate::domain::outcome::codes;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
-/// What can be paused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PauseTarget {
-    /// A channel: none of its notifications is sent.
-    Channel,
-    /// A provider: it gets no requests.
-    Provider,
-}
-
-impl PauseTarget {
-    /// The name used in the ledger and in messages.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Channel => "channel",
-            Self::Provider => "provider",
-        }
-    }
-
-    pub(crate) fn from_name(name: &str) -> Option<Self> {
-        [Self::Channel, Self::Provider]
-            .into_iter()
-            .find(|part| part.as_str() == name)
+codes! {
+    /// What can be paused. Its name is used in the ledger and in messages.
+    PauseTarget {
+        /// A channel: none of its notifications is sent.
+        Channel = "channel",
+        /// A provider: it gets no requests.
+        Provider = "provider",
     }
 }
 

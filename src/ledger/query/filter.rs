@@ -2,13 +2,14 @@
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
+use std::fmt;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
 use super::row::Row;
-use crate::domain::outcome::Doubt;
+use crate::domain::outcome::{Doubt, codes};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::domain::{country, destination};
@@ -36,41 +37,23 @@ impl Moment {
     }
 }
 
-/// A part of some phases that a finding counts. Operators name it like a phase.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Subset {
-    /// See [`crate::domain::health::balance`].
-    Lost,
-    /// Failed, without having run out of attempts.
-    Refused,
-    /// Queued, and its time has come.
-    Due,
-    /// Queued for a retry, 15 minutes or more after it first came due.
-    Retrying,
-    /// Sending, and in doubt.
-    Resolving,
+codes! {
+    /// A part of some phases that a finding counts. Operators name it like a phase.
+    Subset {
+        /// See [`crate::domain::health::balance`].
+        Lost = "lost",
+        /// Failed, without having run out of attempts.
+        Refused = "refused",
+        /// Queued, and its time has come.
+        Due = "due",
+        /// Queued for a retry, 15 minutes or more after it first came due.
+        Retrying = "retrying",
+        /// Sending, and in doubt.
+        Resolving = "resolving",
+    }
 }
 
 impl Subset {
-    pub const ALL: [Self; 5] = [
-        Self::Lost,
-        Self::Refused,
-        Self::Due,
-        Self::Retrying,
-        Self::Resolving,
-    ];
-
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Lost => "lost",
-            Self::Refused => "refused",
-            Self::Due => "due",
-            Self::Retrying => "retrying",
-            Self::Resolving => "resolving",
-        }
-    }
-
     /// The phases that it is a part of. Only at-least-once channels also lose `suppressed` notifications.
     #[must_use]
     pub const fn phases(self) -> &'static [Phase] {

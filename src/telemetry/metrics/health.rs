@@ -77,7 +77,7 @@ impl HealthMetrics {
     /// differs from one that is not evaluated.
     pub fn set_findings<'a>(&self, findings: impl Iterator<Item = FindingLabels<'a>>) {
         let mut series = BTreeMap::new();
-        for &code in FindingCode::ALL {
+        for code in FindingCode::ALL {
             for level in [Level::Critical, Level::Warning] {
                 series.insert((code, level, [None; 4]), 0);
             }
