@@ -187,8 +187,9 @@ fn post(channel: &Channel, answer: &Response) -> &'static str {
         headers: &answer.headers,
         body: &answer.body,
         now: UNIX_EPOCH + Duration::from_secs(1_800_000_000),
+        fetched: &[],
     };
-    match channel.providers[0].adapter.receipts(&post, &[]) {
+    match channel.providers[0].adapter.receipts(&post) {
         Ok(WebhookAction::Receipts(receipts)) => {
             let authenticated = answer.headers.get("authorization");
             let authenticated = authenticated.is_some_and(|value| value.as_bytes() == BASIC_AUTH);

@@ -249,16 +249,12 @@ pub trait Adapter: Send + Sync {
         None
     }
 
-    /// Verifies and parses a webhook. `responses` are the responses to earlier [`WebhookAction::Fetch`] results.
+    /// Verifies and parses a webhook.
     ///
     /// # Errors
     /// If it is not authentic or cannot be parsed. Nothing is recorded then.
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        responses: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
-        let _ = (webhook, responses);
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
+        let _ = webhook;
         Err(WebhookError::NotConfigured)
     }
 }
@@ -373,13 +369,9 @@ impl Provider {
     ///
     /// # Errors
     /// If the webhook is rejected.
-    pub fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        responses: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    pub fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         catch_unwind(AssertUnwindSafe(|| {
-            self.current_adapter().receipts(webhook, responses)
+            self.current_adapter().receipts(webhook)
         }))
         .unwrap_or(Err(WebhookError::Panicked))
     }

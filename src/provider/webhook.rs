@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 use thiserror::Error;
 use url::Url;
 
+use super::Response;
 use super::settings::CommonSettings;
 use super::{Credentials, Request};
 use crate::domain::receipt::Receipt;
@@ -25,6 +26,8 @@ pub struct WebhookRequest<'a> {
     pub body: &'a [u8],
     /// The arrival time, to reject replays of old signatures.
     pub now: SystemTime,
+    /// The responses to the earlier [`WebhookAction::Fetch`] results for this webhook. Initially none.
+    pub fetched: &'a [Response],
 }
 
 /// The result of parsing a webhook.

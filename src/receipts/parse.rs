@@ -82,15 +82,17 @@ impl ReceiptParser {
             .ok_or(ReceiptError::UnknownProvider)?;
         let mut url = url.clone();
         url.set_query(query);
-        let post = WebhookRequest {
-            url: &url,
-            headers,
-            body,
-            now: SystemTime::now(),
-        };
+        let now = SystemTime::now();
         let mut responses: Vec<Response> = Vec::new();
         loop {
-            let request = match provider.receipts(&post, &responses)? {
+            let post = WebhookRequest {
+                url: &url,
+                headers,
+                body,
+                now,
+                fetched: &responses,
+            };
+            let request = match provider.receipts(&post)? {
                 WebhookAction::Receipts(receipts) => {
                     let incoming = |receipt| IncomingReceipt {
                         provider: provider.name.clone(),

@@ -28,13 +28,9 @@ impl Adapter for FetchingAdapter {
         response.undocumented("")
     }
 
-    fn receipts(
-        &self,
-        post: &WebhookRequest<'_>,
-        responses: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, post: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let wanted: usize = post.json()?;
-        if responses.len() == wanted {
+        if post.fetched.len() == wanted {
             return Ok(WebhookAction::Receipts(Vec::new()));
         }
         let at = post.url.query().unwrap_or_default().parse();

@@ -150,13 +150,9 @@ impl Adapter for AwsSms {
         Some(self.call("PinpointSMSVoiceV2.DescribeAccountAttributes", &Nothing {}))
     }
 
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        responses: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let topic = self.topic.as_ref().ok_or(WebhookError::NotConfigured)?;
-        topic.receipts(webhook, responses, |message| {
+        topic.receipts(webhook, |message| {
             if let Ok(text) = serde_json::from_str::<AwsInbound>(message) {
                 let (id, to) = (
                     text.inbound_message_id.as_deref(),

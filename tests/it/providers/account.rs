@@ -296,8 +296,9 @@ impl Account {
             headers: &headers,
             body: body.as_bytes(),
             now,
+            fetched: responses,
         };
-        self.provider().adapter.receipts(&post, responses)
+        self.provider().adapter.receipts(&post)
     }
 }
 

@@ -77,7 +77,6 @@ impl SnsTopic {
     pub fn receipts(
         &self,
         webhook: &WebhookRequest<'_>,
-        responses: &[Response],
         read: impl FnOnce(&str) -> Result<Vec<Receipt>, WebhookError>,
     ) -> Result<WebhookAction, WebhookError> {
         let posted: SnsMessage = serde_json::from_slice(webhook.body)
@@ -88,7 +87,7 @@ impl SnsTopic {
         posted.is_recent(webhook.now)?;
         let address = certificate_address(&posted.signing_cert_url)?;
         let confirms = posted.kind == "SubscriptionConfirmation";
-        let key = match responses.first() {
+        let key = match webhook.fetched.first() {
             Some(response) => public_key(response, webhook.now)?,
             // A confirmation bypasses the cache, so that the first response is always the certificate.
             None => match self
@@ -102,7 +101,7 @@ impl SnsTopic {
         posted.check(&key)?;
         *self.key.lock().unwrap_or_else(PoisonError::into_inner) =
             Some((posted.signing_cert_url.clone(), key));
-        match (&*posted.kind, responses.get(1)) {
+        match (&*posted.kind, webhook.fetched.get(1)) {
             ("Notification", _) => {
                 let mut receipts = read(&posted.message)?;
                 for receipt in &mut receipts {

@@ -220,11 +220,7 @@ impl Adapter for Bird {
         Some(Request::get(url).with_credentials(&self.key))
     }
 
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        _: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let signing = self.signing.as_ref().ok_or(WebhookError::NotConfigured)?;
         signing.check(webhook, &STANDARD_NAMES)?;
         let event: BirdEvent = webhook.json()?;

@@ -281,11 +281,7 @@ impl Adapter for Brevo {
     }
 
     /// Brevo does not sign webhooks; their URL carries a user and a password.
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        _: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let expected = self.receipts.as_ref().ok_or(WebhookError::NotConfigured)?;
         expected.check(webhook.headers)?;
         let event: receipts::BrevoEvent = webhook.json()?;

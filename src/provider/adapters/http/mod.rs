@@ -147,11 +147,7 @@ impl Adapter for HttpProvider {
         self.receipts.as_ref()?.header_auth()
     }
 
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        _: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let receipts = self.receipts.as_ref().ok_or(WebhookError::NotConfigured)?;
         receipts.parse(webhook).map(WebhookAction::Receipts)
     }

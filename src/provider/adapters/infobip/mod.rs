@@ -285,11 +285,7 @@ impl Adapter for Infobip {
     }
 
     /// Infobip authenticates with the user and password of its notification profile.
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        _: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let expected = self.receipts.as_ref().ok_or(WebhookError::NotConfigured)?;
         expected.check(webhook.headers)?;
         let report: InfobipReport<'_> = webhook.json()?;

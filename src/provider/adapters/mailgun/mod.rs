@@ -288,11 +288,7 @@ impl Adapter for Mailgun {
         is_refused.then_some(()).ok_or_else(|| response.text(""))
     }
 
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        _: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let key = self
             .signing_key
             .as_ref()

@@ -255,11 +255,7 @@ impl Adapter for Postmark {
     }
 
     /// Postmark does not sign webhooks; it sends the user and password of the webhook's settings.
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        _: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let expected = self.receipts.as_ref().ok_or(WebhookError::NotConfigured)?;
         expected.check(webhook.headers)?;
         let event: receipts::PostmarkEvent = webhook.json()?;

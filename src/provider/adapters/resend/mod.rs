@@ -225,11 +225,7 @@ impl Adapter for Resend {
         }
     }
 
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        _: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let signing = self.signing.as_ref().ok_or(WebhookError::NotConfigured)?;
         signing.check(webhook, &SVIX)?;
         let event: ResendEvent = webhook.json()?;

@@ -321,11 +321,7 @@ impl Adapter for SendGrid {
         Some(Request::get(self.base.at("v3/scopes")).with_credentials(&self.key))
     }
 
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        _: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let keys = self
             .verification_key
             .as_ref()

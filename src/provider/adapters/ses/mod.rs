@@ -215,13 +215,9 @@ impl Adapter for Ses {
         Some(self.aws.signed(Request::get(url)))
     }
 
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        responses: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let topic = self.topic.as_ref().ok_or(WebhookError::NotConfigured)?;
-        topic.receipts(webhook, responses, |message| {
+        topic.receipts(webhook, |message| {
             // SES first sends a plain-text message to validate the topic.
             if !message.trim_start().starts_with('{') {
                 return Ok(Vec::new());

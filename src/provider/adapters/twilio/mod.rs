@@ -267,11 +267,7 @@ impl Adapter for Twilio {
         Some(Request::get(url).with_credentials(&self.credentials))
     }
 
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        _: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let (secrets, _) = self.receipts.as_ref().ok_or(WebhookError::NotConfigured)?;
         let fields: Vec<_> = form_urlencoded::parse(webhook.body).into_owned().collect();
         receipts::verify(webhook, &fields, secrets)?;

@@ -147,11 +147,7 @@ impl Adapter for VonageSms {
         Some(Request::get(self.base.at("account/get-balance")).with_credentials(&self.credentials))
     }
 
-    fn receipts(
-        &self,
-        webhook: &WebhookRequest<'_>,
-        _: &[Response],
-    ) -> Result<WebhookAction, WebhookError> {
+    fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {
         let (secrets, _) = self.receipts.as_ref().ok_or(WebhookError::NotConfigured)?;
         let fields = fields(webhook)?;
         check(&fields, secrets)?;

@@ -72,8 +72,9 @@ fn post_to(
         headers: &response(200, headers, "").headers,
         body: body.as_bytes(),
         now: SystemTime::UNIX_EPOCH,
+        fetched: &[],
     };
-    match provider.adapter.receipts(&webhook, &[])? {
+    match provider.adapter.receipts(&webhook)? {
         WebhookAction::Receipts(receipts) => Ok(receipts),
         WebhookAction::Fetch(_) => panic!("nothing is fetched"),
     }
