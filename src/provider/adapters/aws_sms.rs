@@ -16,19 +16,11 @@ const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 pub(crate) const SERVICE: Service = Service {
     name: "aws-sms",
     carries: &[Kind::Sms],
-    capability: Some(capability(true)),
+    // The delay of the first event (queued or pending) is undocumented. A carrier's report can take 3 days and is not awaited.
+    capability: Some(receipts_only(true)),
     remark: "It has no log to search: without its events, nuncio cannot settle a lost response.",
     read,
 };
-
-/// The delay of the first event (queued or pending) is undocumented. A carrier's report can take 3 days and is not awaited.
-const fn capability(has_receipts: bool) -> Capability {
-    Capability {
-        dedupe: Dedupe::None,
-        look_up: Lookup::None,
-        receipts: receipts_by_reference(has_receipts),
-    }
-}
 
 struct AwsSms {
     aws: Aws,
@@ -42,7 +34,7 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
     let configuration_set = configuration_set(section);
     let validity = validity(section, 5..=72 * 3600);
     let topic = SnsTopic::read(section, common);
-    AdapterSetup::new(capability(topic.is_some()), || {
+    AdapterSetup::new(receipts_only(topic.is_some()), || {
         Some(Arc::new(AwsSms {
             aws: aws?,
             configuration_set,
@@ -70,7 +62,7 @@ struct SendTextMessage<'a> {
 
 impl Adapter for AwsSms {
     fn capability(&self) -> Capability {
-        capability(self.topic.is_some())
+        receipts_only(self.topic.is_some())
     }
 
     fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {

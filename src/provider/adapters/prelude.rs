@@ -41,6 +41,14 @@ pub(super) const fn receipts_by_reference(enabled: bool) -> ReceiptSupport {
     ReceiptSupport::by_reference(enabled, Duration::from_secs(15 * 60))
 }
 
+/// A service with neither an idempotency key nor a log to search.
+pub(super) const fn receipts_only(has_receipts: bool) -> Capability {
+    Capability {
+        receipts: receipts_by_reference(has_receipts),
+        ..Capability::NONE
+    }
+}
+
 /// The send key as metadata: `{"ref": …}`.
 #[derive(Deserialize, Serialize)]
 pub(super) struct Reference {

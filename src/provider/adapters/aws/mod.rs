@@ -6,7 +6,6 @@
 pub(crate) mod credentials;
 pub mod sns;
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -191,16 +190,22 @@ pub(crate) fn configuration_set(section: &mut Section<'_, '_>) -> Option<String>
 }
 
 /// An AWS error response.
-#[derive(Default)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 pub struct AwsError {
     /// Such as `ThrottlingException`. Empty if the response is not an AWS error.
+    #[serde(rename = "__type")]
     pub name: String,
     /// A more specific code, if any.
+    #[serde(rename = "Reason")]
     pub reason: String,
     /// The type of the missing resource, if any.
+    #[serde(rename = "ResourceType")]
     pub resource: String,
-    /// The names of the invalid request fields.
-    pub fields: Vec<String>,
+    /// The invalid request fields.
+    #[serde(rename = "Fields")]
+    fields: Vec<AwsErrorField>,
+    #[serde(alias = "Message")]
     pub message: String,
 }
 
@@ -210,35 +215,18 @@ struct AwsErrorField {
     name: String,
 }
 
-#[derive(Default, Deserialize)]
-struct AwsErrorBody<'a> {
-    #[serde(rename = "__type", default, borrow)]
-    name: Cow<'a, str>,
-    #[serde(rename = "Reason", default, borrow)]
-    reason: Cow<'a, str>,
-    #[serde(rename = "ResourceType", default, borrow)]
-    resource: Cow<'a, str>,
-    #[serde(rename = "Fields", default)]
-    fields: Vec<AwsErrorField>,
-    #[serde(alias = "Message", default, borrow)]
-    message: Cow<'a, str>,
-}
-
 impl AwsError {
     /// Parses an error. Its name is in a header or the body, possibly with a namespace prefix or a URL suffix.
     #[must_use]
     pub fn of(response: &Response) -> Self {
-        let body: AwsErrorBody<'_> = response.json().unwrap_or_default();
+        let body: Self = response.json().unwrap_or_default();
         let header = response.headers.get("x-amzn-errortype");
         let header = header.and_then(|name| name.to_str().ok());
         let name = header.unwrap_or(&body.name);
         let name = name.rsplit('#').next().unwrap_or(name);
         Self {
             name: name.split(':').next().unwrap_or(name).to_owned(),
-            reason: body.reason.into_owned(),
-            resource: body.resource.into_owned(),
-            fields: body.fields.into_iter().map(|field| field.name).collect(),
-            message: body.message.into_owned(),
+            ..body
         }
     }
 
@@ -246,7 +234,7 @@ impl AwsError {
     #[must_use]
     pub fn is_about(&self, field: &str) -> bool {
         let mut fields = self.fields.iter();
-        !self.fields.is_empty() && fields.all(|error| error.eq_ignore_ascii_case(field))
+        !self.fields.is_empty() && fields.all(|one| one.name.eq_ignore_ascii_case(field))
     }
 
     /// The name, reason and message.

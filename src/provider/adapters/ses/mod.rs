@@ -18,19 +18,11 @@ use crate::provider::mime;
 pub(crate) const SERVICE: Service = Service {
     name: "ses",
     carries: &[Kind::Email],
-    capability: Some(capability(true)),
+    // The `Send` event arrives within seconds.
+    capability: Some(receipts_only(true)),
     remark: "It has no log to search: without its events, nuncio cannot settle a lost response.",
     read,
 };
-
-/// The `Send` event arrives within seconds.
-const fn capability(has_receipts: bool) -> Capability {
-    Capability {
-        dedupe: Dedupe::None,
-        look_up: Lookup::None,
-        receipts: receipts_by_reference(has_receipts),
-    }
-}
 
 struct Ses {
     aws: Aws,
@@ -42,7 +34,7 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
     let aws = Aws::read(section, common, "email", "ses");
     let configuration_set = configuration_set(section);
     let topic = SnsTopic::read(section, common);
-    AdapterSetup::new(capability(topic.is_some()), || {
+    AdapterSetup::new(receipts_only(topic.is_some()), || {
         Some(Arc::new(Ses {
             aws: aws?,
             configuration_set,
@@ -140,7 +132,7 @@ struct SesTag {
 
 impl Adapter for Ses {
     fn capability(&self) -> Capability {
-        capability(self.topic.is_some())
+        receipts_only(self.topic.is_some())
     }
 
     fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {

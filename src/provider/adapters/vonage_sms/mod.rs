@@ -28,20 +28,12 @@ const MESSAGES_API: &str = "this webhook has the format of the Messages API. In 
 pub(crate) const SERVICE: Service = Service {
     name: "vonage-sms",
     carries: &[Kind::Sms],
-    capability: Some(capability(true)),
+    // The first receipt is the carrier's, usually within a minute.
+    capability: Some(receipts_only(true)),
     remark: "Its log costs money for each record, so nuncio reads it only to reconcile: without receipts, it cannot \
              settle a lost response on its own.",
     read,
 };
-
-/// The first receipt is the carrier's, usually within a minute.
-const fn capability(has_receipts: bool) -> Capability {
-    Capability {
-        dedupe: Dedupe::None,
-        look_up: Lookup::None,
-        receipts: receipts_by_reference(has_receipts),
-    }
-}
 
 struct VonageSms {
     base: BaseUrl,
@@ -60,7 +52,7 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
     let credentials = section.secret_as("api_secret", |secret| Credentials::basic(&key, secret));
     let validity = validity(section, 20..=7 * 86_400);
     let receipts = webhook::secrets(section, common).zip(common.receipts.clone());
-    AdapterSetup::new(capability(receipts.is_some()), || {
+    AdapterSetup::new(receipts_only(receipts.is_some()), || {
         Some(Arc::new(VonageSms {
             base: base?,
             account: key.expose_secret().to_owned(),
@@ -88,7 +80,7 @@ struct VonageSegment {
 
 impl Adapter for VonageSms {
     fn capability(&self) -> Capability {
-        capability(self.receipts.is_some())
+        receipts_only(self.receipts.is_some())
     }
 
     fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {
