@@ -27,7 +27,6 @@ mod url;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 pub use copies::{describe_copies, max_copies};
 pub use events::{EventsConfig, WebhookConfig};
@@ -39,8 +38,6 @@ pub use types::{
     ReceiptsConfig, ResolverConfig, Retention,
 };
 pub(crate) use url::connect_options;
-
-use secrecy::SecretString;
 
 use crate::provider::settings::{self, ProviderEntries};
 use crate::section::{self, ParseContext, RequiredSecrets, Section};
@@ -109,41 +106,11 @@ pub(crate) fn parse_with(
         needs,
         ..ParseContext::new(env)
     };
-    section::parse(name, text, context, |file| {
-        let mut sections = read(file);
-        if needs == RequiredSecrets::Names {
-            sections.database = Some(Database::default());
-            sections.broker = Some(Broker::default());
-        }
-        sections.config()
-    })
+    section::parse(name, text, context, read)
 }
 
-/// The parsed sections. A required part is `None` if it has an error, or lacks a secret that the command does not need.
-struct ParsedSections {
-    database: Option<Database>,
-    broker: Option<Broker>,
-    http: Option<HttpConfig>,
-    resolver: Option<ResolverConfig>,
-    shutdown_grace: Duration,
-    shutdown_delay: Duration,
-    suppression_key: Option<SecretString>,
-    stop_keywords: Vec<String>,
-    retention: Retention,
-    log: LogConfig,
-    receipts: Option<ReceiptsConfig>,
-    intake: Option<intake::IntakeConfig>,
-    console: Option<console::ConsoleConfig>,
-    outboxes: Vec<outbox::Outbox>,
-    events: Option<EventsConfig>,
-    channels: Vec<Arc<Channel>>,
-    providers: ProviderEntries,
-    names: ConfiguredNames,
-    warnings: Vec<String>,
-    unchecked_secrets: Vec<String>,
-}
-
-fn read(mut file: Section<'_, '_>) -> ParsedSections {
+/// Returns `None` only after recording an error.
+fn read(mut file: Section<'_, '_>) -> Option<Config> {
     let context = file.context;
     let mut names = ConfiguredNames::read(&file);
     let database = process::database(&mut file);
@@ -170,7 +137,7 @@ fn read(mut file: Section<'_, '_>) -> ParsedSections {
     let outboxes = outbox::outboxes(&mut file);
     let smtp = intake.as_ref().and_then(|intake| intake.smtp.as_ref());
     let listeners = [
-        ("http", http.as_ref().map(|http| http.listen)),
+        ("http", Some(http.listen)),
         (
             "receipts",
             receipts.as_ref().map(|receipts| receipts.listen),
@@ -187,7 +154,15 @@ fn read(mut file: Section<'_, '_>) -> ParsedSections {
     let shutdown_grace = process::shutdown_grace(&mut file, &providers);
     let shutdown_delay = file.optional("shutdown_delay", section::values::duration_or_zero);
     file.finish();
-    ParsedSections {
+    // A URL that the command does not need may be missing.
+    let (database, broker) = match context.needs {
+        RequiredSecrets::Names => (Database::default(), Broker::default()),
+        RequiredSecrets::Database => (database?, broker.unwrap_or_default()),
+        RequiredSecrets::All | RequiredSecrets::Available | RequiredSecrets::Queues => {
+            (database?, broker?)
+        }
+    };
+    Some(Config {
         database,
         broker,
         http,
@@ -203,40 +178,12 @@ fn read(mut file: Section<'_, '_>) -> ParsedSections {
         console,
         outboxes,
         events,
-        warnings: context.warnings.take(),
+        warnings: [context.warnings.take(), unused(&providers, &channels)].concat(),
         unchecked_secrets: Vec::from_iter(context.unchecked.take()),
         channels,
-        providers,
+        providers: settings::all(providers),
         names,
-    }
-}
-
-impl ParsedSections {
-    fn config(self) -> Option<Config> {
-        let unused = unused(&self.providers, &self.channels);
-        Some(Config {
-            database: self.database?,
-            broker: self.broker?,
-            http: self.http?,
-            resolver: self.resolver?,
-            shutdown_grace: self.shutdown_grace,
-            shutdown_delay: self.shutdown_delay,
-            unchecked_secrets: self.unchecked_secrets,
-            suppression_key: self.suppression_key,
-            stop_keywords: self.stop_keywords,
-            retention: self.retention,
-            log: self.log,
-            warnings: self.warnings.into_iter().chain(unused).collect(),
-            receipts: self.receipts,
-            intake: self.intake,
-            console: self.console,
-            outboxes: self.outboxes,
-            events: self.events,
-            channels: self.channels,
-            providers: settings::all(self.providers),
-            names: self.names,
-        })
-    }
+    })
 }
 
 /// Warnings for unused providers. They are not errors, because a provider may be configured ahead of use.

@@ -26,13 +26,13 @@ pub(super) fn parse(name: &str, text: &str, env: Env<'_>) -> Result<Outline, Con
     };
     section::parse(name, text, context, |file| {
         let lacks_broker_url = !file.has("broker") && !super::broker::is_enabled(&file);
-        let sections = super::read(file);
+        let config = super::read(file)?;
         Some(Outline {
-            database: sections.database?,
-            suppression_key: sections.suppression_key,
-            retention: sections.retention,
-            log: sections.log,
-            names: sections.names,
+            database: config.database,
+            suppression_key: config.suppression_key,
+            retention: config.retention,
+            log: config.log,
+            names: config.names,
             lacks_broker_url,
         })
     })

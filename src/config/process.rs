@@ -177,16 +177,16 @@ pub(super) fn check_url(
     }
 }
 
-pub(super) fn http(file: &mut Section<'_, '_>) -> Option<HttpConfig> {
+pub(super) fn http(file: &mut Section<'_, '_>) -> HttpConfig {
     let default = SocketAddr::from((Ipv4Addr::LOCALHOST, 8080));
     let Some(mut section) = file.section("http") else {
-        return Some(HttpConfig { listen: default });
+        return HttpConfig { listen: default };
     };
     let listen = section.optional("listen", address);
     section.finish();
-    Some(HttpConfig {
+    HttpConfig {
         listen: listen.unwrap_or(default),
-    })
+    }
 }
 
 /// Checks that no two listeners share an address.
@@ -241,7 +241,7 @@ pub(super) fn receipts(file: &mut Section<'_, '_>) -> Option<ReceiptsConfig> {
     })
 }
 
-pub(super) fn resolver(file: &mut Section<'_, '_>) -> Option<ResolverConfig> {
+pub(super) fn resolver(file: &mut Section<'_, '_>) -> ResolverConfig {
     let mut resolver = ResolverConfig {
         every: RESOLVER_INTERVAL,
         batch: BATCH,
@@ -259,7 +259,7 @@ pub(super) fn resolver(file: &mut Section<'_, '_>) -> Option<ResolverConfig> {
             .unwrap_or(MAX_RESENDS);
         section.finish();
     }
-    Some(resolver)
+    resolver
 }
 
 /// Reads `key`, `key_optional` and `stop_keywords`.
