@@ -98,33 +98,22 @@ pub(super) fn console(file: &mut Section<'_, '_>) -> Option<ConsoleConfig> {
 }
 
 fn read_operators(tokens: Section<'_, '_>) -> Option<Vec<OperatorConfig>> {
-    let reading = tokens.context;
-    let operators = tokens
-        .entries()
-        .into_iter()
-        .map(|(entry_name, location, value)| {
-            let named = match &*entry_name {
-                "worker" | "resolver" | "ledger" => {
-                    Err("is reserved for nuncio's own history entries: choose another name".into())
-                }
-                _ => name(&entry_name),
-            };
-            if let Err(error) = named {
-                reading.errors.add(&location, error);
-                return None;
-            }
-            let mut section = Section::open(reading, location.path, value)?;
-            let tokens = section.required("sha256", |value| one_or_more(value, hash));
-            let role = section.optional("role", choice(ROLES));
-            section.finish();
-            Some(OperatorConfig {
-                name: entry_name.into(),
-                tokens: tokens?,
-                role: role.unwrap_or(ConsoleRole::Read),
-            })
-        });
-    // Collect first, so that every error is recorded.
-    let operators: Vec<Option<OperatorConfig>> = operators.collect();
+    let check_name = |text: &str| match text {
+        "worker" | "resolver" | "ledger" => {
+            Err("is reserved for nuncio's own history entries: choose another name".into())
+        }
+        _ => name(text),
+    };
+    let operators = tokens.read_tables(check_name, |entry_name, mut section| {
+        let tokens = section.required("sha256", |value| one_or_more(value, hash));
+        let role = section.optional("role", choice(ROLES));
+        section.finish();
+        Some(OperatorConfig {
+            name: entry_name.into(),
+            tokens: tokens?,
+            role: role.unwrap_or(ConsoleRole::Read),
+        })
+    });
     operators.into_iter().collect()
 }
 

@@ -78,45 +78,33 @@ pub(super) fn intake(
 }
 
 fn read_callers(tokens: Section<'_, '_>, channels: &[Arc<Channel>]) -> Option<Vec<Caller>> {
-    let reading = tokens.context;
-    let callers = tokens
-        .entries()
-        .into_iter()
-        .map(|(entry_name, location, value)| {
-            if let Err(error) = name(&entry_name) {
-                reading.errors.add(&location, error);
-                return None;
-            }
-            let mut section = Section::open(reading, location.path, value)?;
-            let tokens = section.required("sha256", |value| one_or_more(value, hash));
-            let all = || {
-                channels
-                    .iter()
-                    .map(|channel| channel.name.clone())
-                    .collect()
-            };
-            let named = section.optional("channels", |value| {
-                one_or_more(value, |value| {
-                    let named = string(value)?;
-                    let known = || channels.iter().map(|channel| &channel.name);
-                    let found = known().find(|name| ***name == *named).cloned();
-                    found
-                        .ok_or_else(|| unknown_name("channel", &named, known().map(|name| &**name)))
-                })
-            });
-            let rate = section.optional("rate", rate);
-            let suppressions = section.optional("suppressions", boolean);
-            section.finish();
-            Some(Caller {
-                name: entry_name.into(),
-                tokens: tokens?,
-                channels: named.map_or_else(all, |named| named.into_iter().collect()),
-                rate,
-                suppressions: suppressions.unwrap_or_default(),
+    let callers = tokens.read_tables(name, |entry_name, mut section| {
+        let tokens = section.required("sha256", |value| one_or_more(value, hash));
+        let all = || {
+            channels
+                .iter()
+                .map(|channel| channel.name.clone())
+                .collect()
+        };
+        let named = section.optional("channels", |value| {
+            one_or_more(value, |value| {
+                let named = string(value)?;
+                let known = || channels.iter().map(|channel| &channel.name);
+                let found = known().find(|name| ***name == *named).cloned();
+                found.ok_or_else(|| unknown_name("channel", &named, known().map(|name| &**name)))
             })
         });
-    // Collect first, so that every error is recorded.
-    let callers: Vec<Option<Caller>> = callers.collect();
+        let rate = section.optional("rate", rate);
+        let suppressions = section.optional("suppressions", boolean);
+        section.finish();
+        Some(Caller {
+            name: entry_name.into(),
+            tokens: tokens?,
+            channels: named.map_or_else(all, |named| named.into_iter().collect()),
+            rate,
+            suppressions: suppressions.unwrap_or_default(),
+        })
+    });
     callers.into_iter().collect()
 }
 

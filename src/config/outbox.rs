@@ -32,26 +32,17 @@ pub(super) fn outboxes(file: &mut Section<'_, '_>) -> Vec<Outbox> {
     let Some(all) = file.section("outbox") else {
         return Vec::new();
     };
-    let reading = all.context;
-    let outboxes = all
-        .entries()
-        .into_iter()
-        .filter_map(|(entry_name, location, value)| {
-            if let Err(error) = name(&entry_name) {
-                reading.errors.add(&location, error);
-                return None;
-            }
-            let mut section = Section::open(reading, location.path, value)?;
-            let url = postgres_url(&mut section);
-            let schema = section.optional("schema", line);
-            let every = section.optional("every", duration);
-            section.finish();
-            Some(Outbox {
-                name: entry_name.into(),
-                url: url?,
-                schema: schema.unwrap_or_else(|| SCHEMA.to_owned()),
-                every: every.unwrap_or(EVERY),
-            })
-        });
-    outboxes.collect()
+    let outboxes = all.read_tables(name, |entry_name, mut section| {
+        let url = postgres_url(&mut section);
+        let schema = section.optional("schema", line);
+        let every = section.optional("every", duration);
+        section.finish();
+        Some(Outbox {
+            name: entry_name.into(),
+            url: url?,
+            schema: schema.unwrap_or_else(|| SCHEMA.to_owned()),
+            every: every.unwrap_or(EVERY),
+        })
+    });
+    outboxes.into_iter().flatten().collect()
 }

@@ -347,6 +347,22 @@ impl<'r, 'de> Section<'r, 'de> {
         entries.collect::<Vec<_>>().into_iter().collect()
     }
 
+    /// Reads each table of a table with user-defined names. One with an invalid name is reported and not read.
+    pub(crate) fn read_tables<T>(
+        self,
+        check_name: impl Fn(&str) -> Result<(), String>,
+        read: impl Fn(String, Self) -> Option<T>,
+    ) -> Vec<Option<T>> {
+        let context = self.context;
+        let tables = self.entries().into_iter().map(|(name, location, value)| {
+            check_name(&name)
+                .map_err(|error| context.errors.add(&location, error))
+                .ok()?;
+            read(name, Section::open(context, location.path, value)?)
+        });
+        tables.collect()
+    }
+
     /// Reports every unconsumed key as unknown.
     pub(crate) fn finish(self) {
         for Key { name, span } in self.table.keys() {
