@@ -44,11 +44,10 @@ pub async fn run(
     // An unconfirmed plan is not a decision.
     found.retain(|decision| decision.confirmed_at.is_some());
     if let (Some(number), true) = (number, found.is_empty()) {
-        return match args.json {
-            true => terminal.print_json(&found),
-            false => terminal.print(&format!("There is no decision {number}.\n")),
-        }
-        .map(|()| NOT_FOUND);
+        let text = format!("There is no decision {number}.\n");
+        return terminal
+            .report(args.json, &found, &text)
+            .map(|()| NOT_FOUND);
     }
     let mut code = DONE;
     if let Some(number) = args.resume {

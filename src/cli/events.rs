@@ -239,12 +239,10 @@ async fn change(
     if plan.has_more {
         text += "More events match than one run handles: run it again.\n";
     }
-    match args.json {
-        true => terminal.print_json(&json!({
-            "dry_run": args.dry_run, field: count, "unknown": plan.unknown, "more": plan.has_more,
-        }))?,
-        false => terminal.print(&text)?,
-    }
+    let report = json!({
+        "dry_run": args.dry_run, field: count, "unknown": plan.unknown, "more": plan.has_more,
+    });
+    terminal.report(args.json, &report, &text)?;
     Ok(match () {
         () if plan.has_more && !args.dry_run => COULD_NOT_RUN,
         () if !plan.unknown.is_empty() => NOT_FOUND,

@@ -23,7 +23,7 @@ use crate::ops::find::{FindRequest, FoundNotification, RecipientReport, find};
 use crate::ops::suppress::SUPPRESSED;
 use crate::ops::{OpsError, lookup, time};
 use crate::output::table::{indented, table};
-use crate::output::{format, json, plural, workbook};
+use crate::output::{format, plural, workbook};
 
 /// Show what was sent to one phone number or email address, on all channels, and which texts were the same.
 #[derive(Clone, Debug, Args)]
@@ -93,11 +93,7 @@ pub async fn run(
         let count = plural(report.notifications.len(), "notification");
         text += &format!("\nWrote {count} to {name}.\n");
     }
-    terminal.print(&if args.json {
-        json::print(&report)
-    } else {
-        text
-    })?;
+    terminal.report(args.json, &report, &text)?;
     Ok(if report.notifications.is_empty() {
         NOT_FOUND
     } else {

@@ -9,7 +9,6 @@ use crate::ledger::Ledger;
 use crate::ledger::schema::indexes::IndexProgress;
 use crate::ops::OpsError;
 use crate::ops::migrate::{MigrateRequest, migrate};
-use crate::output::json;
 use crate::output::progress::Progress;
 use crate::output::terminal::print_stderr;
 
@@ -71,11 +70,7 @@ pub async fn run(
     for destination in &report.events_dropped {
         text += &format!("Stopped recording events for the {destination}.\n");
     }
-    terminal.print(&if args.json {
-        json::print(&report)
-    } else {
-        text
-    })?;
+    terminal.report(args.json, &report, &text)?;
     if report.incomplete {
         print_stderr(
             &"nuncio: cannot change the triggers for events or statistics, because the ledger's tables are busy or belong to another database user: run this again as their owner",

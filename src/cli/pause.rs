@@ -19,7 +19,7 @@ use crate::ops::status::outages::Outages;
 use crate::ops::status::queues::{self, BrokerConfigLoader, ChannelQueues, QueueDepths};
 use crate::ops::time::TimeSpec;
 use crate::ops::{OpsError, operator, time};
-use crate::output::{format, json};
+use crate::output::format;
 
 /// Pause a channel or a provider for all workers.
 ///
@@ -307,9 +307,6 @@ pub(super) async fn resume(
         }
     }
     let code = if resumed.is_some() { DONE } else { NOT_CHANGED };
-    terminal.print(&match args.json {
-        true => json::print(&ResumeOutput { resumed }),
-        false => message,
-    })?;
+    terminal.report(args.json, &ResumeOutput { resumed }, &message)?;
     Ok(code)
 }

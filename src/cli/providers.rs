@@ -12,7 +12,6 @@ use crate::ledger::Ledger;
 use crate::ops::OpsError;
 use crate::ops::providers::{self, ProviderTest};
 use crate::ops::status::outages::ProviderOutage;
-use crate::output::json;
 
 /// How long a worker may take to start the probe. It polls once a second, and may first have to connect to the broker.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -77,9 +76,6 @@ pub(super) async fn try_now(
         told: test.describe(&args.name).to_string(),
         closed,
     };
-    terminal.print(&match args.json {
-        true => json::print(&output),
-        false => format!("{}\n", output.told),
-    })?;
+    terminal.report(args.json, &output, &format!("{}\n", output.told))?;
     Ok(code)
 }

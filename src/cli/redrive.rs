@@ -64,10 +64,7 @@ pub(super) async fn run(
     .await;
     progress.finish();
     let report = report?;
-    match args.json {
-        true => terminal.print_json(&report)?,
-        false => terminal.print(&render(&report))?,
-    }
+    terminal.report(args.json, &report, &render(&report))?;
     let by = operator::name_or_unknown(args.by.as_deref());
     if let Err(error) = redrive::audit(ledger, &report, &by).await {
         print_stderr(&format_args!(

@@ -16,7 +16,7 @@ use crate::ops::restored::{GapPlan, plan_gap, plan_release};
 use crate::ops::{OpsError, operator, time};
 use crate::output::progress::Progress;
 use crate::output::table::{indented, table};
-use crate::output::{format, json, plural};
+use crate::output::{format, plural};
 
 /// After a restore or failover, mark possibly sent messages as in doubt, or release them.
 ///
@@ -279,11 +279,7 @@ impl RestoredArgs {
         text: String,
         terminal: &mut Terminal<'_>,
     ) -> Result<u8, OpsError> {
-        terminal.print(&if self.json {
-            json::print(&report)
-        } else {
-            text
-        })?;
+        terminal.report(self.json, report, &text)?;
         Ok(DONE)
     }
 }

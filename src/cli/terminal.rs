@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
 
+use serde::Serialize;
+
 use super::exit::NOT_FOUND;
 use crate::ops::OpsError;
 use crate::output::terminal::ignore_broken_pipe;
@@ -24,17 +26,27 @@ impl Terminal<'_> {
         Ok(ignore_broken_pipe(written.and_then(|()| self.out.flush()))?)
     }
 
-    pub(crate) fn print_json(&mut self, value: &impl serde::Serialize) -> Result<(), OpsError> {
+    pub(crate) fn print_json(&mut self, value: &impl Serialize) -> Result<(), OpsError> {
         self.print(&crate::output::json::print(value))
+    }
+
+    /// Prints `report` with `--json`, and otherwise `text`.
+    pub(crate) fn report(
+        &mut self,
+        json: bool,
+        report: &impl Serialize,
+        text: &str,
+    ) -> Result<(), OpsError> {
+        match json {
+            true => self.print_json(report),
+            false => self.print(text),
+        }
     }
 
     /// Reports an unknown key or id, and returns the exit code.
     pub(crate) fn not_found(&mut self, json: bool, message: &str) -> Result<u8, OpsError> {
         let report = serde_json::json!({ "error": "not_found", "message": message.trim_end() });
-        match json {
-            true => self.print_json(&report)?,
-            false => self.print(message)?,
-        }
+        self.report(json, &report, message)?;
         Ok(NOT_FOUND)
     }
 

@@ -229,10 +229,8 @@ impl SelectionArgs {
         terminal: &mut Terminal<'_>,
     ) -> Result<u8, OpsError> {
         let (dry_run, groups, count) = (true, groups(plan), messages(count));
-        match self.json {
-            true => terminal.print_json(&DryRunReport { dry_run, groups })?,
-            false => terminal.print(&format!("{}\nWould {verb} {count}.\n", render(&groups)))?,
-        }
+        let text = format!("{}\nWould {verb} {count}.\n", render(&groups));
+        terminal.report(self.json, &DryRunReport { dry_run, groups }, &text)?;
         Ok(DONE)
     }
 
@@ -264,15 +262,13 @@ impl SelectionArgs {
             id: *id,
             why: why.render(Remedy::flag),
         });
-        match self.json {
-            true => terminal.print_json(&QuarantineReport {
-                dry_run: false,
-                unchanged: unchanged.collect(),
-                unknown: &plan.unknown,
-                counts,
-            })?,
-            false => terminal.print(text)?,
-        }
+        let report = QuarantineReport {
+            dry_run: false,
+            unchanged: unchanged.collect(),
+            unknown: &plan.unknown,
+            counts,
+        };
+        terminal.report(self.json, &report, text)?;
         Ok(match () {
             () if is_interrupted => COULD_NOT_RUN,
             () if !plan.unknown.is_empty() => NOT_FOUND,

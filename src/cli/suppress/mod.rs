@@ -15,7 +15,7 @@ use crate::import::region::{Regions, region};
 use crate::ledger::Ledger;
 use crate::ops::OpsError;
 use crate::ops::suppress::{self, ListChange};
-use crate::output::{format, json};
+use crate::output::format;
 
 /// Manage the suppression list: recipients who get no more messages.
 #[derive(Clone, Debug, Args)]
@@ -95,18 +95,14 @@ pub async fn run(
         } => {
             let region = Regions::select(*region, None, names).agreed();
             let status = suppress::status(ledger, to, region, category.as_deref()).await?;
-            terminal.print(&match json {
-                true => json::print(&status),
-                false => format_status(&status, category.as_deref()),
-            })?;
+            let text = format_status(&status, category.as_deref());
+            terminal.report(*json, &status, &text)?;
             Ok(if status.suppressed { DONE } else { NOT_FOUND })
         }
         SuppressCommand::List { json } => {
             let groups = ledger.suppressions().await?;
-            terminal.print(&match json {
-                true => json::print(&groups),
-                false => format_groups(&groups),
-            })?;
+            let text = format_groups(&groups);
+            terminal.report(*json, &groups, &text)?;
             Ok(DONE)
         }
     }
