@@ -66,11 +66,7 @@ pub enum RequestFailure {
 impl From<RequestFailure> for Outcome {
     fn from(failure: RequestFailure) -> Self {
         match failure {
-            RequestFailure::NotSent(text) => Self::NotSent {
-                cause: NotSent::Unreachable,
-                retry_after: None,
-                text,
-            },
+            RequestFailure::NotSent(text) => Self::not_sent(NotSent::Unreachable, text),
             RequestFailure::NoToken {
                 cause,
                 retry_after,

@@ -53,14 +53,11 @@ pub enum LoadError {
 
 impl From<LoadError> for Outcome {
     fn from(error: LoadError) -> Self {
-        Self::NotSent {
-            cause: match error {
-                LoadError::Missing => NotSent::Undecodable,
-                LoadError::Busy | LoadError::Ledger(_) => NotSent::LeaseTooShort,
-            },
-            retry_after: None,
-            text: error.to_string(),
-        }
+        let cause = match error {
+            LoadError::Missing => NotSent::Undecodable,
+            LoadError::Busy | LoadError::Ledger(_) => NotSent::LeaseTooShort,
+        };
+        Self::not_sent(cause, error.to_string())
     }
 }
 

@@ -88,19 +88,11 @@ async fn record_and_send(lane: &Lane, ledger: &Ledger, changed: Vec<(RequestReco
             }
             Err(error) => {
                 let why = format!("cannot record the request in the ledger: {error}");
-                let tried = not_sent(NotSent::LeaseTooShort, why).into();
+                let tried = Outcome::not_sent(NotSent::LeaseTooShort, why).into();
                 let (notification, slot) = (&job.notification, job.slot.permit);
                 finish(lane, notification, job.claim, job.provider, tried, slot).await;
             }
         }
-    }
-}
-
-fn not_sent(cause: NotSent, text: String) -> Outcome {
-    Outcome::NotSent {
-        cause,
-        retry_after: None,
-        text,
     }
 }
 
@@ -135,13 +127,13 @@ async fn prepare(
     let index = next.or(current).unwrap_or_else(first);
     if in_doubt && turn.is_none() {
         let left = format!("{} is no longer a provider of this channel", row.provider);
-        return (index, Err(not_sent(NotSent::ProviderLeft, left)));
+        return (index, Err(Outcome::not_sent(NotSent::ProviderLeft, left)));
     }
     if let Some(error) = &row.undecodable {
         tracing::error!(%id, channel = %lane.channel.name, %error, "notification held: its stored content cannot be decoded");
         return (
             index,
-            Err(not_sent(NotSent::Undecodable, error.to_string())),
+            Err(Outcome::not_sent(NotSent::Undecodable, error.to_string())),
         );
     }
     let attachments = &mut row.notification.content.attachments;
@@ -158,7 +150,7 @@ async fn prepare(
         Err(error) => {
             return (
                 index,
-                Err(not_sent(NotSent::Unrenderable, error.to_string())),
+                Err(Outcome::not_sent(NotSent::Unrenderable, error.to_string())),
             );
         }
     };

@@ -163,11 +163,6 @@ impl Probe<'_> {
 
     async fn send(&self, is_repeat: bool) -> Outcome {
         let (provider, stop) = (self.message.provider, &self.watcher.stop);
-        let not_sent = |cause, text| Outcome::NotSent {
-            cause,
-            retry_after: None,
-            text,
-        };
         let mut retries = 0;
         loop {
             let _permit = match self.limiters.send(&provider.name) {
@@ -175,11 +170,13 @@ impl Probe<'_> {
                 None => None,
             };
             let request = match self.message.request(self.ledger).await {
-                _ if stop.is_cancelled() => return not_sent(NotSent::ShuttingDown, String::new()),
+                _ if stop.is_cancelled() => {
+                    return Outcome::not_sent(NotSent::ShuttingDown, String::new());
+                }
                 Ok(Ok(request)) => request,
                 Ok(Err(blocked)) => return blocked.into(),
                 // The cause under which the gate reports an unreachable ledger.
-                Err(error) => return not_sent(NotSent::LeaseTooShort, error.to_string()),
+                Err(error) => return Outcome::not_sent(NotSent::LeaseTooShort, error.to_string()),
             };
             let result = attempt(self.client, provider, request, self.metrics).await;
             let outcome = result.outcome.redacted(&self.message.notification);

@@ -224,6 +224,16 @@ impl NotSent {
 }
 
 impl Outcome {
+    /// An attempt without effect, for which the provider asked for no pause.
+    #[must_use]
+    pub const fn not_sent(cause: NotSent, text: String) -> Self {
+        Self::NotSent {
+            cause,
+            retry_after: None,
+            text,
+        }
+    }
+
     /// Adds the provider's error code to a refusal.
     #[must_use]
     pub fn with_error_code(mut self, code: &str) -> Self {

@@ -100,11 +100,7 @@ impl Breakers {
                 NotSent::Unattributed
             }
         };
-        let for_breaker = Outcome::NotSent {
-            cause,
-            retry_after: None,
-            text: text.to_owned(),
-        };
+        let for_breaker = Outcome::not_sent(cause, text.to_owned());
         self.record(provider, permit, &for_breaker, &channel.schedule)
             .await;
         let has_refused = |name: &str| refused_by.iter().any(|refuser| refuser == name);
