@@ -65,33 +65,16 @@ fn means(outcome: &Outcome) -> &'static str {
             opted_out: true, ..
         } => "opted-out",
         Outcome::Refused { .. } => "refused",
-        Outcome::NotSent { cause, .. } => match cause {
-            NotSent::Throttled => "throttled",
-            NotSent::Account | NotSent::Unattributed | NotSent::RefusalRun => "account",
-            // No response has one of the other causes.
-            NotSent::NotProcessed
-            | NotSent::Unreachable
-            | NotSent::Unrenderable
-            | NotSent::Unavailable
-            | NotSent::Paused
-            | NotSent::ProviderLeft
-            | NotSent::NotInOnlyTo
-            | NotSent::OutsideRegions
-            | NotSent::RangeBlocked
-            | NotSent::OverRecipientLimit
-            | NotSent::RecipientLimitPending
-            | NotSent::OverBudget
-            | NotSent::OutsideWindow
-            | NotSent::NoRoute
-            | NotSent::SameText
-            | NotSent::SameTextInFlight
-            | NotSent::Suppressed
-            | NotSent::Superseded
-            | NotSent::Undecodable
-            | NotSent::TooOld
-            | NotSent::LeaseTooShort
-            | NotSent::ShuttingDown => "not-processed",
-        },
+        Outcome::NotSent {
+            cause: NotSent::Throttled,
+            ..
+        } => "throttled",
+        Outcome::NotSent {
+            cause: NotSent::Account | NotSent::Unattributed | NotSent::RefusalRun,
+            ..
+        } => "account",
+        // No response has a further cause than `NotProcessed`.
+        Outcome::NotSent { .. } => "not-processed",
         Outcome::Unknown { cause, .. } => match cause {
             Doubt::Unclassified => "no rule fits",
             Doubt::InProgress => "in-progress",
