@@ -11,6 +11,7 @@ use super::filter::warn_if_json;
 use crate::cli::exit::{COULD_NOT_RUN, DONE};
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
+use crate::domain::stats::GroupKey;
 use crate::domain::stats::{Dimension, Totals};
 use crate::domain::{country, destination, failure};
 use crate::ledger::Ledger;
@@ -101,12 +102,14 @@ pub async fn run(
         since: args.since,
         until: args.until,
         by,
-        channel: args.channel.clone(),
-        provider: args.provider.clone(),
-        country: args.country.clone(),
-        domain: args.domain.clone(),
-        prefix: args.prefix.clone(),
-        error: args.error.clone(),
+        scope: GroupKey {
+            channel: args.channel.clone(),
+            provider: args.provider.clone(),
+            country: args.country.clone(),
+            domain: args.domain.clone(),
+            prefix: args.prefix.clone(),
+            error: args.error.clone(),
+        },
     };
     let mut report = ledger.stats(&query).await?;
     let mut warnings = Vec::new();

@@ -198,12 +198,7 @@ impl Console {
             since: Moment::At(start),
             until: None,
             by: by.to_vec(),
-            channel: scope.channel.clone(),
-            provider: scope.provider.clone(),
-            country: scope.country.clone(),
-            domain: scope.domain.clone(),
-            prefix: scope.prefix.clone(),
-            error: scope.error.clone(),
+            scope: scope.clone(),
         };
         let report = self.ledger.stats(&query(by)).await?;
         let series = (self

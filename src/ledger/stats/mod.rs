@@ -31,18 +31,8 @@ pub struct StatsQuery {
     /// Its end. Defaults to now.
     pub until: Option<Moment>,
     pub by: Vec<Dimension>,
-    /// Only this channel.
-    pub channel: Option<String>,
-    /// Only this provider.
-    pub provider: Option<String>,
-    /// Only this region.
-    pub country: Option<String>,
-    /// Only this named domain.
-    pub domain: Option<String>,
-    /// Only this named prefix.
-    pub prefix: Option<String>,
-    /// Only this error code or reason.
-    pub error: Option<String>,
+    /// Only notifications with these values. A domain or prefix must be a named one.
+    pub scope: GroupKey,
 }
 
 impl StatsQuery {
@@ -53,17 +43,12 @@ impl StatsQuery {
             since: Moment::Ago(period),
             until: None,
             by: by.to_vec(),
-            channel: None,
-            provider: None,
-            country: None,
-            domain: None,
-            prefix: None,
-            error: None,
+            scope: GroupKey::default(),
         }
     }
 
     fn selects_destination(&self) -> bool {
-        self.domain.is_some() || self.prefix.is_some()
+        self.scope.domain.is_some() || self.scope.prefix.is_some()
     }
 
     fn range(&self, now: DateTime<Utc>) -> (DateTime<Utc>, DateTime<Utc>) {
@@ -206,8 +191,8 @@ impl Ledger {
             Dimension::ALL.map(|one| query.by.contains(&one));
         let with_destinations = domain || prefix || query.selects_destination();
         let detail = rollup::detail(
-            country || query.country.is_some() || with_destinations,
-            error || query.error.is_some(),
+            country || query.scope.country.is_some() || with_destinations,
+            error || query.scope.error.is_some(),
         );
         let seconds: Vec<i32> = spans.iter().map(|span| span.resolution.seconds).collect();
         let (since, until): (Vec<_>, Vec<_>) =
@@ -238,14 +223,14 @@ impl Ledger {
             country,
             error,
             step,
-            query.channel,
-            query.provider,
-            query.country,
-            query.error,
+            query.scope.channel,
+            query.scope.provider,
+            query.scope.country,
+            query.scope.error,
             domain,
             prefix,
-            query.domain,
-            query.prefix,
+            query.scope.domain,
+            query.scope.prefix,
             with_destinations,
         );
         let mut sums = Sums::new();

@@ -2,6 +2,7 @@
 
 use nuncio::domain::receipt::Delivery;
 use nuncio::domain::stats::Dimension::{self, Domain, Error, Prefix};
+use nuncio::domain::stats::GroupKey;
 use nuncio::ledger::query::filter::Filter;
 use nuncio::ledger::stats::StatsQuery;
 use uuid::Uuid;
@@ -64,7 +65,10 @@ fn only_destinations_with_many_recipients_are_named_and_the_rest_is_other() {
         assert_eq!(stored.await.unwrap(), 0);
 
         let small = StatsQuery {
-            domain: Some("small.example".into()),
+            scope: GroupKey {
+                domain: Some("small.example".into()),
+                ..GroupKey::default()
+            },
             ..StatsQuery::last(DAY, &[])
         };
         let coverage = h.ledger.stats(&small).await.unwrap().coverage;

@@ -8,7 +8,7 @@ use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::receipt::Delivery;
 use nuncio::domain::settle::Source;
-use nuncio::domain::stats::Dimension;
+use nuncio::domain::stats::{Dimension, GroupKey};
 use nuncio::ledger::stats::{StatsPass, StatsQuery};
 use nuncio::ledger::transition::Move;
 use nuncio::ledger::transition::resend::UndeliveredResend;
@@ -103,7 +103,10 @@ fn rollups_match_a_changing_ledger_with_two_concurrent_collectors() {
             assert_matches_direct_count(&h.ledger, &h.pool).await;
         }
         let sms = StatsQuery {
-            channel: Some("otp".into()),
+            scope: GroupKey {
+                channel: Some("otp".into()),
+                ..GroupKey::default()
+            },
             ..StatsQuery::last(DAY * 10, &[])
         };
         let total = h.ledger.stats(&sms).await.unwrap().total();
