@@ -11,9 +11,8 @@ use sha2::{Digest, Sha256};
 use thiserror::Error;
 use url::Url;
 
-use super::Response;
 use super::settings::CommonSettings;
-use super::{Credentials, Request};
+use super::{Credentials, Request, Response};
 use crate::domain::receipt::Receipt;
 use crate::section::Section;
 
