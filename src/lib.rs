@@ -61,7 +61,7 @@
 //! - infrastructure: [`http`], [`telemetry`], [`ledger`]
 //! - configuration: [`config`], [`provider`], [`section`], [`output`]
 //! - decisions: [`domain`]
-//! - no dependencies: [`reconnect`], [`periodic`], [`signals`], [`duration`], [`time_zone`]
+//! - no dependencies: [`reconnect`], [`periodic`], [`signals`], [`duration`], [`time_zone`], [`lock`]
 
 #![recursion_limit = "256"] // The futures of commands nest too deeply for the default.
 #![warn(clippy::print_stdout, clippy::print_stderr)] // They panic on a closed pipe: use `output::terminal`.
@@ -82,6 +82,7 @@ pub mod intake;
 #[cfg(test)]
 mod layers_tests;
 pub mod ledger;
+pub mod lock;
 #[cfg(test)]
 mod manual;
 pub mod ops;

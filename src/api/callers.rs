@@ -1,7 +1,7 @@
 //! Authentication of applications, with their channel permissions and rate limits.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, StatusCode};
@@ -10,6 +10,7 @@ use super::problem::Problem;
 use crate::config::intake::Caller;
 use crate::domain::rate::Rate;
 use crate::http::auth::{TokenHash, bearer_token_hash, hash_token, is_loopback_host};
+use crate::lock::Mutex;
 
 /// All applications that may use the API.
 pub(crate) struct Callers {
@@ -118,7 +119,7 @@ impl RateLimit {
 
     /// Takes tokens, or returns how long to wait for them. More than the burst need a full bucket, and leave a debt.
     fn take(&self, tokens: usize, now: Instant) -> Result<(), Duration> {
-        let mut full_at = self.full_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut full_at = self.full_at.lock();
         let time_for =
             |tokens: usize| self.rate.time_for(1) * u32::try_from(tokens).unwrap_or(u32::MAX);
         let missing = full_at.saturating_duration_since(now);

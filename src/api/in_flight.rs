@@ -1,12 +1,14 @@
 //! Serializes concurrent requests for the same notification.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
+
+use crate::lock::Mutex;
 
 /// How long a duplicate request waits for the first.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(2);
@@ -25,10 +27,6 @@ pub(super) struct InFlightGuard {
 }
 
 impl InFlightKeys {
-    fn locks(&self) -> MutexGuard<'_, Locks> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits until none of `ids` is in flight, then locks them all. Returns `None` after `max_wait`.
     pub(super) async fn lock(
         self: &Arc<Self>,
@@ -38,7 +36,7 @@ impl InFlightKeys {
         let deadline = Instant::now() + max_wait;
         loop {
             let mut other = {
-                let mut locks = self.locks();
+                let mut locks = self.0.lock();
                 let Some(other) = ids.iter().find_map(|id| locks.get(id)).cloned() else {
                     let (release, released) = watch::channel(());
                     locks.extend(ids.iter().map(|id| (*id, released.clone())));
@@ -58,7 +56,7 @@ impl InFlightKeys {
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        let mut locks = self.keys.locks();
+        let mut locks = self.keys.0.lock();
         for id in &self.ids {
             locks.remove(id);
         }
@@ -82,6 +80,6 @@ mod tests {
         let (again, ()) = tokio::join!(repeat(MAX_WAIT), async { drop(first) });
         assert!(again.is_some());
         drop(again);
-        assert!(keys.locks().is_empty());
+        assert!(keys.0.lock().is_empty());
     }
 }

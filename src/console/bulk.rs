@@ -1,7 +1,7 @@
 //! Bulk decisions: the plan page, its confirmation, and the progress page.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Path, Query, State};
@@ -240,10 +240,7 @@ pub(super) async fn show(
 impl Console {
     /// Does nothing if this process is already applying the decision.
     async fn apply_decision(self: Arc<Self>, id: i64) {
-        let under_way = || {
-            let under_way = self.under_way.lock();
-            under_way.unwrap_or_else(PoisonError::into_inner)
-        };
+        let under_way = || self.under_way.lock();
         if !under_way().insert(id) {
             return;
         }
@@ -283,11 +280,7 @@ impl Console {
             now: decision.now,
             paging: paging.slice(&mut untouched)?,
             untouched,
-            under_way: (self
-                .under_way
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner))
-            .contains(&id),
+            under_way: self.under_way.lock().contains(&id),
         };
         let page = ConsolePage::new("decision", format!("Decision {id}"), page);
         let is_recent = |at| decision.now - at < MAX_REFRESH_AGE;

@@ -24,7 +24,7 @@ mod suppression;
 mod workers;
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -49,6 +49,7 @@ use crate::http::limits::timeout_layer;
 use crate::http::server::ListeningSocket;
 use crate::intake::direct::DirectIntake;
 use crate::ledger::{Ledger, LedgerError, LedgerSettings};
+use crate::lock::Mutex;
 use crate::provider::client::Client;
 
 /// The console has its own pool, so its queries never delay claims.

@@ -1,6 +1,6 @@
 //! Polls RabbitMQ's queue depths in the background, so that no page waits for the broker.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::broker::connection::{BrokerError, connect};
 use crate::broker::pool::close_connection;
 use crate::config::{Broker, Channel};
+use crate::lock::Mutex;
 use crate::ops::status::queues::{ChannelQueues, QueueDepths, measure};
 use crate::periodic::repeat;
 
@@ -33,8 +34,7 @@ impl QueuePoller {
 
     /// Empty until the first poll completes, and without a broker.
     pub(super) fn latest(&self) -> QueueDepths {
-        let latest = self.latest.lock();
-        latest.unwrap_or_else(PoisonError::into_inner).clone()
+        self.latest.lock().clone()
     }
 
     /// Polls until `stop` is cancelled.
@@ -63,8 +63,7 @@ impl QueuePoller {
                 return Duration::ZERO;
             }
         }
-        *self.latest.lock().unwrap_or_else(PoisonError::into_inner) =
-            result.map_err(|error| error.to_string()).into();
+        *self.latest.lock() = result.map_err(|error| error.to_string()).into();
         POLL_INTERVAL
     }
 

@@ -1,8 +1,9 @@
 //! Rate-limits frequent log messages, and counts the suppressed ones.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
+
+use crate::lock::Mutex;
 
 /// The minimum interval between log lines of one kind.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -21,7 +22,7 @@ struct LastLogged {
 impl LogThrottle {
     /// Records `times` occurrences. Returns the count to log, if a line is due.
     pub(super) fn record(&self, what: &'static str, times: u64, now: Instant) -> Option<u64> {
-        let mut throttle = self.0.lock().unwrap_or_else(|broken| broken.into_inner());
+        let mut throttle = self.0.lock();
         let Some(last) = throttle.get_mut(what) else {
             throttle.insert(
                 what,

@@ -2,7 +2,7 @@
 //! otherwise leave no trace on either side.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::domain::sanitize::sanitize;
 use crate::ledger::Ledger;
 use crate::ledger::status::intake_refusals::RefusalCounts;
+use crate::lock::Mutex;
 
 /// However many requests are refused, this time has at most one write, and one log line per [`Refusal`].
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -37,7 +38,7 @@ pub struct RefusalLog(Mutex<BTreeMap<Refusal, (i64, String)>>);
 impl RefusalLog {
     /// `detail` must not quote the message.
     pub(crate) fn record(&self, refusal: Refusal, detail: &str) {
-        let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.0.lock();
         let first = || (0, sanitize(detail, MAX_DETAIL_CHARS));
         pending.entry(refusal).or_insert_with(first).0 += 1;
     }
@@ -60,7 +61,7 @@ impl RefusalLog {
     }
 
     fn log_into(&self, unsaved: &mut RefusalCounts) {
-        let pending = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let pending = std::mem::take(&mut *self.0.lock());
         for (refusal, (count, detail)) in pending {
             tracing::warn!(
                 protocol = refusal.protocol,

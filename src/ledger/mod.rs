@@ -50,7 +50,7 @@ pub mod suppression;
 pub mod transition;
 
 use std::future::Future;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -58,6 +58,7 @@ use futures_util::future::BoxFuture;
 use sqlx::{PgConnection, PgPool};
 
 use crate::domain::consent::ConsentRules;
+use crate::lock::Mutex;
 use claim::batch::FinishedBatches;
 use claim::gate_batch::GateQueues;
 pub use error::LedgerError;

@@ -2,7 +2,7 @@
 
 use std::future::ready;
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
 
 use sqlx::pool::PoolConnection;
@@ -12,6 +12,7 @@ use sqlx::{Executor as _, PgConnection, PgPool, Postgres};
 use super::restore::switchover::mark_session;
 use super::schema::session::CommitLevel;
 use super::{ACQUIRE_TIMEOUT, LedgerSettings, STATEMENT_TIMEOUT, schema};
+use crate::lock::Mutex;
 
 /// Creates a pool that connects on first use.
 pub(super) fn open(settings: &LedgerSettings, outages: Arc<Outages>) -> sqlx::Result<PgPool> {
@@ -57,7 +58,7 @@ pub(super) struct OutageState {
 
 impl Outages {
     pub fn state(&self) -> MutexGuard<'_, OutageState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,8 +1,8 @@
 //! Runs beside a relay: inspects its table, reports to the ledger, and learns there whether this process is the reader.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use sha2::{Digest as _, Sha256};
@@ -16,6 +16,7 @@ use crate::domain::health::outbox::RelayReport;
 use crate::domain::sanitize::sanitize;
 use crate::ledger::Ledger;
 use crate::ledger::status::outboxes::REPORT_INTERVAL;
+use crate::lock::Mutex;
 use crate::telemetry::metrics::{ByOutbox, Metrics};
 
 /// Inspections pause this many times as long as they take, within these bounds.
@@ -114,7 +115,7 @@ impl OutboxMonitor {
     }
 
     pub(super) fn begin_pass(&self) -> RelayMode {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.busy_since = Some(Instant::now());
         match &state.inspection {
             Some(inspection) if inspection.is_hidden => RelayMode::Blocked,
@@ -169,7 +170,7 @@ impl OutboxMonitor {
                 sleep(CONFIRMATION_PAUSE).await;
                 continue;
             }
-            let was_reader = std::mem::replace(&mut self.state().is_reader, is_chosen);
+            let was_reader = std::mem::replace(&mut self.state.lock().is_reader, is_chosen);
             match (was_reader, is_chosen) {
                 (false, true) => {
                     tracing::info!(outbox, "relaying the outbox");
@@ -184,7 +185,7 @@ impl OutboxMonitor {
 
     /// This relay's scope, whether it is eligible as the reader, and its report.
     fn report(&self, channels: &[&str]) -> (String, bool, RelayReport) {
-        let state = self.state();
+        let state = self.state.lock();
         let inspection = state.inspection.as_ref();
         let identity = inspection.map(|found| &found.identity);
         let scope = hex::encode(&Sha256::digest(format!("{identity:?} {channels:?}"))[..8]);
@@ -209,7 +210,7 @@ impl OutboxMonitor {
                 .get_or_create(&self.label())
                 .inc();
         }
-        let (mut state, outbox) = (self.state(), &*self.config.name);
+        let (mut state, outbox) = (self.state.lock(), &*self.config.name);
         apply(&mut state, error);
         let is_ready = state.inspection.is_some() && state.error().is_none();
         self.is_ready.store(is_ready, Relaxed);
@@ -229,9 +230,5 @@ impl OutboxMonitor {
     fn label(&self) -> ByOutbox {
         let outbox = (&self.config.name).into();
         ByOutbox { outbox }
-    }
-
-    fn state(&self) -> MutexGuard<'_, MonitorState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

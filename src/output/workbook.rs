@@ -7,12 +7,14 @@
 //! So it renders only the empty sheets with their headers, and the rows are streamed into those.
 
 use std::io::{self, Cursor, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use rust_xlsxwriter::utility::row_col_to_cell;
 use rust_xlsxwriter::{Format, Workbook, XlsxError};
 use zip::write::{SimpleFileOptions, StreamWriter};
 use zip::{ZipArchive, ZipWriter};
+
+use crate::lock::Mutex;
 
 /// Excel's limit for a cell, in UTF-16 code units. Longer texts are truncated.
 const MAX_CELL: usize = 32_767;
@@ -144,13 +146,13 @@ struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
 impl SharedBuffer {
     fn take(&self) -> Vec<u8> {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 
 impl Write for SharedBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        (self.0.lock().unwrap_or_else(PoisonError::into_inner)).write(bytes)
+        self.0.lock().write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -8,7 +8,7 @@
 //! | a complete response with any status | [`Response`], which the adapter classifies |
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -21,6 +21,7 @@ use super::settings::REQUEST_TIMEOUT;
 use super::token::HadNoEffect;
 use super::{Credentials, Request, Response};
 use crate::domain::outcome::{Doubt, NotSent, Outcome};
+use crate::lock::Mutex;
 
 /// The maximum size of a response body, in bytes. Real ones have a few hundred.
 pub const MAX_RESPONSE_BYTES: usize = 64 * 1024;
@@ -144,7 +145,7 @@ impl Client {
             connect_timeout: connect_timeout(limit),
             is_direct,
         };
-        let mut pools = self.pools.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pools = self.pools.lock();
         if let Some(pool) = pools.get(&settings) {
             return Ok(pool.clone());
         }

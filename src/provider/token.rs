@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 use std::fmt;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use reqwest::header::AUTHORIZATION;
@@ -50,7 +50,7 @@ struct OAuthEndpoint {
     /// Redacted from errors, in every encoding.
     secrets: Vec<SecretString>,
     /// The latest refresh token that the service issued, which replaces the configured one (RFC 6749, section 6).
-    renewed: std::sync::Mutex<Option<SecretString>>,
+    renewed: crate::lock::Mutex<Option<SecretString>>,
 }
 
 /// Freshly issued credentials.
@@ -110,7 +110,7 @@ impl TokenSource {
             from: TokenIssuer::OAuth(Box::new(OAuthEndpoint {
                 request,
                 secrets,
-                renewed: std::sync::Mutex::default(),
+                renewed: crate::lock::Mutex::default(),
             })),
             state: Mutex::default(),
         }
@@ -275,7 +275,7 @@ impl OAuthEndpoint {
     /// The token request, with the latest refresh token if the grant has one.
     fn request(&self) -> Request {
         let mut request = self.request.clone();
-        if let Some(renewed) = &*self.renewed() {
+        if let Some(renewed) = &*self.renewed.lock() {
             let mut form = form_urlencoded::Serializer::new(String::new());
             for (name, value) in form_urlencoded::parse(&self.request.body) {
                 match &*name {
@@ -286,10 +286,6 @@ impl OAuthEndpoint {
             request.body = form.finish().into();
         }
         request
-    }
-
-    fn renewed(&self) -> MutexGuard<'_, Option<SecretString>> {
-        self.renewed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn read(&self, response: &Response) -> Result<Grant, RequestFailure> {
@@ -309,7 +305,7 @@ impl OAuthEndpoint {
         let granted = response.json::<TokenResponse>().ok_or_else(nothing)?;
         let renewed = granted.refresh_token.as_ref().and_then(Value::as_str);
         if let Some(renewed) = renewed.filter(|token| !token.is_empty()) {
-            *self.renewed() = Some(renewed.into());
+            *self.renewed.lock() = Some(renewed.into());
         }
         let value = format!("Bearer {}", granted.access_token);
         let credentials = Credentials::header(AUTHORIZATION, &value.into());
@@ -326,7 +322,7 @@ impl OAuthEndpoint {
             // JSON may escape slashes, which would hide a secret from redaction.
             None => String::from_utf8_lossy(&response.body).replace("\\/", "/"),
         };
-        if let Some(renewed) = &*self.renewed() {
+        if let Some(renewed) = &*self.renewed.lock() {
             let token = renewed.expose_secret();
             let in_form: String = form_urlencoded::byte_serialize(token.as_bytes()).collect();
             text = text.replace(token, "***").replace(&in_form, "***");

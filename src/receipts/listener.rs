@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Router;
@@ -21,6 +21,7 @@ use crate::domain::receipt::ReceiptScope;
 use crate::http::limits::{BodyError, BodyReader, ClientRateLimit, timeout_layer};
 use crate::ledger::Ledger;
 use crate::ledger::receipt::IncomingReceipt;
+use crate::lock::Mutex;
 use crate::provider::WebhookError;
 use crate::telemetry::metrics::{ByProviderReason, LabelValue, Metrics};
 
@@ -71,7 +72,7 @@ pub(super) struct LogThrottle(Mutex<HashMap<(String, String), Instant>>);
 
 impl LogThrottle {
     fn is_due(&self, provider: &str, cause: &str) -> bool {
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock();
         logged.retain(|_, at| at.elapsed() < LOG_INTERVAL);
         let key = (provider.to_owned(), cause.to_owned());
         let is_new = !logged.contains_key(&key);

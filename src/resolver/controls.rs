@@ -5,7 +5,6 @@
 //! of the round, so that one lookup of each closing control follows all of theirs.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -13,14 +12,15 @@ use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::SCAN_SHARE;
 use super::lookup::{Interrupted, LogSession, Priority};
-use super::{SCAN_SHARE, lock};
 use crate::config::Channel;
 use crate::domain::controls::{Control, ControlGroups, ControlResult, MAX_INCIDENT};
 use crate::domain::outcome::LookupResult;
 use crate::domain::resolve::Case;
 use crate::ledger::control::log_controls::{ControlCandidates, ControlQuery};
 use crate::ledger::transition::takeover::StaleRow;
+use crate::lock::Mutex;
 use crate::provider::log::{failed, hiding_header, reads_content, scope};
 use crate::provider::{LookupQuery, Message};
 
@@ -90,7 +90,7 @@ impl SharedControls {
 
     /// Starts the next round if this one is full, or if `is_idle` says that no more rows will join it soon.
     pub(super) fn advance(&self, is_idle: bool) {
-        let mut round = lock(&self.round);
+        let mut round = self.round.lock();
         if round.lookups >= ROUND_SIZE || (is_idle && round.lookups > 0) {
             std::mem::take(&mut *round).ended.cancel();
         }
@@ -98,18 +98,18 @@ impl SharedControls {
 
     /// Lets no row wait any more.
     pub(super) fn close(&self) {
-        lock(&self.round).ended.cancel();
+        self.round.lock().ended.cancel();
     }
 
     /// Counts a row's lookup. Returns the signal for the end of its round.
     fn count_lookup(&self) -> CancellationToken {
-        let mut round = lock(&self.round);
+        let mut round = self.round.lock();
         round.lookups += 1;
         round.ended.clone()
     }
 
     fn round_started(&self) -> Instant {
-        lock(&self.round).started
+        self.round.lock().started
     }
 }
 

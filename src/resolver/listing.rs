@@ -4,7 +4,7 @@
 //! lookups. The ledger records which rows a listing was claimed for, so that no process lists for them again, whatever
 //! its result.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -13,9 +13,10 @@ use tokio::task::JoinSet;
 use super::listing_cost::ListingOption;
 use super::queue::CheckQueue;
 use super::reconcile::{LISTING_MARGIN, ReconcileError};
-use super::{Resolver, ResolverReport, joined, lock};
+use super::{Resolver, ResolverReport, joined};
 use crate::domain::reconciliation::LimitationReason;
 use crate::ledger::LedgerError;
+use crate::lock::Mutex;
 use crate::provider::Provider;
 
 /// How long the lookups of all processes wait for a listing, which would make most of them unnecessary. After that
@@ -138,7 +139,7 @@ async fn list(
                     );
                 }
                 let settled = result.counts.settled;
-                lock(&report).settled_by_listing += settled;
+                report.lock().settled_by_listing += settled;
                 tracing::info!(
                     provider = name,
                     rows,

@@ -2,7 +2,7 @@
 
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
@@ -11,7 +11,7 @@ use tokio::time::{sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::log_health::LogHealth;
-use super::{Lease, RATE_LIMIT_WAIT, Resolver, lock, rows_for_rate};
+use super::{Lease, RATE_LIMIT_WAIT, Resolver, rows_for_rate};
 use crate::config::Channel;
 use crate::domain::controls::ControlResult;
 use crate::domain::limit::Feedback;
@@ -20,6 +20,7 @@ use crate::domain::resolve::Case;
 use crate::ledger::LedgerError;
 use crate::ledger::control::lookup_failures::WHOLE_LOG;
 use crate::ledger::transition::takeover::StaleRow;
+use crate::lock::Mutex;
 use crate::provider::log::{LogReader, failed};
 use crate::provider::{LookupQuery, LookupStep, Message, Provider};
 use crate::worker::limiter::{Limiter, Permit};
@@ -38,7 +39,7 @@ pub(super) struct ProviderLog {
 
 impl ProviderLog {
     pub(super) fn health(&self) -> MutexGuard<'_, LogHealth> {
-        lock(&self.health)
+        self.health.lock()
     }
 
     /// Its settle time and retention.

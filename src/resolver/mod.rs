@@ -5,8 +5,8 @@
 //! reason. Any number of instances may run at once: each takes different rows, and every write names its attempt.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
@@ -22,6 +22,7 @@ use crate::ledger::status::backlog::Backlog;
 use crate::ledger::status::orphans::Orphans;
 use crate::ledger::transition::takeover::{StaleRow, WatchedChannel};
 use crate::ledger::{Ledger, LedgerError};
+use crate::lock::Mutex;
 use crate::provider::Provider;
 use crate::provider::client::Client;
 use crate::receipts::record::ReceiptRecorder;
@@ -295,7 +296,7 @@ impl Resolver {
             return self.defer(&row).await;
         }
         let held_back = matches!(decided, Verdict::SendAgain { .. })
-            && !lock(&self.resends).try_take(Instant::now());
+            && !self.resends.lock().try_take(Instant::now());
         let decided = if held_back { hold_back(&case) } else { decided };
         self.count(&channel.name, &decided);
         let name = verdict::name(&decided);
@@ -396,10 +397,6 @@ fn rows_for_rate(limiter: &Limiter, latency: Duration) -> usize {
     limiter
         .rate()
         .map_or(usize::MAX, |rate| (rate * seconds).ceil() as usize)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns a task's output, or propagates its panic.

@@ -4,7 +4,7 @@
 //! processes and operators can reach them.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -18,10 +18,11 @@ use super::listing::Listings;
 use super::listing_cost::MIN_ROWS;
 use super::lookup::{MAX_PAUSE, ProviderLog};
 use super::verdict::CheckResult;
-use super::{Lease, Resolver, ResolverReport, SCAN_SHARE, joined, lock, rows_for_rate};
+use super::{Lease, Resolver, ResolverReport, SCAN_SHARE, joined, rows_for_rate};
 use crate::domain::capability::Capability;
 use crate::ledger::LedgerError;
 use crate::ledger::status::backlog::{BacklogSelection, ResolverStep, SelectedChannel};
+use crate::lock::Mutex;
 use crate::telemetry::trace_of;
 
 /// Rows ranked at a time: several seconds of work at full speed.
@@ -59,7 +60,7 @@ impl CheckQueue {
         }
         self.controls.close();
         while let Some(check) = checks.join_next().await {
-            result = result.and(joined(check).map(|written| lock(&self.report).add(written)));
+            result = result.and(joined(check).map(|written| self.report.lock().add(written)));
         }
         result
     }
@@ -84,7 +85,7 @@ impl CheckQueue {
                     Some(_) => {}
                     None => checked += 1,
                 }
-                lock(&self.report).add(written);
+                self.report.lock().add(written);
             }
             let now = Instant::now();
             if (ranked.is_empty() && has_more) || (self.due_by.is_none() && now >= rank_at) {
@@ -177,7 +178,7 @@ impl CheckQueue {
                     .min(CONCURRENCY)
             }
             ResolverStep::Policy => {
-                CONCURRENCY.min(lock(&resolver.resends).available(Instant::now()) as usize)
+                CONCURRENCY.min(resolver.resends.lock().available(Instant::now()) as usize)
             }
         };
         window.min(resolver.batch as usize)

@@ -1,8 +1,8 @@
 //! Finds expired leases on schedule, and keeps a [`CheckQueue`] running wherever rows are due.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, Utc};
@@ -11,10 +11,11 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::queue::CheckQueue;
-use super::{Resolver, ResolverReport, SCAN_SHARE, WORKER_GRACE, joined, lock};
+use super::{Resolver, ResolverReport, SCAN_SHARE, WORKER_GRACE, joined};
 use crate::domain::capability::Capability;
 use crate::ledger::LedgerError;
 use crate::ledger::status::backlog::ResolverStep;
+use crate::lock::Mutex;
 use crate::worker::templates::in_use;
 
 const ALL_STEPS: [ResolverStep; 3] = [
@@ -120,7 +121,7 @@ impl Scheduler {
                 self.start_queues(steps, Some(now)).await?;
                 self.join_queues().await?;
                 // Lookups leave rows to the policy: resends over the budget, and rows at a failing log.
-                let held_back = std::mem::take(&mut lock(&self.report).held_back);
+                let held_back = std::mem::take(&mut self.report.lock().held_back);
                 if held_back == 0 && steps == [ResolverStep::Policy] {
                     return Ok(());
                 }
@@ -144,7 +145,7 @@ impl Scheduler {
             .grant_lease_grace(&resolver.watched(), WORKER_GRACE)
             .await?;
         resolver.ledger.prune_lookup_failures().await?;
-        let mut report = lock(&self.report);
+        let mut report = self.report.lock();
         report.read_again += read_again;
         report.just_ended = just_ended;
         Ok(just_ended)
@@ -234,6 +235,6 @@ impl Scheduler {
             .metrics
             .resolver_last_success
             .set(now.as_secs_f64());
-        Ok(std::mem::take(&mut lock(&self.report)))
+        Ok(std::mem::take(&mut self.report.lock()))
     }
 }

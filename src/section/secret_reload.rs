@@ -1,11 +1,12 @@
 //! Values that are rebuilt when their secret files change.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError, RwLock};
+use std::sync::{PoisonError, RwLock};
 
 use secrecy::{ExposeSecret as _, SecretString};
 
 use super::secret_file::read_secret;
+use crate::lock::Mutex;
 
 /// Secrets by the path of their file.
 pub(crate) type SecretsByPath = BTreeMap<String, SecretString>;
@@ -61,7 +62,7 @@ impl<T: Clone> Reloadable<T> {
             Some(Err(problem)) => problems.push(problem),
             None => {}
         }
-        let mut logged = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.problems.lock();
         for error in problems.iter().filter(|problem| !logged.contains(problem)) {
             tracing::warn!(section, %error, "cannot reload a secret: keeping the previous value");
         }

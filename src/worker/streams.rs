@@ -1,10 +1,12 @@
 //! Streams that have changed, so that their next notification may be ready to send.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use tokio::sync::Notify;
+
+use crate::lock::Mutex;
 
 /// The changed streams of a lane.
 #[derive(Default)]
@@ -17,7 +19,7 @@ pub struct Streams {
 
 impl Streams {
     pub fn schedule_check(&self, stream: &str) {
-        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.names.lock();
         names.insert(stream.to_owned());
         self.changed.notify_one();
     }
@@ -29,23 +31,17 @@ impl Streams {
 
     /// Records that the ledger is unreachable. Time before now does not count towards `gap_timeout`.
     pub(super) fn record_outage(&self) {
-        *self
-            .failed_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.failed_at.lock() = Some(Instant::now());
     }
 
     pub(super) fn last_outage(&self) -> Option<Instant> {
-        *self
-            .failed_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        *self.failed_at.lock()
     }
 
     /// Waits until a check is scheduled, and takes all changed streams.
     pub(super) async fn next(&self) -> Vec<String> {
         self.changed.notified().await;
-        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.names.lock();
         std::mem::take(&mut *names).into_iter().collect()
     }
 }

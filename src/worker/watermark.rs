@@ -4,8 +4,9 @@
 //! message of a stream may be waiting in it. Decisions that such a message would change wait for the watermark, which
 //! the queue's consumer advances. A backlog in an outbox has the same effect on scheduled rows.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
+
+use crate::lock::Mutex;
 
 /// The watermark of one channel in this process.
 pub struct Watermark(Mutex<WatermarkState>);
@@ -43,54 +44,50 @@ impl Watermark {
     /// Every message that was published before this moment is in the ledger.
     #[must_use]
     pub fn read_until(&self) -> Option<Instant> {
-        self.state().read_until
+        self.0.lock().read_until
     }
 
     /// Whether messages from the last stall may still be unread. An unreachable broker or outbox does not count:
     /// scheduled notifications do not depend on it.
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
-        self.state().is_catching_up()
+        self.0.lock().is_catching_up()
     }
 
     /// Whether scheduled rows are waiting for the catch-up.
     #[must_use]
     pub fn is_awaited(&self) -> bool {
-        let state = self.state();
+        let state = self.0.lock();
         state.awaited && state.is_catching_up()
     }
 
     /// See [`Watermark::is_awaited`].
     pub fn set_awaited(&self, awaited: bool) {
-        self.state().awaited = awaited;
+        self.0.lock().awaited = awaited;
     }
 
     /// Records that the queue has been read up to a moment.
     pub fn advance(&self, to: Instant) {
-        self.state().read_until = Some(to);
+        self.0.lock().read_until = Some(to);
     }
 
     /// Records that the queue is not being read now.
     pub fn stall(&self) {
-        self.state().stalled_at = Instant::now();
+        self.0.lock().stalled_at = Instant::now();
     }
 
     /// Records the result of an attempt to reach the queue, which was not being read until now.
     pub fn set_broker_reachable(&self, reachable: bool) {
         self.stall();
-        self.state().broker_reachable = reachable;
+        self.0.lock().broker_reachable = reachable;
     }
 
     /// Records that an outbox's backlog has begun, or ended.
     pub fn count_outbox_backlog(&self, begins: bool) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         match begins {
             true => state.outbox_backlogs += 1,
             false => state.outbox_backlogs -= 1,
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, WatermarkState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,13 +1,14 @@
 //! Session cookies. They are signed with a key that all processes read from the ledger, so there is no server-side
 //! session state.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::Utc;
 use ring::hmac::{HMAC_SHA256, Key, sign, verify};
 
 use crate::ledger::{Ledger, LedgerError};
+use crate::lock::Mutex;
 
 /// One shift.
 pub const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
@@ -30,7 +31,7 @@ impl SigningKey {
     }
 
     fn cached(&self) -> Option<(Instant, Arc<Key>)> {
-        let cached = self.key.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = self.key.lock();
         cached.clone()
     }
 
@@ -41,7 +42,7 @@ impl SigningKey {
             return Ok(key);
         }
         let key = Arc::new(Key::new(HMAC_SHA256, &self.ledger.console_key().await?));
-        let mut cached = self.key.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.key.lock();
         *cached = Some((Instant::now(), key.clone()));
         Ok(key)
     }

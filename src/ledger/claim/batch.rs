@@ -2,8 +2,8 @@
 //! so settling them updates none: see `migrations/0001_ledger.sql`.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -11,6 +11,7 @@ use uuid::Uuid;
 use crate::ledger::restore::detection::VerifiedLedger;
 use crate::ledger::transition::Move;
 use crate::ledger::{Ledger, LedgerError};
+use crate::lock::Mutex;
 
 /// How many finished batches are deleted per statement, to amortize its cost.
 const DELETE_BATCH_SIZE: usize = 50;
@@ -68,17 +69,13 @@ impl FinishedBatches {
     /// The outcome of one more claim is committed.
     pub fn record_outcome(&self, record: &ClaimBatch) {
         if record.open.fetch_sub(1, Ordering::Relaxed) == 1 {
-            self.tokens().push(record.token);
+            self.0.lock().push(record.token);
         }
     }
 
     /// Call after a restore, which may have lost these outcomes: their batches are needed again.
     pub fn forget(&self) {
-        self.tokens().clear();
-    }
-
-    fn tokens(&self) -> MutexGuard<'_, Vec<Uuid>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().clear();
     }
 }
 
@@ -90,7 +87,7 @@ impl Ledger {
             return;
         };
         let done = {
-            let mut done = self.done_records.tokens();
+            let mut done = self.done_records.0.lock();
             let is_time = done.len() >= DELETE_BATCH_SIZE || (all && !done.is_empty());
             if !is_time {
                 return;

@@ -3,7 +3,7 @@
 //! Queries that arrive during a statement share the next one, so a single message waits for nothing.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -100,7 +100,8 @@ impl Ledger {
             Vec::new()
         };
         let waiting = (query, reply);
-        lock(&self.gate_queues)
+        self.gate_queues
+            .lock()
             .waiting
             .entry(terms)
             .or_insert_with_key(start)
@@ -113,7 +114,7 @@ impl Ledger {
     /// The database's clock, and a moment before it was read. It may be old.
     #[must_use]
     pub fn last_gate_clock(&self) -> Option<(DateTime<Utc>, Instant)> {
-        lock(&self.gate_queues).clock
+        self.gate_queues.lock().clock
     }
 
     async fn run_gate_queue(self, terms: GateTerms) {
@@ -121,7 +122,7 @@ impl Ledger {
             // The other send tasks of a claim are about to arrive.
             tokio::task::yield_now().await;
             let (queries, replies): (Vec<_>, Vec<_>) = {
-                let queues = &mut lock(&self.gate_queues).waiting;
+                let queues = &mut self.gate_queues.lock().waiting;
                 let batch = queues.get_mut(&terms).map(take_batch).unwrap_or_default();
                 if batch.is_empty() {
                     queues.remove(&terms);
@@ -138,7 +139,7 @@ impl Ledger {
                 // Those that wait fail too, instead of each waiting for a timeout of its own.
                 Err(error) => {
                     let error = Arc::new(error);
-                    let waiting = lock(&self.gate_queues).waiting.remove(&terms);
+                    let waiting = self.gate_queues.lock().waiting.remove(&terms);
                     let waiting = waiting.into_iter().flatten().map(|(_, reply)| reply);
                     for reply in replies.into_iter().chain(waiting) {
                         let _ = reply.send(Err(error.clone()));
@@ -216,7 +217,7 @@ impl Ledger {
             Ok((read_at, query.fetch_all(connection).await?))
         });
         let (read_at, rows) = read.await?;
-        lock(&self.gate_queues).clock = rows.first().map(|row| (row.now, read_at));
+        self.gate_queues.lock().clock = rows.first().map(|row| (row.now, read_at));
         let snapshots = rows.into_iter().zip(queries).map(|(row, query)| {
             let quota = row.quota.map(|state| match &*state {
                 "reserved" => RecipientQuota::Reserved,
@@ -259,8 +260,4 @@ fn take_batch(waiting: &mut Vec<WaitingQuery>) -> Vec<WaitingQuery> {
         !query.reserves || recipients.insert(query.to.to_ascii_lowercase())
     };
     waiting.extract_if(.., is_next).take(MAX_BATCH).collect()
-}
-
-fn lock(queues: &Mutex<GateQueues>) -> MutexGuard<'_, GateQueues> {
-    queues.lock().unwrap_or_else(PoisonError::into_inner)
 }

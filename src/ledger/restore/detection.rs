@@ -5,8 +5,8 @@
 //! Nothing is claimed until all that may have been sent in it is [in doubt](super::gaps), because every claim
 //! statement checks the ledger identity that its process knows.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -15,6 +15,7 @@ use super::heartbeat::{Witness, detect_gap};
 use crate::domain::gap::{Gap, Heartbeat};
 use crate::ledger::claim::NewClaim;
 use crate::ledger::{Ledger, LedgerError, seconds};
+use crate::lock::Mutex;
 
 /// How long the disk counts as full after a write failed for lack of space. Heartbeats overwrite a row, so their
 /// success proves nothing. Longer than the pause between claim retries.
@@ -73,18 +74,14 @@ impl RestoreDetector {
         }
     }
 
-    fn seen(&self) -> MutexGuard<'_, DetectorState> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Forces the ledger to be verified again before the next claim.
     pub fn forget(&self) {
-        self.seen().known = None;
+        self.seen.lock().known = None;
     }
 
     /// Records what a failed statement reveals about the server.
     pub fn record_error(&self, error: &LedgerError) {
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         match error.sqlstate().as_deref() {
             // admin_shutdown
             Some("57P01") => seen.shutdown_at = Some(Instant::now()),
@@ -98,7 +95,7 @@ impl RestoreDetector {
     }
 
     fn witness(&self) -> Witness {
-        let seen = self.seen();
+        let seen = self.seen.lock();
         let marker = seen.marker.clone();
         Witness {
             last: seen.last.clone(),
@@ -108,12 +105,12 @@ impl RestoreDetector {
     }
 
     fn is_full(&self) -> bool {
-        let full_at = self.seen().full_at;
+        let full_at = self.seen.lock().full_at;
         full_at.is_some_and(|at| at.elapsed() < FULL_FOR)
     }
 
     fn remember(&self, known: VerifiedLedger) -> Arc<VerifiedLedger> {
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         seen.last = Some(known.heartbeat.clone());
         seen.marker = None;
         seen.known.insert(Arc::new(known)).clone()
@@ -135,7 +132,7 @@ impl Ledger {
     }
 
     async fn heartbeat_or_verify(&self) -> Result<(), LedgerError> {
-        let known = self.detector.seen().known.clone();
+        let known = self.detector.seen.lock().known.clone();
         if let Some(known) = known {
             let began = Instant::now();
             let Beat { at, digest, marker } = self.write_heartbeat(&known.heartbeat).await?;
@@ -146,7 +143,7 @@ impl Ledger {
                     at,
                     ..known.heartbeat.clone()
                 };
-                let mut seen = self.detector.seen();
+                let mut seen = self.detector.seen.lock();
                 seen.last = Some(heartbeat);
                 seen.marker = marker.map(|name| (name, began));
                 return Ok(());
@@ -183,7 +180,7 @@ impl Ledger {
     pub(crate) fn cached_verification(&self) -> Option<Arc<VerifiedLedger>> {
         self.pinned
             .clone()
-            .or_else(|| self.detector.seen().known.clone())
+            .or_else(|| self.detector.seen.lock().known.clone())
     }
 
     /// The verified view of the ledger, verifying it first if necessary.
@@ -195,7 +192,7 @@ impl Ledger {
     }
 
     async fn write_heartbeat(&self, known: &Heartbeat) -> Result<Beat, LedgerError> {
-        let last = self.detector.seen().last.clone();
+        let last = self.detector.seen.lock().last.clone();
         let at = last.map_or(known.at, |last| last.at);
         let query = sqlx::query_as!(
             Beat,
@@ -224,7 +221,7 @@ impl Ledger {
     /// Verifies the ledger, records any gap, and marks what may have been sent in it as in doubt.
     async fn verify(&self) -> Result<Arc<VerifiedLedger>, LedgerError> {
         let _alone = self.detector.turn.lock().await;
-        let known = self.detector.seen().known.clone();
+        let known = self.detector.seen.lock().known.clone();
         if let Some(known) = known {
             return Ok(known);
         }

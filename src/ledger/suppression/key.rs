@@ -4,8 +4,8 @@
 //! holds nothing that would conflict with restoring a backup. Anyone with the whole database has the key, and can try
 //! every phone number. If the configuration has a secret, the first `nuncio run` with it seals (encrypts) the key.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use secrecy::{ExposeSecret, SecretSlice, SecretString};
@@ -13,6 +13,7 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use crate::ledger::{Ledger, LedgerError};
+use crate::lock::Mutex;
 
 /// SHA-256's block size in bytes, to which an HMAC key is padded.
 const BLOCK: usize = 64;
@@ -129,13 +130,9 @@ impl KeyRing {
         Self { secret, key }
     }
 
-    fn key(&self) -> MutexGuard<'_, Option<Arc<ListKey>>> {
-        self.key.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Clears the cache, because the ledger may have another key now.
     pub(crate) fn clear(&self) {
-        *self.key() = None;
+        *self.key.lock() = None;
     }
 }
 
@@ -174,7 +171,7 @@ impl Ledger {
 
     /// The key: cached, and generated if there is none.
     pub(crate) async fn list_key(&self) -> Result<Arc<ListKey>, LedgerError> {
-        if let Some(key) = &*self.key_ring.key() {
+        if let Some(key) = &*self.key_ring.key.lock() {
             return Ok(key.clone());
         }
         let stored = match self.stored_key().await? {
@@ -188,12 +185,12 @@ impl Ledger {
             }
         };
         let key = Arc::new(self.unsealed(&stored).await?);
-        Ok(self.key_ring.key().insert(key).clone())
+        Ok(self.key_ring.key.lock().insert(key).clone())
     }
 
     /// The key for claiming existing rows. `None` if the ledger is empty; no key is generated then.
     pub(crate) async fn key_for_rows(&self) -> Result<Option<Arc<ListKey>>, LedgerError> {
-        let is_read = self.key_ring.key().is_some();
+        let is_read = self.key_ring.key.lock().is_some();
         if !is_read && self.stored_key().await?.is_none() {
             let rows = self.run(async |connection| {
                 sqlx::query_scalar!(r#"select exists (select from entry) as "some!""#)

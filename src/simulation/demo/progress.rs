@@ -2,13 +2,13 @@
 
 use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::args::DemoArgs;
 use super::channels::CHANNELS;
+use crate::lock::Mutex;
 use crate::output::terminal::print_stderr;
 
 /// The interval between lines when there is no bar.
@@ -63,10 +63,7 @@ impl DemoProgress {
             bar.set_message(format!("finished, {state}"));
             return;
         }
-        let mut printed_at = self
-            .printed_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut printed_at = self.printed_at.lock();
         if printed_at.elapsed() >= EVERY || count == self.all {
             *printed_at = Instant::now();
             self.line(&format!("{count} of {} finished, {state}", self.all));

@@ -14,7 +14,7 @@ use super::message::sha256;
 use super::plan::optional_duration;
 use super::response::{bad_request, ok};
 use super::state::{Sandbox, micros};
-use super::store::{PhysicalSend, locked};
+use super::store::PhysicalSend;
 
 /// Bounds the range of message ids that one request reserves.
 const MAX_COUNT: u64 = 1_000_000_000;
@@ -74,7 +74,7 @@ impl ForeignSeries {
         }
         let now_us = sandbox.clock.now_us();
         let span_us = micros(messages.over.unwrap_or_default()).min(now_us);
-        locked(&sandbox.foreign).push(Self {
+        sandbox.foreign.lock().push(Self {
             messages,
             first_id: sandbox.reserve(count),
             start_us: now_us - span_us,

@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use super::message::Hash;
 use super::response::SendResponse;
-use super::store::{RecordKey, locked};
+use super::store::RecordKey;
+use crate::lock::Mutex;
 
 const SHARDS: usize = 64;
 /// A shard is swept for expired keys when it has doubled since the last sweep, at least to this.
@@ -63,7 +64,7 @@ impl Keys {
         now_us: u64,
         window_us: u64,
     ) -> KeyClaim {
-        let mut shard = locked(self.shard(key));
+        let mut shard = self.shard(key).lock();
         shard.sweep(now_us, window_us);
         let claim = self.next.fetch_add(1, Ordering::Relaxed);
         let fresh = KeyRecord {
@@ -100,11 +101,11 @@ impl Keys {
     pub(super) fn clear(&self) {
         self.shards
             .iter()
-            .for_each(|shard| locked(shard).known.clear());
+            .for_each(|shard| shard.lock().known.clear());
     }
 
     fn settle(&self, key: &RecordKey, claim: u64, response: Option<SendResponse>) {
-        let mut shard = locked(self.shard(key));
+        let mut shard = self.shard(key).lock();
         let Some(known) = shard.known.get_mut(key) else {
             return;
         };

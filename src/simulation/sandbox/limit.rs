@@ -3,7 +3,7 @@
 use std::fmt;
 use std::num::NonZeroU32;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::response::{refused, retry_after};
-use super::store::locked;
 use crate::domain::rate::Rate;
+use crate::lock::Mutex;
 
 /// A gateway rejects a request this many times faster than the provider serves one.
 const REJECTION_SPEEDUP: u32 = 10;
@@ -138,7 +138,7 @@ impl Throttle {
         let slot = self.slots.clone().map(Semaphore::try_acquire_owned);
         let slot = slot.transpose().map_err(|_| SECOND)?;
         if let Some(rate) = self.limit.rate {
-            let (mut quota, now) = (locked(&self.quota), Duration::from_micros(now_us));
+            let (mut quota, now) = (self.quota.lock(), Duration::from_micros(now_us));
             if self.limit.window {
                 quota.take_from_window(rate, now)?;
             } else {

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use super::log::{LogRecord, read_log, visible_us};
 use super::response::{bad_request, ok};
 use super::state::Sandbox;
-use super::store::locked;
 
 /// A larger `limit` is lowered to this, as real providers do.
 const MAX_PAGE_SIZE: usize = 1000;
@@ -73,7 +72,7 @@ fn page(sandbox: &Sandbox, query: &ListingQuery, cursor: Position) -> Page {
         }
         is_wanted
     };
-    for series in locked(&sandbox.foreign).iter() {
+    for series in sandbox.foreign.lock().iter() {
         for (reference, sent) in series.starting_at(start) {
             if !offer((sent.at_us, sent.id), &|| {
                 LogRecord::new(sandbox, reference.clone(), &sent)

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use super::plan::{Draw, draw};
 use super::response::{bad_request, failed, html, ok, refused, retry_after};
 use super::state::{Sandbox, micros, rfc3339};
-use super::store::{PhysicalSend, RecordKey, locked};
+use super::store::{PhysicalSend, RecordKey};
 use crate::domain::receipt::Delivery;
+use crate::lock::Mutex;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -190,7 +191,7 @@ impl LogCursor {
     pub(super) fn take(&self, faults: &LogFaults, seed: u64, name: &str) -> Option<LogFault> {
         let fault = faults.fail?;
         let number = {
-            let mut query = locked(&self.query);
+            let mut query = self.query.lock();
             let count = query.entry(name.to_owned()).or_insert(0);
             *count += 1;
             *count

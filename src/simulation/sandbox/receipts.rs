@@ -1,7 +1,7 @@
 //! Posts delivery receipts to a webhook, in batches and with retries.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -15,7 +15,7 @@ use url::Url;
 use super::log::LogRecord;
 use super::response::{bad_request, ok};
 use super::state::Sandbox;
-use super::store::locked;
+use crate::lock::Mutex;
 use crate::provider::client::Client;
 use crate::provider::{Credentials, Request};
 
@@ -54,7 +54,7 @@ impl ReceiptQueue {
     }
 
     pub(super) fn is_enabled(&self) -> bool {
-        locked(&self.webhook).is_some()
+        self.webhook.lock().is_some()
     }
 
     /// Returns `false` if the queue is full.
@@ -81,7 +81,7 @@ pub(super) async fn put_webhook(State(sandbox): State<Arc<Sandbox>>, body: Bytes
         Err(error) => return bad_request(&error),
     };
     let token = body.token.unwrap_or_else(|| DEFAULT_TOKEN.into());
-    *locked(&sandbox.receipts.webhook) = url.map(|url| Webhook { url, token });
+    *sandbox.receipts.webhook.lock() = url.map(|url| Webhook { url, token });
     ok(&json!({"url": body.url}))
 }
 
@@ -117,7 +117,7 @@ async fn post(sandbox: &Sandbox, client: &Client, events: &[LogRecord]) -> Resul
     let body = BTreeMap::from([("events", events)]);
     let mut error = String::new();
     for _ in 0..MAX_ATTEMPTS {
-        let webhook = locked(&sandbox.receipts.webhook).clone();
+        let webhook = sandbox.receipts.webhook.lock().clone();
         let Webhook { url, token } = webhook.ok_or("the webhook was removed")?;
         let token = Credentials::bearer(&token.into()).map_err(|error| error.to_string())?;
         let request = Request::json(url, &body).with_credentials(&token);

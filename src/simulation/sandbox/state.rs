@@ -1,7 +1,7 @@
 //! The shared state of a sandbox, its clock, and the gate at which hanging requests wait.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -15,7 +15,8 @@ use super::log::LogRecord;
 use super::message::SendBody;
 use super::plan::{ActivePlan, FaultPlan};
 use super::receipts::ReceiptQueue;
-use super::store::{PhysicalSend, RecordKey, Store, locked};
+use super::store::{PhysicalSend, RecordKey, Store};
+use crate::lock::Mutex;
 
 /// The state shared by all connections.
 #[derive(Debug)]
@@ -76,7 +77,7 @@ impl Sandbox {
     /// Forgets all records and keys. The plan stays, including the position in its scripts.
     pub(super) fn reset(&self) {
         self.store.clear();
-        locked(&self.foreign).clear();
+        self.foreign.lock().clear();
         self.keys.clear();
         self.tally.clear();
         self.delays.clear();

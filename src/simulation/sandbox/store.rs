@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -13,6 +13,7 @@ use super::delivery::DeliveryFault;
 use super::fault::Fault;
 use super::message::Hash;
 use super::plan::hash;
+use crate::lock::Mutex;
 
 /// Everything known of one reference.
 #[derive(Debug, Default)]
@@ -96,7 +97,7 @@ impl Store {
     ) -> Fault {
         let shard = self.shard(name);
         let fault = {
-            let mut entries = locked(&shard.entries);
+            let mut entries = shard.entries.lock();
             let entry = entries.entry(name.clone()).or_default();
             seen.fault = fault(entry.requests.len() as u64 + 1);
             let fault = seen.fault;
@@ -111,7 +112,7 @@ impl Store {
     pub(super) fn accept(&self, name: &RecordKey, sent: PhysicalSend) -> usize {
         let shard = self.shard(name);
         let count = {
-            let mut entries = locked(&shard.entries);
+            let mut entries = shard.entries.lock();
             let entry = entries.entry(name.clone()).or_default();
             push(&mut entry.sends, sent);
             entry.sends.len()
@@ -123,7 +124,7 @@ impl Store {
     /// Records a request's outcome, unless a reset has removed the request.
     pub(super) fn record_outcome(&self, name: &RecordKey, seq: u64, outcome: RequestOutcome) {
         let shard = self.shard(name);
-        if let Some(entry) = locked(&shard.entries).get_mut(name) {
+        if let Some(entry) = shard.entries.lock().get_mut(name) {
             let seen = entry.requests.iter_mut().rev().find(|seen| seen.seq == seq);
             if let Some(seen) = seen {
                 seen.outcome = Some(outcome);
@@ -134,7 +135,7 @@ impl Store {
 
     /// Reads one reference; an empty entry if it was never seen.
     pub(super) fn read<T>(&self, name: &RecordKey, read: impl FnOnce(&ReferenceRecord) -> T) -> T {
-        match locked(&self.shard(name).entries).get(name) {
+        match self.shard(name).entries.lock().get(name) {
             Some(entry) => read(entry),
             None => read(&ReferenceRecord::default()),
         }
@@ -143,7 +144,9 @@ impl Store {
     /// Reads every reference, one shard at a time.
     pub(super) fn each(&self, mut read: impl FnMut(&RecordKey, &ReferenceRecord)) {
         for shard in &self.shards {
-            locked(&shard.entries)
+            shard
+                .entries
+                .lock()
                 .iter()
                 .for_each(|(name, entry)| read(name, entry));
         }
@@ -174,7 +177,7 @@ impl Store {
 
     pub(super) fn clear(&self) {
         for shard in &self.shards {
-            locked(&shard.entries).clear();
+            shard.entries.lock().clear();
             shard.changed.notify_waiters();
         }
     }
@@ -190,12 +193,6 @@ fn push<T>(list: &mut Vec<T>, element: T) {
         list.reserve_exact(list.len().max(1));
     }
     list.push(element);
-}
-
-/// Locks even if another thread panicked while holding it: the sections are short and leave no
-/// half-done state.
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A reference or an idempotency key, equal only byte for byte. Kept small: nuncio's are UUIDs, and there are a

@@ -14,7 +14,7 @@ mod refusals;
 mod state;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
@@ -35,6 +35,7 @@ use crate::domain::schedule::Schedule;
 use crate::ledger::control::blocks::BlockedRange;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::{Ledger, LedgerError};
+use crate::lock::Mutex;
 use crate::periodic::repeat;
 use crate::provider::Provider;
 use crate::reconnect::retry;
@@ -78,10 +79,6 @@ impl Breakers {
         }
     }
 
-    fn states(&self) -> MutexGuard<'_, HashMap<Arc<str>, BreakerState>> {
-        self.states.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A provider's availability, and the minimum time for which it stays unavailable.
     #[must_use]
     pub fn availability(&self, provider: &Provider) -> (Availability, Duration) {
@@ -89,7 +86,7 @@ impl Breakers {
         if let Some(left) = self.pauses.left(PauseTarget::Provider, &provider.name) {
             return (Availability::Unavailable, left);
         }
-        let states = self.states();
+        let states = self.states.lock();
         states.get(&provider.name).map_or(
             (Availability::Available, Duration::ZERO),
             BreakerState::availability,
@@ -134,10 +131,7 @@ impl Breakers {
     /// A moment before the pauses and blocks were last read.
     #[must_use]
     pub fn pauses_read_at(&self) -> Option<Instant> {
-        *self
-            .pauses_read_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        *self.pauses_read_at.lock()
     }
 
     /// Whether an operator has paused a provider.
@@ -151,7 +145,7 @@ impl Breakers {
     /// Whether a provider is unavailable for a cause that does not clear by itself.
     #[must_use]
     pub fn needs_recovery(&self, provider: &Provider) -> bool {
-        let states = self.states();
+        let states = self.states.lock();
         let trip = states.get(&provider.name).and_then(|state| state.trip);
         trip.is_some_and(|trip| trip.cause.needs_probe())
     }
@@ -167,7 +161,7 @@ impl Breakers {
             return None;
         }
         let lease = provider.request_timeout + PROBE_MARGIN;
-        let (epoch, times, ends) = match self.states().get_mut(&provider.name) {
+        let (epoch, times, ends) = match self.states.lock().get_mut(&provider.name) {
             None => return Some(permit(0, None)),
             Some(state) => match (state.availability().0, &mut state.trip) {
                 (Availability::Unavailable, _) => return None,
@@ -198,7 +192,7 @@ impl Breakers {
         schedule: &Schedule,
     ) {
         let change = {
-            let mut states = self.states();
+            let mut states = self.states.lock();
             // Most outcomes change nothing and need no entry.
             let state = match states.get_mut(&provider.name) {
                 Some(state) => state,
@@ -221,7 +215,7 @@ impl Breakers {
             change
         };
         self.write_transition(provider, &change, outcome).await;
-        if let Some(state) = self.states().get_mut(&provider.name) {
+        if let Some(state) = self.states.lock().get_mut(&provider.name) {
             state.is_writing = false;
         }
         self.update_gauges();
@@ -283,7 +277,7 @@ impl Breakers {
     /// When the database is unreachable; the local state is unchanged.
     pub async fn poll(&self) -> Result<(), LedgerError> {
         let before: HashMap<Arc<str>, u64> = {
-            let states = self.states();
+            let states = self.states.lock();
             let settled = states.iter().filter(|(_, state)| !state.is_writing);
             settled
                 .map(|(name, state)| (name.clone(), state.epoch))
@@ -295,10 +289,7 @@ impl Breakers {
         let changes = self.pauses.read(&found.pauses);
         *self.blocks.write().unwrap_or_else(PoisonError::into_inner) = found.blocks;
         self.set_avoided(found.avoided);
-        *self
-            .pauses_read_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(began);
+        *self.pauses_read_at.lock() = Some(began);
         for (part, name) in changes.paused {
             let channel = (part == PauseTarget::Channel).then(|| tracing::field::display(&name));
             tracing::info!(%name, channel, "{} paused by an operator", part.as_str());
@@ -308,7 +299,7 @@ impl Breakers {
             tracing::info!(%name, channel, "{} resumed", part.as_str());
         }
         let now = Instant::now();
-        let mut states = self.states();
+        let mut states = self.states.lock();
         for row in &rows {
             if !states.contains_key(&*row.provider) {
                 states.insert(row.provider.as_str().into(), BreakerState::default());
@@ -361,7 +352,7 @@ impl Breakers {
     /// Updates the gauges. A paused provider counts as paused only, even if it was unavailable before.
     fn update_gauges(&self) {
         let paused = self.pauses.names(PauseTarget::Provider);
-        let states = self.states();
+        let states = self.states.lock();
         let trip = states.iter().filter_map(|(name, state)| {
             let is_unavailable = state.availability().0 != Availability::Available;
             let trip = state.trip.filter(|_| is_unavailable)?;

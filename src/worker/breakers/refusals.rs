@@ -1,7 +1,7 @@
 //! Collects the evidence for [`crate::domain::attribution`], and applies its result to breaker and message.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use uuid::Uuid;
@@ -12,6 +12,7 @@ use crate::domain::breaker::Availability;
 use crate::domain::gate::Path;
 use crate::domain::outcome::{NotSent, Outcome, describe};
 use crate::ledger::LedgerError;
+use crate::lock::Mutex;
 use crate::provider::Provider;
 use crate::worker::gate::Gate;
 
@@ -31,12 +32,8 @@ struct PendingAcceptances {
 }
 
 impl AcceptanceBuffer {
-    fn pending(&self) -> MutexGuard<'_, HashMap<Arc<str>, PendingAcceptances>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn push(&self, provider: &Provider, retried: Option<Uuid>, requested: Instant) {
-        let mut all = self.pending();
+        let mut all = self.pending.lock();
         let pending = all
             .entry(provider.name.clone())
             .or_insert(PendingAcceptances {
@@ -138,7 +135,7 @@ impl Breakers {
     /// What cannot be written is dropped: the next acceptance replaces it.
     pub(super) async fn flush_acceptances(&self) -> Result<(), LedgerError> {
         let _flushing = self.acceptances.flushing.lock().await;
-        let all = std::mem::take(&mut *self.acceptances.pending());
+        let all = std::mem::take(&mut *self.acceptances.pending.lock());
         for (provider, pending) in all {
             self.ledger
                 .record_acceptances(&provider, pending.requested, &pending.retried)

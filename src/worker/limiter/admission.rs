@@ -48,7 +48,7 @@ impl Limiter {
             Some(turns) => turns.into_iter().map(Some).collect(),
             None => (0..capacity).map(|_| None).collect(),
         };
-        self.state().reserved[priority as usize] += turns.len();
+        self.state.lock().reserved[priority as usize] += turns.len();
         let reservation = |turn| Reservation {
             limiter: self.clone(),
             priority,
@@ -60,7 +60,7 @@ impl Limiter {
     /// A permit without waiting, if there is no limit at all.
     #[must_use]
     pub fn unlimited(self: &Arc<Self>) -> Option<Permit> {
-        (!self.is_limiting()).then(|| self.permit(&mut self.state()))
+        (!self.is_limiting()).then(|| self.permit(&mut self.state.lock()))
     }
 
     /// Waits until a request of normal priority may start.
@@ -161,7 +161,7 @@ impl Limiter {
     ) -> T {
         loop {
             let changed = self.changed.notified();
-            let checked = check(&mut self.state(), self.now());
+            let checked = check(&mut self.state.lock(), self.now());
             match checked {
                 Ok(value) => return value,
                 Err(until) => _ = timeout_at(self.origin + until, changed).await,
@@ -187,7 +187,7 @@ impl Limiter {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.limiter.state().reserved[self.priority as usize] -= 1;
+        self.limiter.state.lock().reserved[self.priority as usize] -= 1;
         self.limiter.changed.notify_waiters();
     }
 }
@@ -215,7 +215,7 @@ mod tests {
             &Arc::default(),
         );
         let permit = limiter.unlimited().expect("no limit yet");
-        let mut state = limiter.state();
+        let mut state = limiter.state.lock();
         let ticket = state.window.start(Duration::ZERO);
         let throttled = Feedback::Throttled { retry_after: None };
         state

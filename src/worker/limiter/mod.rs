@@ -12,7 +12,7 @@ mod sync;
 mod upload;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -29,6 +29,7 @@ use crate::domain::outcome::{NotSent, Outcome};
 use crate::domain::rate::Rate;
 use crate::domain::schedule::Schedule;
 use crate::ledger::Ledger;
+use crate::lock::Mutex;
 use crate::provider::{Adapter, Provider};
 use crate::telemetry::metrics::Metrics;
 
@@ -166,31 +167,27 @@ impl Limiter {
     /// What is left of a `Retry-After` or a lockout.
     #[must_use]
     pub fn paused_for(&self) -> Duration {
-        self.state().window.paused_for(self.now())
+        self.state.lock().window.paused_for(self.now())
     }
 
     /// Whether other processes hold all of the provider's connections.
     #[must_use]
     pub fn is_locked_out(&self) -> bool {
-        self.state().window.is_locked_out(self.now())
+        self.state.lock().window.is_locked_out(self.now())
     }
 
     /// Whether any limit is configured or learned.
     #[must_use]
     pub fn is_limiting(&self) -> bool {
-        self.ceiling.is_some() || self.state().is_syncing
+        self.ceiling.is_some() || self.state.lock().is_syncing
     }
 
     fn current_rate(&self) -> Option<Rate> {
-        self.state().learned.or(self.ceiling)
+        self.state.lock().learned.or(self.ceiling)
     }
 
     fn now(&self) -> Duration {
         self.origin.elapsed()
-    }
-
-    fn state(&self) -> MutexGuard<'_, LimiterState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -244,7 +241,7 @@ impl Permit {
         }
         self.finish(feedback);
         if retry_after.is_none_or(|pause| pause.is_zero()) {
-            let state = limiter.state();
+            let state = limiter.state.lock();
             *retry_after = outage_pause(state.window.starved_for().min(state.unserved_for));
         }
     }
@@ -253,7 +250,7 @@ impl Permit {
 impl Drop for Permit {
     fn drop(&mut self) {
         let limiter = &self.limiter;
-        let (mut state, now) = (limiter.state(), limiter.now());
+        let (mut state, now) = (limiter.state.lock(), limiter.now());
         if let Feedback::Throttled {
             retry_after: Some(pause),
         } = &mut self.feedback

@@ -6,7 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -15,6 +15,7 @@ use crate::domain::limit::Priority;
 use crate::domain::rate::Rate;
 use crate::ledger::Ledger;
 use crate::ledger::control::pace::{Span, SpanRequest};
+use crate::lock::Mutex;
 use crate::telemetry::metrics::Metrics;
 
 /// How far ahead normal traffic takes turns. It covers the claim between a reservation and its request.
@@ -104,7 +105,7 @@ impl Pace {
         // With a slow database the schedule never fills, and the first turns would be missed.
         let deadline = Instant::now() + SPAN;
         loop {
-            let spare = self.spare().len();
+            let spare = self.spare.lock().len();
             if spare >= max || Instant::now() > deadline {
                 return Duration::ZERO;
             }
@@ -118,7 +119,7 @@ impl Pace {
                 Ok(Span::Granted(begins_in)) => {
                     let begins = Instant::now() + begins_in;
                     let times = (0..missing).map(|nth| Reverse(begins + rate.time_for(nth)));
-                    self.spare().extend(times);
+                    self.spare.lock().extend(times);
                 }
                 // With jitter, since every process gets the same response.
                 Ok(Span::Full(free_in)) => return free_in + JITTER.mul_f64(fastrand::f64()),
@@ -133,17 +134,13 @@ impl Pace {
 
     /// Up to `max` spare turns, earliest first.
     fn take_spare(self: &Arc<Self>, rate: Rate, max: usize) -> Vec<PacedTurn> {
-        let mut spare = self.spare();
+        let mut spare = self.spare.lock();
         let times = std::iter::from_fn(|| spare.pop()).filter(|Reverse(at)| !is_missed(*at, rate));
         let turn = |Reverse(at)| PacedTurn {
             at,
             pace: Some(self.clone()),
         };
         times.take(max).map(turn).collect()
-    }
-
-    fn spare(&self) -> MutexGuard<'_, BinaryHeap<Reverse<Instant>>> {
-        self.spare.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -166,7 +163,7 @@ impl PacedTurn {
 impl Drop for PacedTurn {
     fn drop(&mut self) {
         if let Some(pace) = &self.pace {
-            pace.spare().push(Reverse(self.at));
+            pace.spare.lock().push(Reverse(self.at));
         }
     }
 }
@@ -194,12 +191,12 @@ mod tests {
             let now = Instant::now();
             let missed = now - Duration::from_millis(300);
             let soon = now + Duration::from_secs(60);
-            pace.spare().extend([Reverse(soon), Reverse(missed)]);
+            pace.spare.lock().extend([Reverse(soon), Reverse(missed)]);
             let turns = pace.take_spare(rate.parse().expect("a rate"), 3);
             assert_eq!(turns.len(), left, "{rate}");
             assert_eq!(turns.last().map(|turn| turn.at), Some(soon));
             drop(turns);
-            assert_eq!(pace.spare().len(), left, "unused turns are returned");
+            assert_eq!(pace.spare.lock().len(), left, "unused turns are returned");
         }
     }
 }

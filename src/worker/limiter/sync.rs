@@ -19,9 +19,9 @@ impl Limiter {
         tracing::warn!(%provider, api, "the provider is throttling requests; adapting to its limit");
         let mut due = Duration::ZERO;
         loop {
-            let sample = self.state().window.take_sample();
+            let sample = self.state.lock().window.take_sample();
             let pause =
-                std::mem::take(&mut self.state().unreported_pause).saturating_sub(self.now());
+                std::mem::take(&mut self.state.lock().unreported_pause).saturating_sub(self.now());
             let is_paused = !self.paused_for().is_zero();
             if sample != Sample::default() || is_paused || self.now() >= due {
                 due = self.now() + IDLE_SYNC_EVERY;
@@ -44,8 +44,12 @@ impl Limiter {
         let name = self.api.ledger_name(&self.provider);
         let ceiling = self.ceiling.map(|rate| rate.per_second());
         let shared = self.ledger.add_limit_sample(&name, sample, pause).await?;
-        self.state().window.pause(self.now() + shared.paused_for);
-        self.state()
+        self.state
+            .lock()
+            .window
+            .pause(self.now() + shared.paused_for);
+        self.state
+            .lock()
             .window
             .record_sync(sample, shared.sample, self.now());
         let mut control = shared.control;
@@ -55,9 +59,9 @@ impl Limiter {
         {
             tracing::debug!(name, ?elapsed, sample = ?shared.sample, ?next, "adjusted the rate limit");
             control = next;
-            self.state().window.record_new_sample();
+            self.state.lock().window.record_new_sample();
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         // Another process may be configured with a higher ceiling.
         state.learned = control.rate_below(ceiling).map(Rate::from_per_second);
         state.window.is_paced = state.learned.is_some();
@@ -68,7 +72,7 @@ impl Limiter {
     }
 
     fn stop_if_unlimited(&self) -> bool {
-        let (mut state, now) = (self.state(), self.now());
+        let (mut state, now) = (self.state.lock(), self.now());
         state.is_syncing = state.learned.is_some()
             || state.is_on_trial
             || state.window.limit(now).is_some()
@@ -81,7 +85,7 @@ impl Limiter {
             provider: (&self.provider).into(),
             api: self.api.as_str().into(),
         };
-        let concurrency = self.state().window.limit(self.now());
+        let concurrency = self.state.lock().window.limit(self.now());
         for (gauges, limit) in [
             (&self.metrics.provider_rate_limit, self.rate()),
             (

@@ -1,6 +1,6 @@
 //! Waiting for the uplink, which the limiters of all providers share. [`Uplink`] decides.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::Limiter;
 use crate::domain::limit::{MIN_UPLOAD_BYTES, Priority, Uplink};
 use crate::domain::outcome::Outcome;
+use crate::lock::Mutex;
 
 pub(super) struct SharedUplink {
     state: Mutex<Uplink>,
@@ -38,7 +39,7 @@ impl Default for SharedUplink {
 impl SharedUplink {
     /// The clock is read under the lock, so that it never runs backwards.
     pub(super) fn lock(&self) -> (MutexGuard<'_, Uplink>, Duration) {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         (state, self.origin.elapsed())
     }
 }

@@ -3,7 +3,6 @@
 //! Source: <https://docs.aws.amazon.com/sns/latest/dg/sns-verify-signature-of-message.html>, and
 //! `sns-message-delivery-retries.html` on how long SNS tries.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
@@ -17,6 +16,7 @@ use url::Url;
 use x509_parser::pem::parse_x509_pem;
 
 use crate::domain::receipt::{Receipt, ReceiptScope};
+use crate::lock::Mutex;
 use crate::provider::settings::CommonSettings;
 use crate::provider::webhook::{self, WebhookAction, WebhookError, WebhookRequest};
 use crate::provider::{Request, Response};
@@ -99,8 +99,7 @@ impl SnsTopic {
             },
         };
         posted.check(&key)?;
-        *self.key.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some((posted.signing_cert_url.clone(), key));
+        *self.key.lock() = Some((posted.signing_cert_url.clone(), key));
         match (&*posted.kind, webhook.fetched.get(1)) {
             ("Notification", _) => {
                 let mut receipts = read(&posted.message)?;
@@ -122,7 +121,7 @@ impl SnsTopic {
     }
 
     fn cached_key(&self, address: &str) -> Option<Vec<u8>> {
-        let known = self.key.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.key.lock();
         let (_, key) = known.as_ref().filter(|(url, _)| url == address)?;
         Some(key.clone())
     }

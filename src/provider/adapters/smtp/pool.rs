@@ -1,7 +1,7 @@
 //! The connections to one relay: reuse, idle timeout, and the relay's connection limit.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::RwLock;
@@ -11,6 +11,7 @@ use super::connection::Connection;
 use super::envelope::SmtpFailure;
 use super::refusal::is_connection_limit;
 use super::session::SmtpConnector;
+use crate::lock::Mutex;
 
 /// An idle connection may keep another worker out of the relay. Postfix caches its own for as long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,7 +54,7 @@ impl Pool {
     }
 
     pub(super) fn take_idle(&self) -> Option<Pooled> {
-        lock(&self.idle).pop().map(|(_, pooled)| pooled)
+        self.idle.lock().pop().map(|(_, pooled)| pooled)
     }
 
     /// Opens a session. A transient rejection is throttling if it names a limit or the relay serves our other
@@ -106,11 +107,11 @@ impl Pool {
                 true => LIMITED_IDLE_TIMEOUT,
                 false => IDLE_TIMEOUT,
             };
-        lock(&self.idle).push((deadline, pooled));
+        self.idle.lock().push((deadline, pooled));
         let idle = self.idle.clone();
         tokio::spawn(async move {
             sleep_until(deadline).await;
-            let expired = lock(&idle).extract_if(.., |(at, _)| *at == deadline).next();
+            let expired = idle.lock().extract_if(.., |(at, _)| *at == deadline).next();
             if let Some((_, pooled)) = expired {
                 pooled.close().await;
             }
@@ -122,8 +123,4 @@ impl Pooled {
     async fn close(self) {
         self.connection.close().await;
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,6 @@
 //! Mail transactions, and how far each got.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use chrono::Utc;
@@ -18,6 +17,7 @@ use super::refusal::{RejectionScope, scope_of};
 use super::reply::{refused, smtp_response, too_large};
 use super::session::SmtpConnector;
 use crate::domain::outcome::Doubt;
+use crate::lock::Mutex;
 use crate::provider::client::RequestFailure;
 use crate::provider::{Request, Response, Transport};
 
@@ -128,7 +128,7 @@ impl SmtpRelay {
             SmtpError::Rejected(_) => envelope.stopped(RejectionScope::Email, &error),
             SmtpError::Io(_) => SmtpFailure::Unknown(error.to_string()),
         })?;
-        let mut accepted = self.accepted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut accepted = self.accepted.lock();
         accepted.retain(|known| known.domain() != envelope.to.domain());
         accepted.insert(0, envelope.to.clone());
         accepted.truncate(MAX_ACCEPTED_DOMAINS);
@@ -172,11 +172,7 @@ impl SmtpRelay {
         connection: &mut Connection,
         refused_one: &Address,
     ) -> RejectionScope {
-        let taken = self
-            .accepted
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let taken = self.accepted.lock().clone();
         if taken.is_empty() {
             // It may never have trusted us. An accepted email will disprove that.
             return RejectionScope::Account;
