@@ -4,36 +4,21 @@
 //! host and the sender, and other relays only reject after DATA. So the enhanced status code decides (RFC 3463 and the
 //! IANA registry), then the reply text.
 
-/// What a 4yz or 5yz reply applies to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RejectionScope {
-    /// Our host, our account or the relay itself, and so every email.
-    Account,
-    /// Every email from this sender.
-    Sender,
-    /// This email or its recipient.
-    Email,
-    /// Relaying is denied: to this recipient, or to all if the relay does not trust us.
-    Relaying,
-}
+use std::fmt;
 
-impl RejectionScope {
-    const ALL: [Self; 4] = [Self::Account, Self::Sender, Self::Email, Self::Relaying];
+use crate::domain::outcome::codes;
 
-    /// The value of the response's pseudo-header.
-    pub(super) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Account => "us",
-            Self::Sender => "sender",
-            Self::Email => "mail",
-            Self::Relaying => "passing",
-        }
-    }
-
-    /// Reads a name written by [`RejectionScope::as_str`].
-    pub(super) fn from_name(name: &[u8]) -> Option<Self> {
-        let mut all = Self::ALL.into_iter();
-        all.find(|about| about.as_str().as_bytes() == name)
+codes! {
+    /// What a 4yz or 5yz reply applies to. Its name is the value of the response's pseudo-header.
+    RejectionScope {
+        /// Our host, our account or the relay itself, and so every email.
+        Account = "us",
+        /// Every email from this sender.
+        Sender = "sender",
+        /// This email or its recipient.
+        Email = "mail",
+        /// Relaying is denied: to this recipient, or to all if the relay does not trust us.
+        Relaying = "passing",
     }
 }
 
@@ -396,10 +381,7 @@ mod tests {
     #[test]
     fn an_attribution_round_trips_through_its_name() {
         for about in RejectionScope::ALL {
-            assert_eq!(
-                RejectionScope::from_name(about.as_str().as_bytes()),
-                Some(about)
-            );
+            assert_eq!(RejectionScope::from_name(about.as_str()), Some(about));
         }
     }
 }

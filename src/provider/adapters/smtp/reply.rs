@@ -16,7 +16,7 @@ impl RejectionScope {
     /// Reads a response's attribution.
     pub(super) fn of(response: &Response) -> Self {
         let about = response.headers.get(ABOUT);
-        let about = about.and_then(|about| Self::from_name(about.as_bytes()));
+        let about = about.and_then(|about| Self::from_name(about.to_str().ok()?));
         about.unwrap_or(Self::Account)
     }
 
