@@ -38,20 +38,8 @@ impl<const SCOPE: u8> FilterArgs<SCOPE> {
         self.typed == Filter::default() && self.keys_file.is_none()
     }
 
-    /// The filter for notifications. Prints and returns a warning about lines of the keys file that match none.
+    /// The filter for notifications, and what the keys file matches. Prints a warning about its lines that match none.
     /// `with_copies`: a message's key in that file selects all its copies.
-    pub(crate) async fn filter(
-        &self,
-        ledger: &Ledger,
-        names: &ConfiguredNames,
-        with_copies: bool,
-        terminal: &mut Terminal<'_>,
-    ) -> Result<(Filter, Vec<String>), OpsError> {
-        let (filter, keys) = self.select(ledger, names, with_copies, terminal).await?;
-        Ok((filter, Vec::from_iter(keys.warning)))
-    }
-
-    /// [`Self::filter`], with all that the keys file matches.
     pub(crate) async fn select(
         &self,
         ledger: &Ledger,

@@ -59,7 +59,8 @@ pub async fn run(
     args: &ListArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
-    let (mut filter, mut warnings) = args.which.filter(ledger, names, true, terminal).await?;
+    let (mut filter, keys) = args.which.select(ledger, names, true, terminal).await?;
+    let mut warnings = Vec::from_iter(keys.warning);
     filter.stuck = args.stuck;
     if let Some(target) = args.export.target() {
         return export::run(ledger, names, filter, &args.export, target, terminal).await;

@@ -23,6 +23,21 @@ struct CloudEvent<'e, D> {
     data: D,
 }
 
+/// The JSON of a CloudEvent.
+fn to_json(id: &str, r#type: String, time: DateTime<Utc>, data: impl Serialize) -> String {
+    let event = CloudEvent {
+        specversion: "1.0",
+        id,
+        source: "nuncio",
+        r#type,
+        time,
+        datacontenttype: "application/json",
+        data,
+    };
+    // Serializing strings, numbers and times cannot fail.
+    serde_json::to_string(&event).unwrap_or_default()
+}
+
 /// Never includes message content. Unknown values are omitted.
 #[derive(Serialize)]
 struct StatusEventData<'e> {
@@ -62,35 +77,26 @@ pub(super) fn encode(event: &PendingEvent) -> Option<EncodedEvent> {
     let about = event.details.as_ref()?;
     let change = event.change.as_str();
     let id = event.change.id(event.notification_id, event.attempt);
-    let cloud_event = CloudEvent {
-        specversion: "1.0",
-        id: &id,
-        source: "nuncio",
-        r#type: format!("nuncio.notification.{change}"),
-        time: event.at,
-        datacontenttype: "application/json",
-        data: StatusEventData {
-            id: event.notification_id,
-            channel: &about.channel,
-            key: &about.key,
-            message_key: about.message_key.as_deref(),
-            to: about.recipient.as_deref(),
-            stream: about.stream.as_deref(),
-            seq: about.seq,
-            metadata: &about.metadata,
-            phase: about.phase.as_str(),
-            proof: about.settled_by.as_deref(),
-            delivery: about.delivery.map(|delivery| delivery.as_str()),
-            reason: about.reason.as_deref(),
-            error_code: about.error_code.as_deref(),
-            reason_text: about.reason_text.as_deref(),
-            accepted_at: about.accepted_at,
-            settled_at: about.settled_at,
-            delivery_at: about.delivery_at,
-        },
+    let data = StatusEventData {
+        id: event.notification_id,
+        channel: &about.channel,
+        key: &about.key,
+        message_key: about.message_key.as_deref(),
+        to: about.recipient.as_deref(),
+        stream: about.stream.as_deref(),
+        seq: about.seq,
+        metadata: &about.metadata,
+        phase: about.phase.as_str(),
+        proof: about.settled_by.as_deref(),
+        delivery: about.delivery.map(|delivery| delivery.as_str()),
+        reason: about.reason.as_deref(),
+        error_code: about.error_code.as_deref(),
+        reason_text: about.reason_text.as_deref(),
+        accepted_at: about.accepted_at,
+        settled_at: about.settled_at,
+        delivery_at: about.delivery_at,
     };
-    // Serializing strings, numbers and times cannot fail.
-    let body = serde_json::to_string(&cloud_event).unwrap_or_default();
+    let body = to_json(&id, format!("nuncio.notification.{change}"), event.at, data);
     let routing_key = format!("{}.{change}", about.channel);
     Some(EncodedEvent {
         id,
@@ -116,16 +122,7 @@ pub(super) fn encode_topical(event: &RecipientEvent) -> EncodedEvent {
         // Three words, so that no binding for `CHANNEL.TYPE` matches it.
         name.clone()
     };
-    let cloud_event = CloudEvent {
-        specversion: "1.0",
-        id: &id,
-        source: "nuncio",
-        r#type: name,
-        time: event.at,
-        datacontenttype: "application/json",
-        data,
-    };
-    let body = serde_json::to_string(&cloud_event).unwrap_or_default();
+    let body = to_json(&id, name, event.at, data);
     EncodedEvent {
         id,
         ordering_key: ordering_key(&event.recipient),
