@@ -160,7 +160,7 @@ pub async fn run(
         missing,
         in_doubt,
     };
-    args.print(&report, format!("{text}\n{MANUAL_STEPS}"), terminal)
+    args.print(&report, &format!("{text}\n{MANUAL_STEPS}"), terminal)
 }
 
 async fn show_recorded(
@@ -183,11 +183,8 @@ async fn show_recorded(
         ),
     };
     let (missing, recorded) = ((), gaps.iter().map(Into::into).collect());
-    args.print(
-        &RestoredReport::NoNewGap { missing, recorded },
-        text,
-        terminal,
-    )
+    let report = RestoredReport::NoNewGap { missing, recorded };
+    args.print(&report, &text, terminal)
 }
 
 /// `--nothing-lost` and `--nothing-rescheduled`.
@@ -203,11 +200,8 @@ async fn release(
         released: &plan.counts,
     };
     let Some(release) = plan.release else {
-        return args.print(
-            &report,
-            "No gap was found, so there is nothing to release.\n".to_owned(),
-            terminal,
-        );
+        let text = "No gap was found, so there is nothing to release.\n";
+        return args.print(&report, text, terminal);
     };
     if !args.json {
         for one in &plan.gaps {
@@ -245,7 +239,7 @@ async fn release(
         "{verb} {total}. Those that were claimed or in doubt before the gap stay in doubt, and so do parked ones \
          whose stream has moved on: see `nuncio list`.\n"
     );
-    args.print(&report, text, terminal)
+    args.print(&report, &text, terminal)
 }
 
 impl RestoredArgs {
@@ -276,10 +270,10 @@ impl RestoredArgs {
     fn print(
         &self,
         report: &RestoredReport<'_>,
-        text: String,
+        text: &str,
         terminal: &mut Terminal<'_>,
     ) -> Result<u8, OpsError> {
-        terminal.report(self.json, report, &text)?;
+        terminal.report(self.json, report, text)?;
         Ok(DONE)
     }
 }
