@@ -338,13 +338,23 @@ impl<'r, 'de> Section<'r, 'de> {
         self,
         read: impl Fn(String, ValueInner<'de>) -> Result<T, String>,
     ) -> Option<Vec<T>> {
+        let count = self.table.len();
+        Some(self.valid_entries(read)).filter(|valid| valid.len() == count)
+    }
+
+    /// Like [`Self::read_entries`], but returns the valid entries even if others have errors.
+    pub(crate) fn valid_entries<T>(
+        self,
+        read: impl Fn(String, ValueInner<'de>) -> Result<T, String>,
+    ) -> Vec<T> {
         let problems = &self.context.errors;
-        let entries = self.entries().into_iter().map(|(name, location, value)| {
+        let entries = self.entries().into_iter();
+        let entries = entries.filter_map(|(name, location, value)| {
             read(name, inner(value))
                 .map_err(|message| problems.add(&location, message))
                 .ok()
         });
-        entries.collect::<Vec<_>>().into_iter().collect()
+        entries.collect()
     }
 
     /// Reads each table of a table with user-defined names. One with an invalid name is reported and not read.

@@ -11,7 +11,7 @@ use serde_json_path::JsonPath;
 use toml_span::value::ValueInner;
 
 use crate::provider::Response;
-use crate::section::{Section, inner, values};
+use crate::section::{Section, values};
 
 /// A response that is parsed as JSON and as text at most once, however many rules inspect it.
 pub(super) struct ParsedResponse<'a> {
@@ -176,17 +176,9 @@ pub(super) struct JsonConditions(Vec<(JsonPath, Vec<Value>)>);
 impl JsonConditions {
     /// Reads a table of JSONPath = value or array of values.
     pub(super) fn read(section: Section<'_, '_>) -> Self {
-        let reading = section.context;
-        let mut expected = Vec::new();
-        for (path, location, value) in section.entries() {
-            match json_path(&path)
-                .and_then(|path| Ok((path, values::one_or_more(inner(value), scalar)?)))
-            {
-                Ok(pair) => expected.push(pair),
-                Err(message) => reading.errors.add(&location, message),
-            }
-        }
-        Self(expected)
+        Self(section.valid_entries(|path, value| {
+            Ok((json_path(&path)?, values::one_or_more(value, scalar)?))
+        }))
     }
 
     /// Whether every path selects at least one node, and only expected values. So a message with one rejected segment
@@ -249,18 +241,10 @@ fn same(expected: &Value, found: &Value) -> bool {
 }
 
 fn read_headers(section: Section<'_, '_>) -> Vec<(HeaderName, Vec<String>)> {
-    let reading = section.context;
-    let mut headers = Vec::new();
-    for (name, location, value) in section.entries() {
-        let parsed =
-            HeaderName::from_bytes(name.as_bytes()).map_err(|_| "invalid header name".to_owned());
-        match parsed.and_then(|name| Ok((name, values::one_or_more(inner(value), values::string)?)))
-        {
-            Ok(header) => headers.push(header),
-            Err(message) => reading.errors.add(&location, message),
-        }
-    }
-    headers
+    section.valid_entries(|name, value| {
+        let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| "invalid header name")?;
+        Ok((name, values::one_or_more(value, values::string)?))
+    })
 }
 
 /// A regex error spans several lines; the last one has the cause.
