@@ -176,7 +176,7 @@ impl Console {
         let paging = Paging::new("/quarantine", params.into_iter().flatten(), after);
         let rows = self
             .ledger
-            .quarantined_after(&filter, paging.position()?, FETCH);
+            .quarantined(&filter, paging.position()?, Some(FETCH));
         let mut rows = rows.await?;
         let paging = paging.cut(&mut rows, |row| (row.last_at, row.id));
         let link = |name, value: &str| links::href("/quarantine", &[(name, value)]);

@@ -90,7 +90,7 @@ impl QuarantineContext<'_> {
         let mut filter = args.for_messages(args.channel.as_deref(), names, terminal)?;
         (filter.queue, filter.held) = (queue, held);
         if !inspects_messages(&filter) {
-            return Ok((ledger.quarantined(&filter, limit).await?, warnings));
+            return Ok((ledger.quarantined(&filter, None, limit).await?, warnings));
         }
         let (config, progress) = ((self.config)()?, Progress::counter("inspected"));
         let show = |done, all| progress.set_position(done, all);

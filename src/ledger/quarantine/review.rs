@@ -95,23 +95,14 @@ impl Ledger {
     }
 
     /// Matching quarantined messages, last arrival first. Conditions on the content are not evaluated here.
+    /// With `after`, a page: the messages that sort after this `last_at` and id.
     pub async fn quarantined(
         &self,
         filter: &Filter,
+        after: Option<(DateTime<Utc>, i64)>,
         limit: Option<u32>,
     ) -> Result<Vec<QuarantinedRow>, LedgerError> {
-        self.select_quarantined(None, filter, None, limit).await
-    }
-
-    /// A page of [`Ledger::quarantined`]: the messages that sort after this `last_at` and id.
-    pub async fn quarantined_after(
-        &self,
-        filter: &Filter,
-        after: Option<(DateTime<Utc>, i64)>,
-        limit: u32,
-    ) -> Result<Vec<QuarantinedRow>, LedgerError> {
-        self.select_quarantined(None, filter, after, Some(limit))
-            .await
+        self.select_quarantined(None, filter, after, limit).await
     }
 
     /// The quarantined messages with these ids, in any state.

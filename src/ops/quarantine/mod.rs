@@ -38,7 +38,7 @@ pub(crate) async fn find_by_content(
     progress: impl Fn(u64, u64),
 ) -> Result<Vec<QuarantinedRow>, OpsError> {
     let limit = limit.map_or(usize::MAX, |limit| limit as usize);
-    let rows = ledger.quarantined(filter, None).await?;
+    let rows = ledger.quarantined(filter, None, None).await?;
     let (mut found, mut inspected) = (Vec::new(), 0);
     for page in pages(&rows, PAGE_SIZE, stored_size) {
         let ids: Vec<i64> = page.iter().map(|row| row.id).collect();

@@ -142,7 +142,7 @@ fn quarantined_messages_are_pruned_only_on_request() {
         assert_eq!(report.quarantined, 4);
         assert_eq!(
             h.ledger
-                .quarantined(&Filter::default(), None)
+                .quarantined(&Filter::default(), None, None)
                 .await
                 .unwrap()
                 .len(),
