@@ -97,7 +97,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: nuncio }
       containers:
         - name: nuncio
-          image: nuncio:0.2.0
+          image: nuncio:0.3.0
           args: [run, --config, /etc/nuncio/nuncio.toml]
           envFrom: [secretRef: { name: nuncio }]
           ports:
@@ -182,7 +182,7 @@ spec:
             seccompProfile: { type: RuntimeDefault }
           containers:
             - name: prune
-              image: nuncio:0.2.0
+              image: nuncio:0.3.0
               args: [prune, --config, /etc/nuncio/nuncio.toml]
               envFrom: [secretRef: { name: nuncio }]
               resources:
