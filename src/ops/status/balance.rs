@@ -99,10 +99,13 @@ impl StatusSnapshot {
             waiting_is_partial: largest > MAX_COUNTED || self.queues.error.is_some(),
             ..empty.clone()
         };
+        let unrenderable = own().filter(|one| one.code == FindingCode::Unrenderable);
+        let unrenderable: u64 = unrenderable.map(|one| one.count).sum();
+        let retrying = (counts.retrying).max(counts.later.min(unrenderable.cast_signed()));
         for (count, is_late) in [
             (counts.in_flight, false),
-            ((counts.later - counts.retrying).max(0), false),
-            (counts.retrying, true),
+            ((counts.later - retrying).max(0), false),
+            (retrying, true),
             (counts.waiting, is_held || is_overdue(None)),
             (counts.in_doubt, has(InDoubt) || has(ResolverStalled)),
             (counts.parked, true),

@@ -22,6 +22,7 @@ use crate::ledger::control::pauses::{Pause, PauseTarget};
 use crate::ledger::quarantine::review::HeldMessages;
 use crate::ledger::query::stuck::StuckGroup;
 use crate::ledger::status::channel_stats::ChannelCounts;
+use crate::ledger::status::missing_template::MissingTemplate;
 use crate::ledger::status::processes::ProcessRecord;
 
 const NOW: DateTime<Utc> = DateTime::UNIX_EPOCH;
@@ -123,7 +124,7 @@ impl Day {
         self.status.queues.queues[0].own.messages = depth as u32;
     }
 
-    /// Adds `count` messages that wait too long, in one of nine ways.
+    /// Adds `count` messages that wait too long, in one of ten ways.
     fn delay(&mut self, way: u8, count: u64, per_minute: u64) -> u64 {
         let (status, rows) = (&mut self.status, count.cast_signed());
         let (counts, earlier) = (&mut status.channels[0], NOW - TimeDelta::minutes(6));
@@ -170,6 +171,17 @@ impl Day {
                     until: None,
                     by: "ann".into(),
                     reason: "ticket 7".into(),
+                    now: NOW,
+                });
+            }
+            8 => {
+                counts.later += rows;
+                status.missing_templates.push(MissingTemplate {
+                    channel: "sms".into(),
+                    provider: "gateway".into(),
+                    rows,
+                    since: NOW,
+                    key: "order/42".into(),
                     now: NOW,
                 });
             }
@@ -224,7 +236,7 @@ fn every_message_is_in_one_class_and_only_a_healthy_day_has_no_finding() {
         let (mut young, mut late) = (0, 0);
         if rng.u8(..3) == 0 {
             let count = 1 + some(rng, 9999);
-            late = day.delay(rng.u8(..9), count, per_minute);
+            late = day.delay(rng.u8(..10), count, per_minute);
         } else {
             young = some(rng, 5 * per_minute);
             day.queue(young);
