@@ -69,7 +69,7 @@ pub enum LedgerError {
 
 impl LedgerError {
     /// The explanation of an error for which [`Self::is_schema_missing`] holds.
-    pub const NO_SCHEMA: &str = "the database has no ledger for this version of nuncio yet: `nuncio run` or `nuncio migrate` sets it up";
+    pub const NO_SCHEMA: &str = "the ledger is not set up for this version of nuncio yet: `nuncio run` or `nuncio migrate` creates or upgrades it";
 
     /// Whether the error is transient, so that a retry may succeed.
     #[must_use]

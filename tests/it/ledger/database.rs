@@ -38,7 +38,7 @@ async fn before_the_first_start_commands_explain_how_to_create_the_schema() {
         let ended = world.nuncio(&config, command).await;
         assert_eq!(ended.code, Some(2), "{ended:?}");
         insta::allow_duplicates! {
-        insta::assert_snapshot!(ended.stderr.split(" (").next().expect("a message"), @"nuncio: the database has no ledger for this version of nuncio yet: `nuncio run` or `nuncio migrate` sets it up");
+        insta::assert_snapshot!(ended.stderr.split(" (").next().expect("a message"), @"nuncio: the ledger is not set up for this version of nuncio yet: `nuncio run` or `nuncio migrate` creates or upgrades it");
         }
     }
     let ended = world.nuncio(&config, &["migrate"]).await;
