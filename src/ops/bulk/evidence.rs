@@ -1,6 +1,6 @@
 //! Looks up the messages of a provider's export in the ledger.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 
 use chrono::TimeDelta;
 use uuid::Uuid;
@@ -49,7 +49,7 @@ pub(super) async fn gather(
     for line in &file.lines {
         provider_ids.extend(line.ids.iter().map(|id| (&**id, line.to.as_deref())));
     }
-    let mut logged_ids = HashMap::new();
+    let mut logged_ids = VecDeque::new();
     for period in search_periods(period, rows, NEARBY + file.tolerance) {
         let visit = |one: Requested| {
             let (to, is_own) = (
@@ -67,8 +67,9 @@ pub(super) async fn gather(
             let logged = file.relay.as_ref().zip(one.provider_id.as_deref());
             if let Some(message_id) = logged.and_then(|(log, queue_id)| log.find(queue_id, &to)) {
                 others.listed.insert(one.id);
-                let is_sampled = logged_ids.len() < CONTENT_PAGE_SIZE;
-                logged_ids.extend(message_id.filter(|_| is_sampled).map(|hash| (one.id, hash)));
+                // Keeps the newest, which are erased last.
+                logged_ids.extend(message_id.map(|hash| (one.id, hash)));
+                logged_ids.drain(..logged_ids.len().saturating_sub(CONTENT_PAGE_SIZE));
             }
             if let Some(provider_id) = one
                 .provider_id
@@ -95,6 +96,7 @@ pub(super) async fn gather(
         ledger.requested_between(period, visit).await?;
     }
     if let Some(log) = &file.relay {
+        let logged_ids = HashMap::from_iter(logged_ids);
         others.message_id_problem = check_message_ids(ledger, log, &logged_ids).await?;
     }
     let provider_ids: Vec<_> = provider_ids.into_iter().collect();
