@@ -101,7 +101,9 @@ impl StatusSnapshot {
         };
         let unrenderable = own().filter(|one| one.code == FindingCode::Unrenderable);
         let unrenderable: u64 = unrenderable.map(|one| one.count).sum();
-        let retrying = (counts.retrying).max(counts.later.min(unrenderable.cast_signed()));
+        // The two may overlap, which errs towards waiting too long.
+        let reported = counts.retrying + unrenderable.cast_signed();
+        let retrying = (counts.retrying).max(counts.later.min(reported));
         for (count, is_late) in [
             (counts.in_flight, false),
             ((counts.later - retrying).max(0), false),
