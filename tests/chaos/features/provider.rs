@@ -186,11 +186,11 @@ impl Provider {
         // A key that was accepted gets its original response, and no refusal.
         let scripted = scripted.filter(|behavior| !is_repeat || *behavior != Behavior::Refuse);
         let outage = *self.outage.lock().expect("not poisoned");
-        let behavior = match outage.or(scripted).unwrap_or(Behavior::Accept) {
-            behavior @ (Behavior::LoseRequest | Behavior::Reject) => behavior,
-            _ if message.has_refused_sender && self.index == 0 => Behavior::RefuseSender,
-            behavior => behavior,
-        };
+        let mut behavior = outage.or(scripted).unwrap_or(Behavior::Accept);
+        let is_read = !matches!(behavior, Behavior::LoseRequest | Behavior::Reject);
+        if is_read && message.has_refused_sender && self.index == 0 {
+            behavior = Behavior::RefuseSender;
+        }
         let is_processed = matches!(
             behavior,
             Behavior::Accept

@@ -178,11 +178,12 @@ impl<'a> Stage<'a> {
                 .await;
             let mut expected = [0, 0, lost.len() as u64, 0];
             for row in rows.iter().filter(|row| row.channel == *channel) {
-                match row.phase {
-                    Phase::Sent => expected[0] += 1,
-                    Phase::Queued | Phase::Sending | Phase::Parked => expected[3] += 1,
-                    _ if lost.contains(&row.id.to_string()) => {}
-                    _ => expected[1] += 1,
+                if row.phase == Phase::Sent {
+                    expected[0] += 1;
+                } else if matches!(row.phase, Phase::Queued | Phase::Sending | Phase::Parked) {
+                    expected[3] += 1;
+                } else if !lost.contains(&row.id.to_string()) {
+                    expected[1] += 1;
                 }
             }
             let waiting = class("waiting_on_time") + class("waiting_too_long");
