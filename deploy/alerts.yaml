@@ -368,7 +368,7 @@ groups:
           max by (cluster, namespace, job) (nuncio_health_finding{code="quarantined"}) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "Messages are in quarantine{{ with $labels.reason }}: {{ . }}{{ end }}"
+          summary: "Messages are in quarantine{{ if $labels.reason }}: {{ $labels.reason }}{{- end }}"
           runbook_url: runbook.md#task-messages-in-quarantine
 
       - alert: NuncioDeadLetters

@@ -122,7 +122,7 @@ async fn extended_email_is_erased_and_its_repeats_are_still_recognized() {
     let content = sqlx::query_scalar("select convert_from(content, 'UTF8') from entry");
     let content: String = content.fetch_one(&world.database.pool).await.unwrap();
     // Of its Message-ID, only the fact that it had its own is kept.
-    let kept = r#""segments":0,"metadata":{"\u0001headers":"{\"Message-ID\":\"erased\"}","campaign":"spring"}}"#;
+    let kept = r#""segments":0,"metadata":{"\u0001headers":"{\"X-Erased-Message-ID\":\"erased\"}","campaign":"spring"}}"#;
     assert!(content.ends_with(kept), "{content}");
 
     message["headers"]["Message-ID"] = "<2@example.org>".into();
