@@ -322,6 +322,12 @@ impl Case {
                 channel = channel.setting(line);
             }
         }
+        if self.has_refused_senders() {
+            // A message in doubt stays with the provider that refuses it, until this limit parks it.
+            let resend =
+                "resend = { first = \"200ms\", longest = \"1s\" }\nmax_possible_duplicates = 2";
+            channel = channel.setting(resend);
+        }
         if self.has("two-providers") {
             channel = channel.fallback(&format!("{name}-fallback"), providers[1]);
         }
