@@ -310,7 +310,12 @@ impl<'a> Judge<'a> {
         let twin_counts = self.twin().is_some_and(|twin| {
             let is_stopped = twin.row.phase == Some(Phase::Unconfirmed)
                 && Self { own: twin, ..self }.may_end_as(Phase::Unconfirmed);
-            !twin.timeline.copies().is_empty() || twin.row.is_on_stuck_list || is_stopped
+            // It may have been sent when it stopped this one.
+            let is_refused_later = twin.row.was_in_doubt && twin.row.phase == Some(Phase::Failed);
+            !twin.timeline.copies().is_empty()
+                || twin.row.is_on_stuck_list
+                || is_stopped
+                || is_refused_later
         });
         self.own.row.phase.is_some_and(|phase| {
             self.may_end_as(phase)

@@ -186,6 +186,16 @@ fn a_final_phase_must_be_true_and_have_a_reason() {
 }
 
 #[test]
+fn a_refused_message_excuses_the_suppression_of_its_text_only_after_doubt() {
+    for (was_in_doubt, expected) in [(true, ""), (false, "dropped without a rule")] {
+        let mut refused = outcome(Failed, &[(0, NO_COPY), (1, Fact::MayEnd(Failed))]);
+        refused.row.was_in_doubt = was_in_doubt;
+        let stream = vec![refused, outcome(Suppressed, &[])];
+        assert_eq!(judge_outcomes(&["same-text"], stream), expected);
+    }
+}
+
+#[test]
 fn messages_of_a_stream_are_judged_together() {
     let reversed: [(Phase, &[_]); 2] = [(Sent, &[(4000, COPY)]), (Sent, &[(0, COPY)])];
     assert_eq!(judge(&[], &reversed), "");

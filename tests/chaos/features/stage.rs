@@ -166,7 +166,9 @@ impl<'a> Stage<'a> {
             .as_array()
             .unwrap_or_else(|| panic!("{output}"));
         let mut wrong = Vec::new();
-        for Workload { channel, case, .. } in self.workloads.iter().map(AsRef::as_ref) {
+        for workload in self.workloads {
+            let Workload { channel, case, .. } = &**workload;
+            let ids = Vec::from_iter((0..workload.messages.len()).map(|index| workload.id(index)));
             let balance = balances.iter().find(|one| one["channel"] == *channel);
             let balance = balance.expect("each channel has a balance");
             let class = |name: &str| balance[name].as_u64().expect("a count");
@@ -176,16 +178,20 @@ impl<'a> Stage<'a> {
                     "id",
                 )
                 .await;
-            let mut expected = [0, 0, lost.len() as u64, 0];
+            let (mut expected, mut markers) = ([0, 0, lost.len() as u64, 0], 0);
             for row in rows.iter().filter(|row| row.channel == *channel) {
                 if row.phase == Phase::Sent {
                     expected[0] += 1;
                 } else if matches!(row.phase, Phase::Queued | Phase::Sending | Phase::Parked) {
                     expected[3] += 1;
+                } else if row.phase == Phase::Cancelled && !ids.contains(&row.id) {
+                    markers += 1;
                 } else if !lost.contains(&row.id.to_string()) {
                     expected[1] += 1;
                 }
             }
+            // The marker that stops further SMTP copies is backdated, so the statistics count it only if it is early.
+            expected[1] = class("stopped").clamp(expected[1], expected[1] + markers);
             let waiting = class("waiting_on_time") + class("waiting_too_long");
             if [class("sent"), class("stopped"), class("lost"), waiting] != expected {
                 wrong.push(format!(
