@@ -77,16 +77,12 @@ impl Receipt {
                 Delivery::Undelivered,
                 "spam_reporting_address"
                 | "suppress-complaint"
-                | "previous_complaint"
                 | "Complaint/OnAccountSuppressionList",
             ) => Some(SuppressionReason::Complained),
             (Delivery::Bounced, _)
             | (
                 Delivery::Undelivered,
-                "bounced_address"
-                | "suppress-bounce"
-                | "previous_bounce"
-                | "Permanent/OnAccountSuppressionList",
+                "bounced_address" | "suppress-bounce" | "Permanent/OnAccountSuppressionList",
             ) => Some(SuppressionReason::Bounced),
             (_, _) => None,
         }

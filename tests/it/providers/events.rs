@@ -261,24 +261,12 @@ async fn every_resend_event_is_mapped() {
         ("bounced Undetermined", "undelivered Undetermined"),
         ("failed", "undelivered failed"),
         ("suppressed", "undelivered suppressed"),
-        (
-            "suppressed previous_bounce",
-            "undelivered previous_bounce bounced",
-        ),
-        (
-            "suppressed previous_complaint",
-            "undelivered previous_complaint complained",
-        ),
         ("complained", "complained"),
         ("opened, clicked, received", ""),
     ];
     check(&table, async |event, kind, subtype| {
-        let data = match (event, kind) {
-            (_, "") => json!({}),
-            ("suppressed", reason) => json!({ "suppressed": { "reason": reason } }),
-            _ => json!({ "bounce": { "type": kind, "subType": subtype } }),
-        };
-        let event = json!({ "type": format!("email.{event}"), "data": data });
+        let bounce = (!kind.is_empty()).then(|| json!({ "type": kind, "subType": subtype }));
+        let event = json!({ "type": format!("email.{event}"), "data": { "bounce": bounce } });
         post_signed(
             &account,
             ["svix-id", "svix-timestamp", "svix-signature"],

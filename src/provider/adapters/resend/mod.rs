@@ -12,7 +12,6 @@ use serde_json::Value;
 
 use super::prelude::*;
 use crate::domain::attachment::{Attachment, OCTET_STREAM};
-use crate::domain::error_code;
 use crate::domain::rate::Rate;
 use crate::provider::standard_webhooks::{SVIX, SigningSecret};
 
@@ -251,8 +250,6 @@ struct ResendEventData {
     tags: ResendTags,
     #[serde(default)]
     bounce: Value,
-    #[serde(default)]
-    suppressed: Value,
 }
 
 /// Both a map and the request's list format have been observed.
@@ -286,15 +283,12 @@ impl ResendTags {
 
 impl ResendEvent {
     fn receipt(self) -> Option<Receipt> {
-        let mut receipt = Receipt {
+        let receipt = Receipt {
             reference: self.data.tags.reference(),
             provider_id: self.data.email_id.as_deref().and_then(clean_id),
             at: self.created_at,
             ..parse_status(self.kind.strip_prefix("email.")?, &self.data.bounce)?
         };
-        if let Some(reason) = self.data.suppressed["reason"].as_str() {
-            receipt.error_code = error_code::clean(reason);
-        }
         Some(receipt.sent_to(self.data.to[0].as_str()))
     }
 }
