@@ -4,6 +4,7 @@ mod ledger;
 mod old_program;
 mod surface;
 mod upgrade_0d731e0;
+mod upgrade_26689f6;
 mod upgrade_5bacbaa;
 mod upgrade_60142e7;
 mod upgraded;
@@ -129,7 +130,28 @@ pub const FOURTH: Release = Release {
     ],
 };
 
-const RELEASES: [Release; 4] = [FIRST, SECOND, THIRD, FOURTH];
+pub const FIFTH: Release = Release {
+    commit: "26689f6",
+    stopped_at: "2026-12-29 15:47:45+00",
+    channels: &[],
+    commands: &[
+        "list",
+        "explain lost",
+        "find +442079460201",
+        "stats --by channel",
+        "block list",
+        "explain order/1",
+        "events list",
+        "quarantine list",
+        "plan",
+        "plan --channel codes",
+        "providers",
+        "workers",
+        "status",
+    ],
+};
+
+const RELEASES: [Release; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
 
 impl Release {
     fn path(&self, file: &str) -> PathBuf {

@@ -2,8 +2,8 @@
 
 use nuncio::domain::phase::Phase::{Sent, Suppressed};
 
-use super::FOURTH;
 use super::upgraded::Upgraded;
+use super::{FIFTH, FOURTH};
 use crate::harness::{HttpClient, Mailpit, SmtpClient, World};
 
 const RECIPIENTS: [&str; 3] = ["ann@example.org", "bob@example.org", "cat@example.org"];
@@ -77,9 +77,11 @@ async fn check_says_that_it_cannot_read_pauses_before_the_migration() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_block_is_honoured() {
-    let upgraded = Upgraded::start(&FOURTH, None).await;
-    for (to, phase) in [("+491711234567", Suppressed), ("+491711334567", Sent)] {
-        assert_eq!(upgraded.send("codes", to, to).await, phase, "{to}");
+    for release in [FOURTH, FIFTH] {
+        let upgraded = Upgraded::start(&release, None).await;
+        for (to, phase) in [("+491711234567", Suppressed), ("+491711334567", Sent)] {
+            assert_eq!(upgraded.send("codes", to, to).await, phase, "{to}");
+        }
+        upgraded.worker.stop().await;
     }
-    upgraded.worker.stop().await;
 }

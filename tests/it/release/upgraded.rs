@@ -8,7 +8,7 @@ use nuncio::simulation::sandbox::Settings;
 use serde_json::{Value, json};
 
 use super::surface::{assert_present, fields};
-use super::{FOURTH, Release, THIRD};
+use super::{FIFTH, FOURTH, Release, THIRD};
 use crate::harness::{Config, HttpClient, Worker, World};
 
 /// The current program, running on a release's ledger.
@@ -90,12 +90,11 @@ impl Release {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn released_http_routes_and_fields_still_exist() {
+    let queries = ["channel=codes&key=lost", "channel=mail&key=order/1"];
     for (release, queries) in [
-        (THIRD, &["channel=codes&key=lost"][..]),
-        (
-            FOURTH,
-            &["channel=codes&key=lost", "channel=mail&key=order/1"],
-        ),
+        (THIRD, &queries[..1]),
+        (FOURTH, &queries),
+        (FIFTH, &queries),
     ] {
         let upgraded = Upgraded::start(&release, None).await;
         let get = async |path: &str| {
