@@ -148,7 +148,7 @@ fn read(
     let priority = section.optional("priority", choice(PRIORITIES));
     let max_sends = section.optional("max_sends", integer(1..=1000));
     let schedule = schedule(&mut section);
-    let resends = resends(&mut section);
+    let resends = resends(&mut section, policy, max_sends);
     let ordering = ordering(&mut section);
     let expires_after = section.optional("expires_after", duration);
     let from = section.optional("from", line);
@@ -423,7 +423,11 @@ fn schedule(section: &mut Section<'_, '_>) -> Schedule {
     schedule
 }
 
-fn resends(section: &mut Section<'_, '_>) -> Resends {
+fn resends(
+    section: &mut Section<'_, '_>,
+    policy: Option<Policy>,
+    max_sends: Option<u32>,
+) -> Resends {
     let mut resends = Resends::DEFAULT;
     let max = section.optional("max_possible_duplicates", integer(0..=1000));
     resends.max = max.unwrap_or(resends.max);
@@ -436,6 +440,22 @@ fn resends(section: &mut Section<'_, '_>) -> Resends {
     resends.longest = longest.unwrap_or(resends.longest.max(resends.first));
     if resends.longest < resends.first {
         pauses.error("longest", "must not be shorter than resend.first");
+    }
+    resends.within = pauses.optional("within", duration);
+    let obstacle = if policy == Some(Policy::AtMostOnce) {
+        Some("policy = \"at-most-once\"")
+    } else if resends.max == 0 {
+        Some("max_possible_duplicates = 0")
+    } else {
+        (max_sends == Some(1)).then_some("max_sends = 1")
+    };
+    if let Some(setting) = resends.within.and(obstacle) {
+        pauses.error(
+            "within",
+            format!(
+                "a channel with {setting} never resends in doubt: change that, or remove this key"
+            ),
+        );
     }
     pauses.finish();
     resends

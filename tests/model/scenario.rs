@@ -261,6 +261,7 @@ impl Scenario {
             max: self.max_possible_duplicates.into(),
             first: Duration::ZERO,
             longest: Duration::ZERO,
+            within: None,
         }
     }
 

@@ -182,6 +182,24 @@ fn the_worst_case_number_of_copies_is_described() {
 }
 
 #[test]
+fn a_resend_deadline_needs_a_channel_that_can_resend() {
+    const POLICY: &str = "policy = \"at-least-once\"";
+    let file = MINIMAL.replace(POLICY, &format!("{POLICY}\nresend.within = \"20s\""));
+    let resends = parse_valid(&file).channels[0].resends;
+    assert_eq!(resends.within, Some(Duration::from_secs(20)));
+    assert!(errors_of(&file.replace("20s", "0s")).contains("longer than zero"));
+    for (policy, obstacle) in [
+        ("", "policy = \"at-most-once\""),
+        (POLICY, "max_possible_duplicates = 0"),
+        (POLICY, "max_sends = 1"),
+    ] {
+        let errors = errors_of(&file.replace(POLICY, &format!("{policy}\n{obstacle}")));
+        let cause = format!("resend.within: a channel with {obstacle} never resends");
+        assert!(errors.contains(&cause), "{errors}");
+    }
+}
+
+#[test]
 fn a_classic_queue_has_no_delivery_limit() {
     let channel = |line: &str| {
         let line = format!("kind = \"sms\"\ndelivery_limit = 5\n{line}");

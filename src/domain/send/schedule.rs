@@ -52,6 +52,8 @@ pub struct Resends {
     pub first: Duration,
     /// No pause is longer than this.
     pub longest: Duration,
+    /// `resend.within`: how long doubt may last before the first resend, whatever evidence may still come.
+    pub within: Option<Duration>,
 }
 
 impl Resends {
@@ -61,6 +63,7 @@ impl Resends {
         max: 3,
         first: Duration::from_secs(10),
         longest: Duration::from_secs(3600),
+        within: None,
     };
 
     /// The pause after the last request, given the number of earlier possible duplicates.
