@@ -2,29 +2,24 @@
 
 use std::time::{Duration, Instant};
 
+use super::replay::{Announcement, limit_to_window};
 use super::{Lease, RATE_LIMIT_WAIT, Resolver};
 use crate::config::Channel;
 use crate::domain::attachment::total_size;
-use crate::domain::breaker::Availability;
 use crate::domain::capability::{Capability, Lookup};
 use crate::domain::controls::{AbsenceTrust, ControlResult};
 use crate::domain::gate::{Path, final_phase};
 use crate::domain::notification::Notification;
-use crate::domain::outcome::{Doubt, Outcome, UnclassifiedResponse};
 use crate::domain::policy::Policy;
-use crate::domain::resolve::{Case, Evidence, PAUSED_RECHECK, Verdict, resolve};
+use crate::domain::resolve::{Case, Evidence, Verdict, resolve};
 use crate::domain::stream::Ordering;
 use crate::ledger::LedgerError;
 use crate::ledger::claim::gate::Snapshot;
-use crate::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 use crate::ledger::transition::takeover::StaleRow;
-use crate::ledger::transition::unclassified::NewUnclassified;
 use crate::provider::log::{hiding_header, scope};
 use crate::provider::{Message, Provider, Request};
 use crate::worker::attachments::{LoadError, run_blocking};
-use crate::worker::breakers::provider_unavailable;
 use crate::worker::gate::Gate;
-use crate::worker::request::{report_unclassified, suppression_reason};
 
 impl Resolver {
     /// Gathers evidence until [`resolve`] needs no more. Also returns whether a request was made. A dry run makes no
@@ -47,8 +42,6 @@ impl Resolver {
         gathered.map(Some)
     }
 
-    /// A replay is announced in the ledger first: if this process dies during it, the next one must not trust a log
-    /// that cannot show it yet.
     async fn gather(
         &self,
         row: &StaleRow,
@@ -58,7 +51,6 @@ impl Resolver {
         gate: &mut Gate<'_>,
     ) -> Result<(Case, bool), LedgerError> {
         let provider = self.providers.get(&*row.provider);
-        let since = lease.since;
         let size = total_size(&row.notification.content.attachments);
         let mut case = run_blocking(size, || case(row, channel, provider, request.as_ref()));
         // Only a replay needs it, and it may hold memory for attachments.
@@ -75,75 +67,25 @@ impl Resolver {
         let mut announced = None;
         let mut requested = false;
         loop {
-            case.since_read = since.elapsed();
-            case.paused = self.breakers.channel_paused(&channel.name).is_some()
-                || gate.window_wait().is_some();
-            if let Some(phase) = gate.check().err().and_then(|b| final_phase(b.cause)) {
-                case.block(phase);
-            }
+            self.refresh(&mut case, gate, lease);
             let gathered = match (resolve(&case, &channel.schedule, 1.0), provider, &request) {
                 (Verdict::Replay, Some(provider), Some(request)) => {
-                    let limiter = self.limiters.send(&provider.name);
-                    let Some(limiter) = limiter.filter(|_| !lease.dry_run) else {
-                        return Ok((case, false));
-                    };
-                    let (availability, left) = self.breakers.availability(provider);
-                    // An announced replay may hold the probe, which makes the provider unavailable to all others.
-                    if availability == Availability::Unavailable && announced.is_none() {
-                        let left = match self.breakers.is_paused(provider) {
-                            true => left.min(PAUSED_RECHECK),
-                            false => left,
-                        };
-                        case.evidence = Evidence::Replay(provider_unavailable(left));
-                        continue;
-                    }
-                    let Some(admission) = announced.take() else {
-                        let deadline = Instant::now() + RATE_LIMIT_WAIT;
-                        let upload = limiter.upload(request.body.len(), channel.priority, None);
-                        match gate.admit(provider, limiter, None, upload, deadline).await {
-                            Ok(admission) => {
-                                let id = row.notification.id;
-                                let hash = run_blocking(size, || request.hash());
-                                if !self
-                                    .ledger
-                                    .record_replay_start(id, row.attempt, &hash)
-                                    .await?
-                                {
-                                    return Ok((case, false));
-                                }
-                                announced = Some(admission);
-                            }
-                            // A guard that ends it is found by the next check.
-                            Err(Outcome::NotSent { cause, .. }) if final_phase(cause).is_some() => {
-                            }
-                            Err(outcome) => case.evidence = Evidence::Replay(outcome),
+                    if let Some(admission) = announced.take() {
+                        requested = true;
+                        limit_to_window(gate, &case, lease);
+                        let replay =
+                            self.replay(row, provider, request, admission, gate, &mut case);
+                        Evidence::Replay(replay.await?)
+                    } else {
+                        match self.announce(row, provider, request, lease, gate).await? {
+                            Announcement::Made(admission) => announced = Some(admission),
+                            Announcement::Delayed(why) => case.evidence = Evidence::Replay(why),
+                            Announcement::Blocked => {}
+                            Announcement::NotHeld => return Ok((case, false)),
                         }
                         // That took time, so decide again.
                         continue;
-                    };
-                    requested = true;
-                    if let Some(window) = case.capability.dedupe.window() {
-                        // The gate may wait for the ledger, and the request must end while the provider knows the key.
-                        let left = window.saturating_sub(case.key_age);
-                        gate.lease_ends = since + left.min(lease.until - since);
                     }
-                    let tried = match gate.pass().await {
-                        Ok(()) => {
-                            gate.send(admission, &self.client, provider, request.clone())
-                                .await
-                        }
-                        Err(blocked) => Outcome::from(blocked).into(),
-                    };
-                    if let Some(reason) = suppression_reason(provider, &tried.outcome) {
-                        self.suppress(row, channel, reason).await?;
-                    }
-                    let outcome = tried.outcome.of_replay(&case.capability.dedupe);
-                    case.learn(&outcome);
-                    if case.cause == Doubt::Unclassified && case.replay_exhausted {
-                        self.store_unclassified(row, provider, tried.unclassified)
-                            .await?;
-                    }
-                    Evidence::Replay(outcome)
                 }
                 (Verdict::LookUp, ..) => {
                     announced = None;
@@ -161,6 +103,16 @@ impl Resolver {
                 _ => return Ok((case, requested)),
             };
             case.evidence = gathered;
+        }
+    }
+
+    /// Updates what may change while evidence is gathered.
+    fn refresh(&self, case: &mut Case, gate: &Gate<'_>, lease: &Lease) {
+        case.since_read = lease.since.elapsed();
+        case.paused = self.breakers.channel_paused(&gate.channel.name).is_some()
+            || gate.window_wait().is_some();
+        if let Some(phase) = gate.check().err().and_then(|b| final_phase(b.cause)) {
+            case.block(phase);
         }
     }
 
@@ -213,48 +165,6 @@ impl Resolver {
             self.templates
                 .request(hash, channel, provider, notification, generation, since);
         Ok(earlier.await?.or(present))
-    }
-
-    /// Stores a replay's unclassified response, which prevents further replays and can be classified by a later rule.
-    async fn store_unclassified(
-        &self,
-        row: &StaleRow,
-        provider: &Provider,
-        unclassified: Option<Box<UnclassifiedResponse>>,
-    ) -> Result<(), LedgerError> {
-        if let Some(unclassified) = &unclassified {
-            report_unclassified(&self.metrics, provider, unclassified, &row.notification);
-        }
-        let unclassified = NewUnclassified {
-            notification: row.notification.id,
-            provider: provider.name.clone(),
-            sends: row.sends,
-            repeated: true,
-            older_doubt: row.older_key_in_doubt,
-            response: unclassified.map(|unclassified| *unclassified),
-        };
-        self.ledger.store_unclassified(&[unclassified]).await
-    }
-
-    /// Suppresses a recipient who has opted out or does not exist, according to the response to a replay.
-    async fn suppress(
-        &self,
-        row: &StaleRow,
-        channel: &Channel,
-        reason: SuppressionReason,
-    ) -> Result<(), LedgerError> {
-        let cause = SuppressionCause {
-            reason,
-            told_by: &row.provider,
-            detail: "refused a message",
-        };
-        let address = std::slice::from_ref(&row.notification.to);
-        let list = SuppressionList {
-            kind: channel.kind,
-            category: self.ledger.consent().scope(&channel.name, cause.reason),
-        };
-        self.ledger.suppress(list, address, cause).await?;
-        Ok(())
     }
 
     fn gate<'a>(&'a self, row: &'a StaleRow, channel: &'a Channel, lease: &'a Lease) -> Gate<'a> {

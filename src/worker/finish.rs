@@ -36,30 +36,11 @@ pub(super) async fn finish(
     if let Some(unclassified) = &unclassified {
         report_unclassified(&lane.metrics, provider, unclassified, notification);
     }
-    let (mut another, mut first) = (None, 0);
-    if let Outcome::NotSent { cause, .. } = &mut outcome {
-        let availabilities = lane.availabilities_for(notification);
-        another = route::after(&availabilities, index);
-        first = channel.first_provider_for(notification).min(index);
-        // An avoided provider is the last resort after a refusal, but not while a spare is only slow.
-        let preferred = lane.preferred_for(notification);
-        if preferred != availabilities
-            && !matches!(
-                cause,
-                NotSent::Unattributed | NotSent::Unavailable | NotSent::Unrenderable
-            )
-        {
-            another = route::after(&preferred, index);
-            first = route::next(&preferred, None, false).map_or(first, |first| first.min(index));
-        }
-        // The channel keeps claiming for its other providers, so this row must back off.
-        if *cause == NotSent::Unavailable
-            && !claim.in_doubt
-            && route::next(&availabilities, None, false).is_none()
-            && !channel.providers.iter().all(|one| one.serves(notification))
-        {
-            *cause = NotSent::NoRoute;
-        }
+    if let Outcome::NotSent { cause, .. } = &mut outcome
+        && *cause == NotSent::Unavailable
+        && must_back_off(lane, notification, &claim)
+    {
+        *cause = NotSent::NoRoute;
     }
     lane.metrics
         .outcomes
@@ -69,15 +50,6 @@ pub(super) async fn finish(
         id = %claim.id, channel = %channel.name, provider = %provider.name, attempt = claim.attempt,
         outcome = label(&outcome), "attempt finished"
     );
-    // Providers are counted from the first that serves it, so that a new round of failover begins there.
-    let attempt = Attempt {
-        number: claim.attempt,
-        sends: claim.sends,
-        max_sends: channel.max_sends,
-        in_doubt: claim.in_doubt,
-        provider: index - first,
-        another: another.map(|another| another - first),
-    };
     let unclassified = unclassified.map(|unclassified| {
         Box::new(NewUnclassified {
             notification: claim.id,
@@ -93,8 +65,7 @@ pub(super) async fn finish(
         reason,
         address: notification.to.clone(),
     });
-    let mut decided = settle(attempt, &outcome, &channel.schedule, fastrand::f64());
-    decided.next_provider = decided.next_provider.map(|next| next + first);
+    let decided = decide(lane, notification, &claim, index, &outcome);
     let id = claim.id;
     match as_move(lane, notification, claim, index, outcome, decided) {
         Ok(change) => {
@@ -112,6 +83,70 @@ pub(super) async fn finish(
         Err(error) => {
             tracing::error!(%error, %id, "illegal phase transition; this is a bug in nuncio")
         }
+    }
+}
+
+/// Whether the channel keeps claiming for providers that this notification cannot use.
+fn must_back_off(lane: &Lane, notification: &Notification, claim: &OwnClaim) -> bool {
+    let mut providers = lane.channel.providers.iter();
+    !claim.in_doubt
+        && route::next(&lane.availabilities_for(notification), None, false).is_none()
+        && !providers.all(|one| one.serves(notification))
+}
+
+/// The transition after an attempt at the provider with this index.
+fn decide(
+    lane: &Lane,
+    notification: &Notification,
+    claim: &OwnClaim,
+    index: usize,
+    outcome: &Outcome,
+) -> Change {
+    let Failover { another, first } = if let Outcome::NotSent { cause, .. } = outcome {
+        failover(lane, notification, index, *cause)
+    } else {
+        Failover::default()
+    };
+    // Providers are counted from the first that serves it, so that a new round of failover begins there.
+    let attempt = Attempt {
+        number: claim.attempt,
+        sends: claim.sends,
+        max_sends: lane.channel.max_sends,
+        in_doubt: claim.in_doubt,
+        provider: index - first,
+        another: another.map(|another| another - first),
+    };
+    let mut decided = settle(attempt, outcome, &lane.channel.schedule, fastrand::f64());
+    decided.next_provider = decided.next_provider.map(|next| next + first);
+    decided
+}
+
+/// Where a notification can go after an attempt that sent nothing.
+#[derive(Default)]
+struct Failover {
+    /// The next provider of this round.
+    another: Option<usize>,
+    /// Where the next round begins.
+    first: usize,
+}
+
+fn failover(lane: &Lane, notification: &Notification, index: usize, cause: NotSent) -> Failover {
+    let mut providers = lane.availabilities_for(notification);
+    let mut first = lane.channel.first_provider_for(notification);
+    // An avoided provider is the last resort after a refusal, but not while a spare is only slow.
+    let preferred = lane.preferred_for(notification);
+    if preferred != providers
+        && !matches!(
+            cause,
+            NotSent::Unattributed | NotSent::Unavailable | NotSent::Unrenderable
+        )
+    {
+        first = route::next(&preferred, None, false).unwrap_or(first);
+        providers = preferred;
+    }
+    Failover {
+        another: route::after(&providers, index),
+        first: first.min(index),
     }
 }
 

@@ -1,0 +1,153 @@
+//! One replay: its permits, its announcement in the ledger, the request, and what its response requires.
+
+use std::time::Instant;
+
+use super::{Lease, RATE_LIMIT_WAIT, Resolver};
+use crate::config::Channel;
+use crate::domain::attachment::total_size;
+use crate::domain::breaker::Availability;
+use crate::domain::gate::final_phase;
+use crate::domain::outcome::{Doubt, Outcome, UnclassifiedResponse};
+use crate::domain::resolve::{Case, PAUSED_RECHECK};
+use crate::ledger::LedgerError;
+use crate::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
+use crate::ledger::transition::takeover::StaleRow;
+use crate::ledger::transition::unclassified::NewUnclassified;
+use crate::provider::{Provider, Request};
+use crate::worker::admission::Admission;
+use crate::worker::attachments::run_blocking;
+use crate::worker::breakers::provider_unavailable;
+use crate::worker::gate::Gate;
+use crate::worker::request::{report_unclassified, suppression_reason};
+
+/// The result of [`Resolver::announce`].
+pub(super) enum Announcement {
+    /// The replay may start.
+    Made(Admission),
+    /// It cannot start now, for this reason.
+    Delayed(Outcome),
+    /// A guard ends the notification. The next check of the gate finds it.
+    Blocked,
+    /// This is a dry run, or another process has the row.
+    NotHeld,
+}
+
+impl Resolver {
+    /// Obtains the permits for a replay, and records its start: if this process dies during it, the next one must not
+    /// trust a log that cannot show it yet.
+    pub(super) async fn announce(
+        &self,
+        row: &StaleRow,
+        provider: &Provider,
+        request: &Request,
+        lease: &Lease,
+        gate: &mut Gate<'_>,
+    ) -> Result<Announcement, LedgerError> {
+        let limiter = self.limiters.send(&provider.name);
+        let Some(limiter) = limiter.filter(|_| !lease.dry_run) else {
+            return Ok(Announcement::NotHeld);
+        };
+        if let (Availability::Unavailable, mut left) = self.breakers.availability(provider) {
+            if self.breakers.is_paused(provider) {
+                left = left.min(PAUSED_RECHECK);
+            }
+            return Ok(Announcement::Delayed(provider_unavailable(left)));
+        }
+        let deadline = Instant::now() + RATE_LIMIT_WAIT;
+        let upload = limiter.upload(request.body.len(), gate.channel.priority, None);
+        let admission = match gate.admit(provider, limiter, None, upload, deadline).await {
+            Ok(admission) => admission,
+            Err(Outcome::NotSent { cause, .. }) if final_phase(cause).is_some() => {
+                return Ok(Announcement::Blocked);
+            }
+            Err(outcome) => return Ok(Announcement::Delayed(outcome)),
+        };
+        let size = total_size(&row.notification.content.attachments);
+        let (id, hash) = (row.notification.id, run_blocking(size, || request.hash()));
+        let is_held = self.ledger.record_replay_start(id, row.attempt, &hash);
+        Ok(if is_held.await? {
+            Announcement::Made(admission)
+        } else {
+            Announcement::NotHeld
+        })
+    }
+
+    /// Makes an announced replay, and updates `case` with its outcome.
+    pub(super) async fn replay(
+        &self,
+        row: &StaleRow,
+        provider: &Provider,
+        request: &Request,
+        admission: Admission,
+        gate: &mut Gate<'_>,
+        case: &mut Case,
+    ) -> Result<Outcome, LedgerError> {
+        let tried = match gate.pass().await {
+            Ok(()) => {
+                gate.send(admission, &self.client, provider, request.clone())
+                    .await
+            }
+            Err(blocked) => Outcome::from(blocked).into(),
+        };
+        if let Some(reason) = suppression_reason(provider, &tried.outcome) {
+            self.suppress(row, gate.channel, reason).await?;
+        }
+        let outcome = tried.outcome.of_replay(&case.capability.dedupe);
+        case.learn(&outcome);
+        if case.cause == Doubt::Unclassified && case.replay_exhausted {
+            self.store_unclassified(row, provider, tried.unclassified)
+                .await?;
+        }
+        Ok(outcome)
+    }
+
+    /// Stores a replay's unclassified response, which prevents further replays and can be classified by a later rule.
+    async fn store_unclassified(
+        &self,
+        row: &StaleRow,
+        provider: &Provider,
+        unclassified: Option<Box<UnclassifiedResponse>>,
+    ) -> Result<(), LedgerError> {
+        if let Some(unclassified) = &unclassified {
+            report_unclassified(&self.metrics, provider, unclassified, &row.notification);
+        }
+        let unclassified = NewUnclassified {
+            notification: row.notification.id,
+            provider: provider.name.clone(),
+            sends: row.sends,
+            repeated: true,
+            older_doubt: row.older_key_in_doubt,
+            response: unclassified.map(|unclassified| *unclassified),
+        };
+        self.ledger.store_unclassified(&[unclassified]).await
+    }
+
+    /// Suppresses a recipient who has opted out or does not exist, according to the response to a replay.
+    async fn suppress(
+        &self,
+        row: &StaleRow,
+        channel: &Channel,
+        reason: SuppressionReason,
+    ) -> Result<(), LedgerError> {
+        let cause = SuppressionCause {
+            reason,
+            told_by: &row.provider,
+            detail: "refused a message",
+        };
+        let address = std::slice::from_ref(&row.notification.to);
+        let list = SuppressionList {
+            kind: channel.kind,
+            category: self.ledger.consent().scope(&channel.name, cause.reason),
+        };
+        self.ledger.suppress(list, address, cause).await?;
+        Ok(())
+    }
+}
+
+/// The gate may wait for the ledger, and the request must end while the provider knows the key.
+pub(super) fn limit_to_window(gate: &mut Gate<'_>, case: &Case, lease: &Lease) {
+    if let Some(window) = case.capability.dedupe.window() {
+        let left = window.saturating_sub(case.key_age);
+        gate.lease_ends = lease.since + left.min(lease.until - lease.since);
+    }
+}
