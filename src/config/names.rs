@@ -15,6 +15,7 @@ use crate::domain::quota::Quota;
 use crate::domain::rate::Rate;
 use crate::domain::recipient;
 use crate::domain::regions::Regions;
+use crate::provider::listing::LISTABLE;
 use crate::section::Section;
 
 /// The names in a configuration, and how they relate.
@@ -47,6 +48,10 @@ pub struct ConfiguredNames {
     pub rates: HashMap<String, Rate>,
     /// Each provider's capability, where it is known.
     pub capabilities: HashMap<String, Capability>,
+    /// The `kind` of each provider.
+    pub kinds: HashMap<String, String>,
+    /// The providers whose log can be listed.
+    pub listable: Vec<String>,
     /// The providers whose log is reconciled continuously.
     pub reconciled: Vec<String>,
     /// `retention.keep`.
@@ -79,7 +84,12 @@ impl ConfiguredNames {
         for (name, provider) in entries(file, "providers") {
             names.providers.push(name.to_owned());
             let text = |path| provider.pointer(path).and_then(Value::as_str);
-            if text("/kind") == Some("smtp") {
+            let kind = text("/kind").unwrap_or_default();
+            names.kinds.insert(name.to_owned(), kind.to_owned());
+            if LISTABLE.contains(&kind) || provider.pointer("/listing").is_some() {
+                names.listable.push(name.to_owned());
+            }
+            if kind == "smtp" {
                 let from = text("/from").map(str::to_owned);
                 names.smtp_senders.insert(name.to_owned(), from);
             }

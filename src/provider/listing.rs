@@ -9,6 +9,19 @@ use super::{Request, Response};
 use crate::domain::consent::InboundText;
 use crate::domain::log_record::LogRecord;
 
+/// The services that have a [`LogListing`], for commands that lack a provider's secret and so have no adapter.
+pub const LISTABLE: [&str; 9] = [
+    "bird",
+    "brevo",
+    "infobip",
+    "mailgun",
+    "postmark",
+    "resend",
+    "sendgrid",
+    "twilio",
+    "vonage-sms",
+];
+
 /// The protocol for listing a log. Like [`super::Adapter`], it does no I/O.
 pub trait LogListing: Send + Sync {
     /// The properties of this log.

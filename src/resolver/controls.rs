@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::SCAN_SHARE;
 use super::lookup::{Interrupted, LogSession, Priority};
 use crate::config::Channel;
-use crate::domain::controls::{Control, ControlGroups, ControlResult, MAX_INCIDENT};
+use crate::domain::controls::{AbsenceTrust, Control, ControlGroups, ControlResult};
 use crate::domain::outcome::LookupResult;
 use crate::domain::resolve::Case;
 use crate::ledger::control::log_controls::{ControlCandidates, ControlQuery};
@@ -38,14 +38,6 @@ pub(super) struct SharedControls {
     waiting: AtomicUsize,
     /// Locked during a query or lookup, so that each is made once.
     cache: tokio::sync::Mutex<Cache>,
-    trouble: tokio::sync::Mutex<Trouble>,
-}
-
-/// The latest trouble of the provider that a queue has seen.
-#[derive(Default)]
-struct Trouble {
-    last_at: Option<DateTime<Utc>>,
-    expires: Option<Instant>,
 }
 
 struct Round {
@@ -174,26 +166,6 @@ impl LogSession<'_> {
             ledger.clear_missing_control(provider).await?;
         }
         Ok(())
-    }
-
-    /// Whether the provider has shown trouble around a row's request. A queue reads that before its first lookup can
-    /// settle a sign of it, and again for each row that could pass as a plain crash.
-    pub(super) async fn has_trouble(
-        &self,
-        row: &StaleRow,
-        case: &Case,
-    ) -> Result<bool, Interrupted> {
-        let mut known = self.lease.controls.trouble.lock().await;
-        let started = Instant::now();
-        if known
-            .expires
-            .is_none_or(|at| at <= started && case.may_be_plain_crash())
-        {
-            let found = self.resolver.ledger.last_trouble(&row.provider).await?;
-            known.last_at = known.last_at.max(found);
-            known.expires = Some(started + started.elapsed() * SCAN_SHARE);
-        }
-        Ok(known.last_at > Some(row.first_request_at - MAX_INCIDENT))
     }
 
     async fn select_controls(&self, row: &StaleRow) -> Result<ControlGroups, Interrupted> {
@@ -333,6 +305,8 @@ impl LogSession<'_> {
     /// Raises or ends the provider's finding, once per round.
     async fn report(&self, cache: &mut Cache, missing: Option<Uuid>) -> Result<(), Interrupted> {
         let (ledger, provider) = (&self.resolver.ledger, &*self.log.provider.name);
+        // The operator already knows that such a log is unreliable.
+        let missing = missing.filter(|_| self.log.provider.trust_absence != AbsenceTrust::Never);
         let report = Some((missing.is_some(), self.lease.controls.round_started()));
         if self.lease.dry_run || cache.reported == report {
             return Ok(());

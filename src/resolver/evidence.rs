@@ -235,8 +235,6 @@ fn case(
             .is_some_and(|(then, provider)| *then != scope(provider, channel.from.as_deref())),
         hidden_by: provider.and_then(|p| hiding_header(p, &row.notification.content)),
         trust_absence: provider.map_or(AbsenceTrust::Never, |p| p.trust_absence),
-        is_first_request: row.sends <= 1 && row.possible_duplicates == 0,
-        provider_in_trouble: false,
         controls: ControlResult::None,
         sends_left: row.sends < channel.max_sends,
         possible_duplicates: row.possible_duplicates,

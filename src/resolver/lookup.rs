@@ -141,9 +141,6 @@ impl Resolver {
             progress_within: channel.resolve_within,
         };
         let read = async {
-            // Also within the settle time, after which the signs of an incident may be gone.
-            case.provider_in_trouble =
-                case.capability.look_up.proves_absence() && session.has_trouble(row, case).await?;
             if case.needs_controls() {
                 return session.look_up_with_controls(row, channel, case).await;
             }

@@ -201,7 +201,9 @@ fn describe_controls(case: &Case) -> String {
         ControlResult::None if case.other_scope => {
             ", but the request was made with another account, stream, domain or lookup setting"
         }
-        ControlResult::None if case.trust_absence == AbsenceTrust::Never => {
+        ControlResult::None | ControlResult::FoundEarlier | ControlResult::Found
+            if case.trust_absence == AbsenceTrust::Never =>
+        {
             ", which proves nothing with trust_absence = \"never\""
         }
         ControlResult::None if !case.needs_controls() => "",

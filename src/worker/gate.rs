@@ -113,9 +113,10 @@ impl Gate<'_> {
             over_budget: snapshot.budget == BudgetState::Exhausted,
             window_wait: self.window_wait(),
             same_text_sent: match &snapshot.same_text {
-                SameText::Sent(key) => Some(key.as_str()),
+                SameText::Sent { key, .. } => Some(key.as_str()),
                 SameText::Unreserved | SameText::Reserved | SameText::Pending => None,
             },
+            same_text_in_doubt: matches!(snapshot.same_text, SameText::Sent { in_doubt: true, .. }),
             same_text_pending: snapshot.same_text == SameText::Pending,
             stopping: self.stop.is_cancelled(),
             lease_too_short: self.lease_ends <= now + timeout,
@@ -146,9 +147,9 @@ impl Gate<'_> {
             self.run(Step::ReadFacts).await?;
         }
         if self.channel.same_text_within.is_some()
-            && let Some(key) = self.ledger.find_same_text(self.notification).await?
+            && let Some(sent) = self.ledger.find_same_text(self.notification).await?
         {
-            self.snapshot.same_text = SameText::Sent(key);
+            self.snapshot.same_text = sent;
         }
         Ok(())
     }

@@ -4,12 +4,11 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 
 use crate::check::find_counterexample;
 use crate::properties::{AN_EFFECT, AT_MOST_ONE, NO_EFFECT};
-use crate::scenario::{Assumption, Deduplication, Log, LogFault, Scenario};
+use crate::scenario::{Assumption, Deduplication, Log, Scenario};
 
 fn assert_needed(assumption: Assumption, dedupe: Deduplication, log: Log, property: &'static str) {
     let scenario = Scenario {
         violated: Some(assumption),
-        log_fault: (assumption == Assumption::IncidentIsVisible).then_some(LogFault::Incident),
         ..Scenario::new(AtMostOnce, dedupe, log)
     };
     let Some(trace) = find_counterexample(&scenario, property) else {
@@ -22,16 +21,6 @@ fn assert_needed(assumption: Assumption, dedupe: Deduplication, log: Log, proper
 fn log_lag_beyond_the_settle_time_causes_a_duplicate() {
     assert_needed(
         Assumption::LogSettles,
-        Deduplication::Nothing,
-        Log::ByReference,
-        AT_MOST_ONE,
-    );
-}
-
-#[test]
-fn a_crash_during_an_unnoticed_incident_causes_a_duplicate() {
-    assert_needed(
-        Assumption::IncidentIsVisible,
         Deduplication::Nothing,
         Log::ByReference,
         AT_MOST_ONE,

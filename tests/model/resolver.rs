@@ -15,9 +15,7 @@ use crate::decisions::{blocked, resolve as decide};
 use crate::process::Resolver;
 use crate::provider::{Flight, Observed, Provider};
 use crate::row::{Lease, Takeover};
-use crate::scenario::{
-    Assumption, Log, LogFault, Mutation, RESOLVE_WITHIN, Scenario, TIMEOUT, ticks,
-};
+use crate::scenario::{Assumption, Log, Mutation, RESOLVE_WITHIN, Scenario, TIMEOUT, ticks};
 use crate::state::State;
 use crate::steps::{Description, Steps, due};
 
@@ -192,9 +190,6 @@ fn look_up(steps: &mut Steps<'_>, index: usize, takeover: &Takeover, case: &Case
         let case = Case {
             evidence: Evidence::LookUp(result),
             controls,
-            provider_in_trouble: case.capability.look_up.proves_absence()
-                && scenario.log_fault == Some(LogFault::Incident)
-                && scenario.assumes(Assumption::IncidentIsVisible),
             ..case.clone()
         };
         let change = Change::resolved(&decide(scenario, &case), case.cause, requested);
@@ -318,8 +313,6 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
             && !scenario.mutated(Mutation::ScopeIsIgnored),
         hidden_by: None,
         trust_absence: scenario.trust_absence,
-        is_first_request: takeover.sends <= 1 && takeover.possible_duplicates == 0,
-        provider_in_trouble: false,
         controls: ControlResult::None,
         older_key_in_doubt: takeover.older_key_in_doubt,
         sends_left: takeover.sends < scenario.max_sends,

@@ -76,8 +76,6 @@ pub enum LogFault {
 pub enum Assumption {
     /// The log shows every record within the settle time, or else before newer ones.
     LogSettles,
-    /// An incident trips the breaker or leaves other notifications in doubt.
-    IncidentIsVisible,
     /// A request takes effect within the settle time after its claim ended, or never.
     RequestLandsInTime,
     /// The provider remembers a key for the whole window.

@@ -26,7 +26,7 @@ fn crashed(policy: Policy, controls: ControlResult) -> Case {
 #[test]
 fn both_policies_wait_for_any_lacking_control_at_most_for_resolve_within() {
     for (controls, pause) in [(Young(MINUTE), 60), (Incomplete, 1), (Missing, 1)] {
-        for trust_absence in [AbsenceTrust::Checked, AbsenceTrust::Always] {
+        for trust_absence in AbsenceTrust::ALL {
             let after = |policy, failing_for| Case {
                 failing_for,
                 doubt_age: 9 * HOUR,
@@ -80,36 +80,25 @@ fn row_19_without_a_later_control_at_least_once_counts_and_at_most_once_keeps_lo
 }
 
 #[test]
-fn only_a_plain_crash_needs_no_later_control() {
+fn a_crash_needs_a_later_control_like_any_other_doubt() {
     for controls in NONE_LATER {
-        both(&REQUEUE, |p| crashed(p, controls));
-        for mutate in [
-            |c: &mut Case| c.is_first_request = false,
-            |c: &mut Case| c.provider_in_trouble = true,
-            |c: &mut Case| c.empty_reads = 1,
-        ] {
-            let mut case = crashed(AtLeastOnce, controls);
-            mutate(&mut case);
-            assert_eq!(decide(&case), COUNTED);
-            case.controls = Found;
-            assert_eq!(decide(&case), REQUEUE);
-        }
+        undecidable(false, |p| Case {
+            last_request_age: 2 * HOUR,
+            ..crashed(p, controls)
+        });
     }
+    both(&REQUEUE, |p| crashed(p, Found));
     both(&wait_for(PAUSED_RECHECK), |p| Case {
         paused: true,
-        ..crashed(p, FoundEarlier)
+        trust_absence: AbsenceTrust::Always,
+        ..absent(p, FoundEarlier)
     });
 }
 
 #[test]
-fn an_incident_around_a_crash_is_recorded_once() {
-    for (controls, provider_in_trouble) in
-        [(FoundEarlier, true), (Incomplete, false), (Missing, false)]
-    {
-        let case = Case {
-            provider_in_trouble,
-            ..crashed(AtMostOnce, controls)
-        };
+fn a_crashed_row_that_waits_gets_exactly_one_empty_read_for_older_resolvers() {
+    for controls in [ControlResult::None, FoundEarlier, Incomplete, Missing] {
+        let case = crashed(AtMostOnce, controls);
         for verdict in [decide(&case), hold_back(&case)] {
             assert!(matches!(
                 verdict,
@@ -130,7 +119,7 @@ fn an_incident_around_a_crash_is_recorded_once() {
 }
 
 #[test]
-fn a_failed_lookup_after_a_crash_is_an_incident_but_no_empty_read_of_a_fuzzy_log() {
+fn a_failed_lookup_after_a_crash_is_marked_too_but_is_no_empty_read_of_a_fuzzy_log() {
     for (log, empty_read) in [(EXACT, true), (FUZZY, false)] {
         let case = Case {
             cause: Doubt::WorkerLost,
@@ -151,8 +140,9 @@ fn trust_absence_waives_the_later_control_or_all_proof() {
     }
     let never = |p| Case {
         trust_absence: AbsenceTrust::Never,
-        ..crashed(p, Found)
+        ..absent(p, Found)
     };
+    assert!(never(AtLeastOnce).needs_controls() && !never(AtMostOnce).needs_controls());
     assert_eq!(decide(&never(AtMostOnce)), wait(1));
     undecidable(false, |p| Case {
         last_request_age: 2 * HOUR,

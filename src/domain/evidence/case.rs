@@ -66,10 +66,6 @@ pub struct Case {
     /// A header of the message may hide it from the lookup.
     pub hidden_by: Option<ScopeHeader>,
     pub trust_absence: AbsenceTrust,
-    /// It was never retried or resent.
-    pub is_first_request: bool,
-    /// The provider's breaker is tripped, or its faults have left other rows in doubt.
-    pub provider_in_trouble: bool,
     /// What the controls said about the log, if this pass's lookup [needed them](Case::needs_controls).
     pub controls: ControlResult,
     /// Requests may still be made within the channel's attempt cap.
@@ -80,8 +76,8 @@ pub struct Case {
     pub resends: Resends,
     /// The request was replayed, and another replay would give the same result.
     pub replay_exhausted: bool,
-    /// Settled lookups by recipient that found nothing, before this pass. For a log by reference, 1 records that an
-    /// earlier pass [saw an incident](Case::shows_incident).
+    /// Settled lookups by recipient that found nothing, before this pass. For a log by reference, 1 keeps
+    /// resolvers of 0.3.0 from trusting absence after a crash.
     pub empty_reads: u32,
     /// Earlier inconclusive checks, which determine the backoff.
     pub checks: u32,
@@ -120,35 +116,23 @@ impl Case {
         self.suppressed |= !matches!(phase, Phase::Expired | Phase::Superseded);
     }
 
-    /// Whether "not found" would prove that nothing was sent, provided that the log finds its controls.
+    /// Whether "not found" can lead to a resend, so that the log must first find its controls.
     #[must_use]
     pub fn needs_controls(&self) -> bool {
-        self.log_covers_requests() && self.trust_absence != AbsenceTrust::Never
+        self.log_covers_requests()
+            && (self.trust_absence != AbsenceTrust::Never || self.policy == Policy::AtLeastOnce)
     }
 
     /// Whether "not found" proves that nothing was sent. What loses a response may also delay the log and prevent later
     /// acceptances, so the lack of a later control is no reason to trust it.
     #[must_use]
     pub fn is_absence_proof(&self) -> bool {
-        self.needs_controls()
-            && !self.controls.is_lacking()
-            && (self.controls == ControlResult::Found
-                || self.trust_absence == AbsenceTrust::Always
-                || (self.may_be_plain_crash() && !self.shows_incident()))
-    }
-
-    /// Whether nothing before this pass suggests a fault of the provider.
-    #[must_use]
-    pub fn may_be_plain_crash(&self) -> bool {
-        self.cause == Doubt::WorkerLost && self.is_first_request && self.empty_reads == 0
-    }
-
-    /// Whether this pass has seen the provider or its log misbehave.
-    #[must_use]
-    pub fn shows_incident(&self) -> bool {
-        self.provider_in_trouble
-            || self.controls >= ControlResult::Incomplete
-            || (self.lookup_failed() && self.capability.look_up.proves_absence())
+        self.log_covers_requests()
+            && match self.trust_absence {
+                AbsenceTrust::Checked => self.controls == ControlResult::Found,
+                AbsenceTrust::Always => !self.controls.is_lacking(),
+                AbsenceTrust::Never => false,
+            }
     }
 
     /// The time until failed lookups or lacking controls leave the decision to the policy.

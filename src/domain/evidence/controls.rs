@@ -17,13 +17,10 @@ use crate::domain::outcome::codes;
 /// The controls in a group. One missing record prevents proof, but only a missing group is an alarm.
 pub const GROUP_SIZE: usize = 3;
 
-/// How long before a request a provider's trouble still indicates an incident.
-pub const MAX_INCIDENT: Duration = Duration::from_secs(86_400);
-
 codes! {
     /// A provider's `trust_absence`: when "not found" in its log is proof.
     AbsenceTrust {
-        /// If the log shows a later control, or after a plain crash.
+        /// If the log shows a later control.
         Checked = "checked",
         /// Only presence counts. No control exposes a log that shows new records before old ones.
         Never = "never",

@@ -111,7 +111,7 @@ pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
                 LookupResult::Failed { .. } if case.wait_left().is_zero() => without_evidence(case), // 12 → 13
                 LookupResult::Failed { retry_after, .. } => wait(*retry_after), // 12
             };
-            record_incident(case, verdict)
+            mark_for_older_resolvers(case, verdict)
         }
         Evidence::Receipt(_) => Verdict::Sent {
             provider_ids: Vec::new(),
@@ -134,14 +134,15 @@ pub fn hold_back(case: &Case) -> Verdict {
         },
         empty_read: is_absent && !looks_again,
     };
-    record_incident(case, verdict)
+    mark_for_older_resolvers(case, verdict)
 }
 
-/// A log that catches up settles the older rows first, which ends the signs of an incident before it shows this row.
-/// So a crash during an incident never becomes a plain one.
-fn record_incident(case: &Case, mut verdict: Verdict) -> Verdict {
+/// After a crash, a resolver of 0.3.0 resends on absence alone while `empty_reads` is 0, and stops looking at 2.
+fn mark_for_older_resolvers(case: &Case, mut verdict: Verdict) -> Verdict {
     if let Verdict::Wait { empty_read, .. } = &mut verdict {
-        *empty_read |= case.may_be_plain_crash() && case.shows_incident();
+        *empty_read |= case.cause == Doubt::WorkerLost
+            && case.empty_reads == 0
+            && case.capability.look_up.proves_absence();
     }
     verdict
 }

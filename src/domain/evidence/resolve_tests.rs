@@ -51,8 +51,6 @@ fn case(policy: Policy, dedupe: Dedupe, look_up: Lookup, evidence: Evidence) -> 
         other_scope: false,
         hidden_by: None,
         trust_absence: AbsenceTrust::Checked,
-        is_first_request: true,
-        provider_in_trouble: false,
         controls: ControlResult::Found,
         sends_left: true,
         possible_duplicates: 0,

@@ -103,8 +103,13 @@ pub const GUARDS: &[Guard] = &[
         ends_as: Some(Phase::Suppressed),
         blocks: |facts| {
             let key = facts.same_text_sent?;
+            let was = if facts.same_text_in_doubt {
+                "may have been"
+            } else {
+                "was"
+            };
             Some(format!(
-                "the recipient was sent the same text under the key {key:?} (`same_text_within`)"
+                "the recipient {was} sent the same text under the key {key:?} (`same_text_within`)"
             ))
         },
     },
@@ -199,6 +204,8 @@ pub struct Facts<'a> {
     pub window_wait: Option<Duration>,
     /// The key of another notification that has, or may have, sent the same text.
     pub same_text_sent: Option<&'a str>,
+    /// That notification is in doubt.
+    pub same_text_in_doubt: bool,
     /// Another notification is about to send the same text.
     pub same_text_pending: bool,
     /// The process is shutting down.

@@ -89,20 +89,24 @@ pub enum SameText {
     Unreserved,
     Reserved,
     /// The one with this key, which has sent it or may have.
-    Sent(String),
+    Sent {
+        key: String,
+        in_doubt: bool,
+    },
     /// Another one, which has not sent it yet and may still fail.
     Pending,
 }
 
 impl Ledger {
-    /// The key for which [`Ledger::reserve_text`] would return [`SameText::Sent`]. Writes nothing.
+    /// The [`SameText::Sent`] that [`Ledger::reserve_text`] would return, if any. Writes nothing.
     pub async fn find_same_text(
         &self,
         notification: &Notification,
-    ) -> Result<Option<String>, LedgerError> {
+    ) -> Result<Option<SameText>, LedgerError> {
         let (hash, keyed) = self.same_text_hashes(notification).await?;
-        let query = sqlx::query_scalar!(
-            r#"select n.key as "key!" from recent_text r join notification n on n.id = r.notification_id
+        let query = sqlx::query!(
+            r#"select n.key as "key!", n.phase <> 'sent' as "in_doubt!"
+             from recent_text r join notification n on n.id = r.notification_id
              where r.channel = $1 and r.hash in ($2, $4) and r.until > now() and n.id <> $3
                 and (n.phase = 'sent' or n.doubt_since is not null)
              limit 1"#,
@@ -111,7 +115,11 @@ impl Ledger {
             notification.id,
             &keyed,
         );
-        self.fetch_optional(query).await
+        let found = self.fetch_optional(query).await?;
+        Ok(found.map(|row| SameText::Sent {
+            key: row.key,
+            in_doubt: row.in_doubt,
+        }))
     }
 
     /// Reserves a text for this notification, unless another one of the channel holds it for the same recipient. A holder
@@ -126,7 +134,7 @@ impl Ledger {
             r#"
             with holder as (
                 -- An erasure moves a reservation to the keyed hash, with which the insert does not conflict.
-                select n.key, n.phase in ('sent', 'parked', 'unconfirmed') or n.doubt_since is not null as has_sent
+                select n.key, n.phase, n.phase = 'sent' or n.doubt_since is not null as has_sent
                 from recent_text r left join lateral (
                     select * from notification where id = r.notification_id offset 0) n on true
                 where r.channel = $1 and r.hash in ($2, $5) and r.until > now() and r.notification_id <> $3
@@ -143,7 +151,8 @@ impl Ledger {
                 returning notification_id
             )
             select exists (select from reserved) as "is_first!",
-                (select key from holder where has_sent limit 1) as sent"#,
+                (select key from holder where has_sent limit 1) as sent,
+                exists (select from holder where phase <> 'sent') as "in_doubt!""#,
             &*notification.channel,
             &hash[..],
             notification.id,
@@ -153,7 +162,10 @@ impl Ledger {
         let found = self.fetch_one(query).await?;
         Ok(match found.sent {
             _ if found.is_first => SameText::Reserved,
-            Some(key) => SameText::Sent(key),
+            Some(key) => SameText::Sent {
+                key,
+                in_doubt: found.in_doubt,
+            },
             None => SameText::Pending,
         })
     }

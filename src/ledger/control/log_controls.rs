@@ -8,7 +8,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::controls::{Control, GROUP_SIZE, MAX_INCIDENT};
+use crate::domain::controls::{Control, GROUP_SIZE};
 use crate::domain::notification::{Content, Notification};
 use crate::ledger::claim::content::read_content;
 use crate::ledger::{Ledger, LedgerError, age, count, seconds};
@@ -19,9 +19,6 @@ const MAX_SCANNED: i64 = 50_000;
 
 /// How many candidates a search returns if headers hide some of the nearest. Their content must be read to tell.
 const MAX_CANDIDATES: usize = 100;
-
-/// How many of the newest parked rows, and of the unconfirmed ones, are searched for a provider's faults.
-const MAX_CLOSED_DOUBTS: i64 = 5000;
 
 /// How long a missing control is reported if nothing is found meanwhile.
 const REPORTED_FOR: Duration = Duration::from_secs(86_400);
@@ -115,30 +112,6 @@ impl Ledger {
             .map(|row| matches(&read_content(&row.content).unwrap_or_default()).then_some(row.id));
         let found = self.run(async |connection| query.fetch_all(connection).await);
         Ok(found.await?.into_iter().flatten().collect())
-    }
-
-    /// When a provider was last in trouble: now if its breaker is tripped or its faults keep a row open, and otherwise
-    /// at the last request that they left parked or unconfirmed.
-    pub async fn last_trouble(&self, provider: &str) -> Result<Option<DateTime<Utc>>, LedgerError> {
-        let query = sqlx::query_scalar!(
-            "select coalesce((select now() from closed_provider where provider = $1 limit 1), (
-                select max(at) from (
-                    select provider, doubt_cause, now() as at from entry where due_at is not null and attempt > 0
-                    union all
-                    (select provider, doubt_cause, last_request_at from entry where parked_at is not null
-                     order by parked_at desc limit $2)
-                    union all
-                    (select provider, doubt_cause, last_request_at from entry where phase = 'unconfirmed'
-                        -- A large ledger lacks this index until `nuncio migrate`.
-                        and accepted_at > case when to_regclass('entry_phase') is null
-                            then now() - make_interval(secs => $3) else '-infinity' end
-                     order by accepted_at desc limit $2)) other
-                where provider = $1 and doubt_cause not in ('worker_lost', 'ledger_restored', 'key_mismatch')))",
-            provider,
-            MAX_CLOSED_DOUBTS,
-            seconds(MAX_INCIDENT),
-        );
-        self.fetch_one(query).await
     }
 
     /// Entries are indexed by intake time, so it also searches near the intake of those in doubt, which for scheduled

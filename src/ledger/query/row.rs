@@ -167,7 +167,7 @@ impl Row {
         let text = self.last_text.as_deref().unwrap_or_default();
         self.phase == Phase::Suppressed
             && (self.reason.as_deref() == Some(NotSent::SameText.as_str())
-                || text.contains("was sent the same text"))
+                || text.contains(" sent the same text"))
     }
 
     /// `expires_at` has passed.

@@ -24,6 +24,7 @@ use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::ledger::{Ledger, LedgerError};
+use crate::ops::status::findings::age;
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
 
@@ -80,6 +81,9 @@ struct Circumstances {
     over_budget_until: Option<DateTime<Utc>>,
     /// It waits for the channel's send window.
     outside_send_window: bool,
+    /// The command that may still find a parked notification in its provider's log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reconcile: Option<String>,
 }
 
 /// An unclassified response without the recipient and content that it may echo.
@@ -163,6 +167,15 @@ impl Explanation {
                 .find_map(|entry| entry.category.clone()),
             over_budget_until,
             outside_send_window: waits_for_window(&row),
+            reconcile: (row.phase == Phase::Parked && names.listable.contains(&row.provider)).then(
+                || {
+                    let since = age(row.first_request_at.unwrap_or(row.accepted_at), row.now);
+                    format!(
+                        "nuncio reconcile --full --since {since} --provider {}",
+                        row.provider
+                    )
+                },
+            ),
         };
         Ok(Self {
             history: ledger.history(row.id).await?,
@@ -210,6 +223,11 @@ impl Explanation {
         if all.outside_send_window {
             remarks.push("It is waiting for the channel's `send_window` to open.".into());
         }
+        remarks.extend(all.reconcile.as_ref().map(|command| {
+            text![format!(
+                "The provider's log may show it by now. Before you decide, run `{command}`."
+            )]
+        }));
         remarks
     }
 

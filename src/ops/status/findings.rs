@@ -426,7 +426,7 @@ pub(crate) fn timestamp(at: DateTime<Utc>) -> String {
 }
 
 /// A value for `--since` that includes `since`, with a margin for the time it takes to run the command.
-pub(super) fn age(since: DateTime<Utc>, now: DateTime<Utc>) -> String {
+pub(crate) fn age(since: DateTime<Utc>, now: DateTime<Utc>) -> String {
     match (now - since).num_minutes().max(0) + 5 {
         minutes @ ..120 => format!("{minutes}m"),
         minutes => format!("{}h", minutes / 60 + 1),

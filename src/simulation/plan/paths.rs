@@ -206,8 +206,6 @@ fn decide(
         other_scope: false,
         hidden_by: None,
         trust_absence: situation.trust_absence,
-        is_first_request: false,
-        provider_in_trouble: false,
         // The faults are independent, so other messages are accepted and logged meanwhile.
         controls: ControlResult::Found,
         empty_reads: 0,

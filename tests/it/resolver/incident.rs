@@ -133,72 +133,49 @@ async fn kill_after(earlier: &[&str], flow: Flow) -> (Account, Proxy) {
 }
 
 #[tokio::test]
-async fn a_kill_during_an_incident_needs_a_later_control_even_after_its_signs_have_gone() {
-    for (earlier, sign) in [
-        ("incident", "select"),
-        (
-            "incident",
-            "update entry set phase = 'parked', parked_at = now(), due_at = null where key = 'incident'",
-        ),
-        (
-            "incident",
-            "update entry set phase = 'unconfirmed', settled_at = now(), due_at = null where key = 'incident'",
-        ),
-        (
-            "before",
-            "insert into closed_provider (provider, cause, detail, opens_at, times)
-             values ('mail', 'failing', '', now(), 1)",
-        ),
-    ] {
-        let (account, _proxy) = kill_after(&[earlier], Flow::HoldResponses).await;
-        account.execute(sign).await;
-        account.run(&["12 min"], STALLED).await;
-        account.execute("delete from closed_provider").await;
-        account.run(&["1 min"; 2], |key, _| key != "killed").await;
-        assert_eq!(account.copies(["killed"]), [1], "{sign}");
-        account
-            .assert_row("killed", Sending, NO_LATER_CONTROL)
-            .await;
-    }
-}
-
-#[tokio::test]
-async fn a_kill_during_an_incident_whose_signs_end_within_the_settle_time_is_no_plain_crash() {
-    let (account, _proxy) = kill_after(&["incident"], Flow::HoldResponses).await;
-    let earlier =
-        "update entry set last_request_at = now() - interval '5 min' where key = 'incident'";
-    account.execute(earlier).await;
-    account.run(&["2 min"], STALLED).await;
-    account.run(&["4 min"], |key, _| key != "killed").await;
-    account.assert_row("incident", Sent, "asked mail").await;
-    account.run(&["6 min"], |key, _| key != "killed").await;
-    assert_eq!(account.copies(["killed"]), [1]);
+async fn a_crash_behind_a_late_log_is_parked_and_a_full_reconciliation_is_offered_first() {
+    let (account, _proxy) = kill_after(&["before"], Flow::HoldResponses).await;
+    account.run(&["12 min"; 3], STALLED).await;
     account
         .assert_row("killed", Sending, NO_LATER_CONTROL)
         .await;
-}
-
-#[tokio::test]
-async fn a_kill_whose_lookup_has_failed_is_no_plain_crash() {
-    let (account, proxy) = kill_after(&["before"], Flow::HoldResponses).await;
-    proxy.set_flow(Flow::Refuse);
-    account.run(&["12 min"], STALLED).await;
-    proxy.set_flow(Flow::Pass);
-    account.run(&["2 min"; 2], STALLED).await;
+    assert_eq!(account.world.row("mail", "killed").await.empty_reads, 1);
+    account.run(&["30 min"], STALLED).await;
+    account.assert_row("killed", Parked, NO_LATER_CONTROL).await;
     assert_eq!(account.copies(["killed"]), [1]);
-    account
-        .assert_row("killed", Sending, NO_LATER_CONTROL)
-        .await;
+    let explained = account.explain("killed").await;
+    let (before_resend, _) = explained.split_once("--resend").unwrap();
+    assert!(
+        before_resend.contains("nuncio reconcile --full"),
+        "{explained}"
+    );
 }
 
 #[tokio::test]
-async fn a_plain_crash_on_a_quiet_account_is_resent_despite_an_incident_long_ago() {
-    let (account, _proxy) = kill_after(&["incident", "before"], Flow::Hold).await;
-    let sql = "update entry set phase = 'parked', parked_at = now(), due_at = null,
-        first_request_at = now() - interval '2 days', last_request_at = now() - interval '2 days' where key = 'incident'";
-    account.execute(sql).await;
+async fn a_request_lost_in_a_crash_is_resent_once_the_log_shows_a_later_message() {
+    let (account, _proxy) = kill_after(&["before"], Flow::Hold).await;
     account.run(&["12 min"], COMPLETE).await;
+    assert_eq!(account.copies(["killed"]), [0]);
+    account.send(&["after"]).await;
+    account.run(&["1 min"], COMPLETE).await;
     assert_eq!(account.copies(["killed"]), [1]);
+}
+
+#[tokio::test]
+async fn at_least_once_waits_for_a_lagging_log_that_it_never_trusts_and_then_counts() {
+    let mut account = Account::new(AtLeastOnce).await;
+    account.settings = "server_token = \"t\"\ntrust_absence = \"never\"";
+    let keys = ["lost-request", "lost-response", "after"];
+    account.send(&keys).await;
+    account.run(&["11 min"], EMPTY).await;
+    assert_eq!(account.copies(keys), [0, 1, 1]);
+    assert!(!account.blames_log().await);
+    account.run(&["1 min"], COMPLETE).await;
+    assert_eq!(account.copies(keys), [1; 3]);
+    assert_eq!(
+        account.world.row("mail", keys[0]).await.possible_duplicates,
+        1
+    );
 }
 
 #[tokio::test]
