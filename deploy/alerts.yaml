@@ -323,6 +323,15 @@ groups:
           summary: "Provider {{ $labels.provider }} is unavailable: {{ $labels.cause }}"
           runbook_url: runbook.md#task-a-provider-is-unavailable
 
+      # A provider that recovers at once is used again within a quarter of an hour.
+      - alert: NuncioProviderAvoided
+        expr: max by (cluster, namespace, job, channel, provider, country) (nuncio_health_finding{code="provider_avoided"}) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Channels avoid provider {{ $labels.provider }}{{ with $labels.country }} for {{ . }}{{- end }}"
+          runbook_url: runbook.md#task-a-provider-is-unavailable
+
       # A receipt may still settle them within minutes.
       - alert: NuncioParked
         expr: |

@@ -47,7 +47,7 @@
 //! 8. The database's clock decides; a worker's clock only measures durations.
 //! 9. No connection, transaction or lock is held across a provider call, so a pool of one is enough.
 //! 10. Nothing vanishes: published = rows + duplicates + quarantined. An accepted message counts once per recipient.
-//! 11. Another provider is used only if all earlier attempts certainly had no effect.
+//! 11. Another provider is used only if all earlier attempts certainly had no effect, or the copy is counted.
 //! 12. Content, recipients and secrets never reach a log, a metric or an error message (see [`telemetry`]).
 //!
 //! `docs/internals/proof.md` lists the tests for each.

@@ -146,6 +146,13 @@ impl RunningProcess {
             return Ok(None);
         }
         self.spawn_background(breakers.clone().keep_polling(self.background_stop.clone()));
+        if is_worker || roles.contains(&Role::Resolver) {
+            let providers = self.config.providers.iter();
+            for provider in providers.filter(|it| self.config.names.has_spare(&it.name)) {
+                let (client, stop) = (self.client.clone(), self.background_stop.clone());
+                self.spawn_background(breakers.clone().watch(provider.clone(), client, stop));
+            }
+        }
         let limiters = Limiters::new(&self.config, &self.ledger, &self.metrics);
         if roles.contains(&Role::Resolver) {
             self.start_resolver(&breakers, &limiters);

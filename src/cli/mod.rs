@@ -348,7 +348,7 @@ async fn command(cli: Cli) -> ExitCode {
             .await
         }
         Command::Providers(args) => match args.command {
-            None => print(&provider_list::run(args.json)),
+            None => print(&provider_list::run(args.json, cli.config.exists().then(outline)).await),
             Some(providers::ProvidersCommand::Try(args)) => on_ledger!(providers::try_now, &args),
         },
         Command::Workers(args) => {

@@ -1,17 +1,76 @@
-//! `nuncio providers` without a subcommand: the table of supported services.
+//! `nuncio providers` without a subcommand: the table of supported services, and the providers that are avoided.
+
+use std::time::Duration;
 
 use comfy_table::ContentArrangement;
+use serde::Serialize;
 
+use crate::config::{ConfiguredNames, Outline};
+use crate::ledger::Ledger;
+use crate::ops::status::findings::HealthFinding;
+use crate::ops::status::outages::Outages;
 use crate::output::table::table;
+use crate::output::terminal::print_stderr;
 use crate::provider::SERVICES;
 use crate::provider::guarantees::{HEADER, ServiceSummary, row};
+use crate::section::ConfigErrors;
 
-pub(super) fn run(json: bool) -> String {
+/// The table needs no database, so it does not wait long for one.
+const LEDGER_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Serialize)]
+struct ServiceJson<'a> {
+    #[serde(flatten)]
+    summary: ServiceSummary,
+    /// Of the configured providers of this kind. `None` if the ledger was not read.
+    avoided: Option<Vec<&'a HealthFinding>>,
+}
+
+/// `outline` is `None` if there is no configuration file.
+pub(super) async fn run(json: bool, outline: Option<Result<Outline, ConfigErrors>>) -> String {
+    let Some(outline) = outline else {
+        return render(json, &ConfiguredNames::default(), None);
+    };
+    let read = async {
+        let outline = outline.map_err(|errors| anyhow::anyhow!("{errors}"))?;
+        let ledger = Ledger::open(&outline)?;
+        let outages = tokio::time::timeout(LEDGER_TIMEOUT, Outages::read(&ledger)).await;
+        let outages = outages.map_err(|_| anyhow::anyhow!("the database did not respond"))??;
+        anyhow::Ok(render(
+            json,
+            &outline.names,
+            Some(&outages.avoided(&outline.names)),
+        ))
+    };
+    read.await.unwrap_or_else(|error| {
+        print_stderr(&format_args!(
+            "nuncio: cannot check whether a provider is avoided: {error}"
+        ));
+        render(json, &ConfiguredNames::default(), None)
+    })
+}
+
+fn render(json: bool, names: &ConfiguredNames, avoided: Option<&[HealthFinding]>) -> String {
     let services = SERVICES.iter().map(|(_, service)| *service);
     if json {
-        let services: Vec<_> = services.map(ServiceSummary::from).collect();
-        return serde_json::to_string(&services).unwrap_or_default();
+        let kind = |it: &HealthFinding| Some(names.kinds.get(it.provider.as_ref()?)?.as_str());
+        let services = services.map(|service| ServiceJson {
+            summary: service.into(),
+            avoided: avoided.map(|all| {
+                all.iter()
+                    .filter(|it| kind(it) == Some(service.name))
+                    .collect()
+            }),
+        });
+        return serde_json::to_string(&services.collect::<Vec<_>>()).unwrap_or_default();
     }
+    let avoided = avoided.into_iter().flatten();
+    let avoided = avoided.map(|it| {
+        format!(
+            "\n\n{}. {}\nTo use it now: {}",
+            it.headline, it.details, it.command
+        )
+    });
     let mut table = table(HEADER);
     table.set_content_arrangement(ContentArrangement::Dynamic);
     table.add_rows(services.clone().map(row));
@@ -19,12 +78,13 @@ pub(super) fn run(json: bool) -> String {
     format!(
         "{table}\n\nIf a message is still in doubt after that, the channel's policy decides: at-most-once parks \
          it for an operator, at-least-once resends it and counts a possible duplicate.\n{}",
-        remarks.collect::<String>()
+        remarks.chain(avoided).collect::<String>()
     )
 }
 
 #[test]
 fn every_service_is_listed() {
+    let run = |json| render(json, &ConfiguredNames::default(), None);
     let text = run(false);
     for (name, service) in SERVICES {
         let remark = format!("\n{name}: {}", service.remark);

@@ -29,11 +29,11 @@ pub struct ProvidersArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum ProvidersCommand {
-    /// Test an unavailable provider now, with one message.
+    /// Test an unavailable provider now, with one message, and stop avoiding it.
     Try(TryArgs),
 }
 
-/// Test an unavailable provider now, with one message, instead of up to a minute later.
+/// Test an unavailable provider now, with one message, instead of up to a minute later, and stop avoiding it.
 ///
 /// Use it after fixing credentials, the account or the network. If a secret has changed, restart the workers first: they
 /// test with the secret they have loaded.
@@ -65,7 +65,7 @@ pub(super) async fn try_now(
 ) -> Result<u8, OpsError> {
     let test = providers::test(ledger, names, &args.name, START_TIMEOUT).await?;
     let (result, code, closed) = match &test {
-        ProviderTest::Available => ("open", DONE, None),
+        ProviderTest::Available | ProviderTest::Restored => ("open", DONE, None),
         ProviderTest::Accepted(provider) => ("accepted", DONE, Some(provider.into())),
         ProviderTest::Failed(provider) => ("closed", NOT_FOUND, Some(provider.into())),
         ProviderTest::Untested(_) => ("untested", NOT_CHANGED, None),

@@ -106,6 +106,13 @@ impl ConfiguredNames {
         names
     }
 
+    /// Whether some channel has this provider and another.
+    #[must_use]
+    pub fn has_spare(&self, provider: &str) -> bool {
+        let mut lists = self.channel_providers.values();
+        lists.any(|list| list.len() > 1 && list.iter().any(|name| name == provider))
+    }
+
     fn add_channel(&mut self, name: &str, channel: &Value<'_>) {
         let key = |key: &str| channel.as_table()?.get(key);
         let text = |name: &str| key(name).and_then(Value::as_str);

@@ -153,6 +153,11 @@ impl Ingester {
             Route::Unavailable(_) => 0,
         };
 
+        // The due-row poller chooses the message that tries an avoided provider.
+        let awaits_trial = slots
+            .take_if(|_| lane.due_trials(provider).next().is_some())
+            .is_some();
+
         let (now, key) = writer.render_inputs(batch.len()).await?;
         let channel = ChannelState {
             slots_provider: (!lane.channel.routes_by_region()).then_some(provider),
@@ -210,7 +215,7 @@ impl Ingester {
             results.extend(late.map(|(index, _)| (index, Err(withdrawn()))));
             results.extend(copies::store(&writer, with_copies, &key).await?);
         }
-        if lane.channel.max_attachments.is_some() {
+        if awaits_trial || lane.channel.max_attachments.is_some() {
             lane.due.notify_one();
         }
         results.sort_by_key(|(index, _)| *index);

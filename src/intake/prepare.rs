@@ -80,12 +80,13 @@ pub(super) fn prepare(
         add_unsubscribe_link(channel, key, &mut notification)?;
     }
     let first = &channel.providers[provider];
-    let provider =
-        match first.serves(&notification) && !lane.breakers.is_avoided(first, &notification) {
-            true => provider,
-            false => route::next(&lane.preferred_for(&notification), None, false)
-                .unwrap_or_else(|| channel.first_provider_for(&notification)),
-        };
+    let provider = match first.serves(&notification)
+        && !lane.breakers.is_route_avoided(first, &notification)
+    {
+        true => provider,
+        false => route::next(&lane.preferred_for(&notification), None, false)
+            .unwrap_or_else(|| channel.first_provider_for(&notification)),
+    };
     let (provider, request) = render(channel, provider, &notification)?;
     if let Some(template) = template {
         let (size, copies) = (stored(&notification.content).len(), recipients.all.len());

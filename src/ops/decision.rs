@@ -112,7 +112,7 @@ impl Declined {
 }
 
 /// [`decide`], with the checks against the configuration and receipts. A resend moves to a provider that the channel
-/// still has.
+/// still has, and one that was certainly not sent starts again with the first.
 pub(super) fn decide_checked(
     names: &ConfiguredNames,
     row: &Row,
@@ -140,12 +140,16 @@ pub(super) fn decide_checked(
             ),
         });
     }
-    Ok(
-        match names.replacement_provider(row).filter(|_| is_resend) {
-            Some(provider) => change.with(provider.into()),
-            None => change,
-        },
-    )
+    let provider = if row.phase.certainly_not_sent() {
+        // The worker skips those that are unavailable or avoided.
+        names.providers_of(&row.channel).first().map(String::as_str)
+    } else {
+        names.replacement_provider(row)
+    };
+    Ok(match provider.filter(|_| is_resend) {
+        Some(provider) => change.with(provider.into()),
+        None => change,
+    })
 }
 
 /// The transition for a decision about the row that was shown.

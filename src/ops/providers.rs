@@ -20,6 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The result of [`test()`].
 pub(crate) enum ProviderTest {
     Available,
+    /// It was available but avoided, and channels use it again.
+    Restored,
     /// It accepted a message, and becomes available unless receipts refuse the account again.
     Accepted(UnavailableProvider),
     Failed(UnavailableProvider),
@@ -31,6 +33,10 @@ impl ProviderTest {
     pub(crate) fn describe(&self, name: &str) -> RichText {
         match self {
             Self::Available => format!("Provider {} is available.", format::name(name)).into(),
+            Self::Restored => {
+                let name = format::name(name);
+                format!("Provider {name} is no longer avoided. The next messages test it, and one failure is enough to leave again.").into()
+            }
             Self::Accepted(one) => text!["The test message was accepted. ", describe_provider(one)],
             Self::Failed(one) => text!["The test failed. ", describe_provider(one)],
             Self::Untested(reason) => reason.clone(),
@@ -38,7 +44,7 @@ impl ProviderTest {
     }
 }
 
-/// Asks the workers to probe a provider. Gives up if none has started within `start_timeout`.
+/// Stops avoiding a provider, and asks the workers to probe it. Gives up if none has started within `start_timeout`.
 pub(crate) async fn test(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -50,8 +56,13 @@ pub(crate) async fn test(
     if let Some(pause) = outages.pause(PauseTarget::Provider, name) {
         return Ok(ProviderTest::Untested(describe_pause_with_command(pause)));
     }
+    let was_avoided = ledger.end_avoidance(name).await?;
     let Some(before) = outages.provider(name) else {
-        return Ok(ProviderTest::Available);
+        return Ok(if was_avoided {
+            ProviderTest::Restored
+        } else {
+            ProviderTest::Available
+        });
     };
     if !before.cause.needs_probe() {
         let reason = describe_provider(before).then(" A test would not shorten this wait.");

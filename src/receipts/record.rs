@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::describe;
 use crate::domain::identity::{generation_of, notification_of};
 use crate::domain::phase::Phase;
-use crate::domain::receipt::{ReceiptEffect, ReceiptScope};
+use crate::domain::receipt::{Delivery, ReceiptEffect, ReceiptScope};
 use crate::domain::settle::Source;
 use crate::ledger::receipt::{DeliveryUpdate, IncomingReceipt, ReceiptHistoryEntry, ReceiptTarget};
 use crate::ledger::suppression::{ReceiptSuppression, SuppressionReason};
@@ -157,7 +157,11 @@ impl ReceiptRecorder {
             let Some((id, subject)) = subject else {
                 continue;
             };
-            let effect = ReceiptEffect::on(subject.phase, subject.in_doubt, subject.held);
+            let effect = if subject.is_ignored {
+                ReceiptEffect::None
+            } else {
+                ReceiptEffect::on(subject.phase, subject.in_doubt, subject.held)
+            };
             let other = conflicting_provider_id(incoming, subject);
             let result = describe::result(effect, other);
             self.count(incoming, result);
@@ -237,6 +241,7 @@ fn updates<'r>(batch: &'r [IncomingReceipt], ids: &[Option<Uuid>]) -> Vec<Delive
         let this = DeliveryUpdate {
             id,
             provider,
+            generation: receipt.reference.map(generation_of),
             provider_id: receipt.provider_id.as_deref(),
             delivery: receipt.delivery,
             at: receipt.at,
@@ -244,7 +249,17 @@ fn updates<'r>(batch: &'r [IncomingReceipt], ids: &[Option<Uuid>]) -> Vec<Delive
             text: &receipt.text,
         };
         let best = updates.entry(id).or_insert_with(|| this.clone());
-        if (best.delivery, best.error_code) < (this.delivery, this.error_code) {
+        let rank = |one: &DeliveryUpdate<'r>, other: &DeliveryUpdate<'r>| {
+            // The ledger ignores an earlier provider's `undelivered`, which therefore must not displace another receipt.
+            let key = |it: &DeliveryUpdate<'_>| it.generation.unwrap_or(u32::MAX);
+            let is_earlier = one.provider != other.provider && key(one) < key(other);
+            (
+                !is_earlier || one.delivery != Delivery::Undelivered,
+                one.delivery,
+                one.error_code,
+            )
+        };
+        if rank(best, &this) < rank(&this, best) {
             *best = this;
         }
     }

@@ -5,7 +5,7 @@
 //! of the round, so that one lookup of each closing control follows all of theirs.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -34,8 +34,8 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
 #[derive(Default)]
 pub(super) struct SharedControls {
     round: Mutex<Round>,
-    /// Rows that wait for the end of the round.
-    waiting: AtomicUsize,
+    /// Each row that waits for the end of the round holds a clone, which a cancelled lookup drops.
+    waiting: Arc<()>,
     /// Locked during a query or lookup, so that each is made once.
     cache: tokio::sync::Mutex<Cache>,
 }
@@ -77,7 +77,7 @@ type Checked = Result<ControlResult, LookupResult>;
 
 impl SharedControls {
     pub(super) fn waiting(&self) -> usize {
-        self.waiting.load(Ordering::Relaxed)
+        Arc::strong_count(&self.waiting) - 1
     }
 
     /// Starts the next round if this one is full, or if `is_idle` says that no more rows will join it soon.
@@ -129,10 +129,9 @@ impl LogSession<'_> {
         }
         // Only the lookup queue has enough lookups to share.
         if checked.as_ref().is_ok_and(|it| it.is_found()) && self.lease.probes_log {
-            shared.waiting.fetch_add(1, Ordering::Relaxed);
+            let _waiting = shared.waiting.clone();
             let ended = round_ended.cancelled();
             let ended = self.lease.stop.run_until_cancelled(ended).await;
-            shared.waiting.fetch_sub(1, Ordering::Relaxed);
             ended.ok_or(Interrupted::NoPermit)?;
         }
         if checked.as_ref().is_ok_and(|it| !it.is_lacking()) {

@@ -21,6 +21,14 @@ use crate::provider::{Message, Provider, Request};
 use crate::worker::attachments::{LoadError, run_blocking};
 use crate::worker::gate::Gate;
 
+/// What can be known of a row only with its attachments.
+#[derive(Default)]
+struct Rendered {
+    request: Option<Request>,
+    /// See [`Case::has_spare`].
+    has_spare: bool,
+}
+
 impl Resolver {
     /// Gathers evidence until [`resolve`] needs no more. Also returns whether a request was made. A dry run makes no
     /// replay. `None`: there was no memory for the row's attachments, and nothing was done.
@@ -30,14 +38,14 @@ impl Resolver {
         channel: &Channel,
         lease: &Lease,
     ) -> Result<Option<(Case, bool)>, LedgerError> {
-        let request = match self.load_request(row, channel, lease.since).await {
-            Ok(request) => request,
-            Err(LoadError::Missing) => None,
+        let rendered = match self.load_request(row, channel, lease.since).await {
+            Ok(rendered) => rendered,
+            Err(LoadError::Missing) => Rendered::default(),
             Err(LoadError::Busy) => return Ok(None),
             Err(LoadError::Ledger(error)) => return Err(error),
         };
         let mut gate = self.gate(row, channel, lease);
-        let gathered = self.gather(row, channel, lease, request, &mut gate).await;
+        let gathered = self.gather(row, channel, lease, rendered, &mut gate).await;
         gate.refund_unused_budget().await;
         gathered.map(Some)
     }
@@ -47,12 +55,15 @@ impl Resolver {
         row: &StaleRow,
         channel: &Channel,
         lease: &Lease,
-        request: Option<Request>,
+        Rendered { request, has_spare }: Rendered,
         gate: &mut Gate<'_>,
     ) -> Result<(Case, bool), LedgerError> {
         let provider = self.providers.get(&*row.provider);
         let size = total_size(&row.notification.content.attachments);
         let mut case = run_blocking(size, || case(row, channel, provider, request.as_ref()));
+        case.has_spare = has_spare;
+        case.provider_is_failing =
+            provider.is_some_and(|own| !self.breakers.is_healthy(own, Some(&row.notification)));
         // Only a replay needs it, and it may hold memory for attachments.
         let request = request.filter(|_| case.capability.dedupe.window().is_some());
         if row.undecodable.is_some() {
@@ -122,10 +133,10 @@ impl Resolver {
         row: &StaleRow,
         channel: &Channel,
         since: Instant,
-    ) -> Result<Option<Request>, LoadError> {
+    ) -> Result<Rendered, LoadError> {
         let provider = self.providers.get(&*row.provider);
         let Some(provider) = provider.filter(|_| row.undecodable.is_none()) else {
-            return Ok(None);
+            return Ok(Rendered::default());
         };
         let mut notification = row.notification.clone();
         let attachments = &mut notification.content.attachments;
@@ -133,10 +144,21 @@ impl Resolver {
             .attachments
             .load(&self.ledger, attachments, since + RATE_LIMIT_WAIT)
             .await?;
+        let size = total_size(attachments);
+        let message = Message::new(channel, &notification, row.generation);
+        let has_spare = channel.policy == Policy::AtLeastOnce
+            && channel.providers.iter().any(|spare| {
+                spare.name != provider.name
+                    && spare.serves(&notification)
+                    && self.breakers.is_healthy(spare, Some(&notification))
+                    && run_blocking(size, || spare.request(&message).is_ok())
+            });
         let request = self
             .request(row, &notification, channel, provider, since)
             .await?;
-        Ok(request.map(|request| memory.transfer(&mut notification.content.attachments, request)))
+        let request =
+            request.map(|request| memory.transfer(&mut notification.content.attachments, request));
+        Ok(Rendered { request, has_spare })
     }
 
     /// The request with the claimed bytes, even after a configuration change, if the provider would deduplicate it.
@@ -239,6 +261,12 @@ fn case(
         sends_left: row.sends < channel.max_sends,
         possible_duplicates: row.possible_duplicates,
         resends: channel.resends,
+        deadline: channel.resends.deadline(
+            row.expires_in
+                .map(|left| left.saturating_add(row.doubt_age)),
+        ),
+        has_spare: false,
+        provider_is_failing: false,
         replay_exhausted: row.repeated_in_vain,
         empty_reads: row.empty_reads,
         checks: row.checks,

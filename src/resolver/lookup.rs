@@ -117,7 +117,8 @@ impl Drop for ActiveLookup<'_> {
 
 impl Resolver {
     /// Looks a row up, and adds to `case` what the controls say and how long lookups have been failing.
-    /// `None` means that it got no permit, which says nothing about the row or the log.
+    /// `None` means that it got no permit, which says nothing about the row or the log. A row with a deadline waits at
+    /// most one request timeout beyond it.
     pub(super) async fn look_up(
         &self,
         row: &StaleRow,
@@ -140,21 +141,20 @@ impl Resolver {
             lease,
             progress_within: channel.resolve_within,
         };
-        let read = async {
-            if case.needs_controls() {
-                return session.look_up_with_controls(row, channel, case).await;
-            }
-            let mut result = session.read_row(row, channel).await?;
-            if case.capability.look_up.is_by_recipient()
-                && let LookupResult::Found(ids) = result
-            {
-                result = self.own_records(&session, row, channel, ids).await?;
-            }
-            Ok(result)
-        };
-        let result = match self.keep_lease(row, lease, read).await {
+        let left = case.until_deadline();
+        let limit = left.map_or(Duration::MAX, |left| {
+            left.saturating_add(case.request_timeout)
+        });
+        let search = timeout(limit, session.search(row, channel, case));
+        let search = search.map(|result| result.unwrap_or(Err(Interrupted::NoPermit)));
+        let searched = self.keep_lease(row, lease, search).await;
+        case.since_read = lease.since.elapsed();
+        let result = match searched {
             Ok(read) => read,
-            Err(Interrupted::NoPermit) => return Ok(None),
+            Err(Interrupted::NoPermit) => {
+                let is_late = case.is_overdue() && !lease.stop.is_cancelled();
+                return Ok(is_late.then(|| failed("none came before the deadline for the resend")));
+            }
             Err(Interrupted::Ledger(error)) => return Err(error),
         };
         let has_failed = matches!(result, LookupResult::Failed { .. })
@@ -264,6 +264,28 @@ impl Resolver {
 }
 
 impl LogSession<'_> {
+    /// [`LogSession::read_row`], with the checks that its result needs.
+    async fn search(
+        &self,
+        row: &StaleRow,
+        channel: &Channel,
+        case: &mut Case,
+    ) -> Result<LookupResult, Interrupted> {
+        // After the deadline, the controls must not use up the time in which the row can be found.
+        if !case.needs_controls() || case.is_overdue() {
+            match self.read_row(row, channel).await? {
+                LookupResult::Found(ids) if case.capability.look_up.is_by_recipient() => {
+                    return self.resolver.own_records(self, row, channel, ids).await;
+                }
+                LookupResult::Absent if case.needs_controls() => {}
+                result @ (LookupResult::Found(_)
+                | LookupResult::Absent
+                | LookupResult::Failed { .. }) => return Ok(result),
+            }
+        }
+        self.look_up_with_controls(row, channel, case).await
+    }
+
     /// Searches for a row's requests.
     pub(super) async fn read_row(
         &self,

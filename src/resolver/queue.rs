@@ -20,6 +20,7 @@ use super::lookup::{MAX_PAUSE, ProviderLog};
 use super::verdict::CheckResult;
 use super::{Lease, Resolver, ResolverReport, SCAN_SHARE, joined, rows_for_rate};
 use crate::domain::capability::Capability;
+use crate::domain::policy::Policy;
 use crate::ledger::LedgerError;
 use crate::ledger::status::backlog::{BacklogSelection, ResolverStep, SelectedChannel};
 use crate::lock::Mutex;
@@ -169,6 +170,7 @@ impl CheckQueue {
     /// How many rows this queue may hold now.
     fn window(&self) -> usize {
         let resolver = &self.resolver;
+        let resends = || resolver.resends.lock().available(Instant::now()) as usize;
         let window = match self.step {
             ResolverStep::Lookup => self.log().map_or(0, ProviderLog::capacity),
             ResolverStep::Replay => {
@@ -177,9 +179,8 @@ impl CheckQueue {
                     .map_or(usize::MAX, |limiter| rows_for_rate(limiter, Duration::ZERO))
                     .min(CONCURRENCY)
             }
-            ResolverStep::Policy => {
-                CONCURRENCY.min(resolver.resends.lock().available(Instant::now()) as usize)
-            }
+            ResolverStep::Policy => CONCURRENCY.min(resends()),
+            ResolverStep::Deadline => resends(),
         };
         window.min(resolver.batch as usize)
     }
@@ -209,6 +210,11 @@ impl CheckQueue {
             name: &channel.name,
             paused: resolver.breakers.channel_paused(&channel.name).is_some(),
             resolve_within: channel.resolve_within,
+            resends: channel.policy == Policy::AtLeastOnce && channel.resends.max > 0,
+            resend_within: channel.resends.within,
+            has_spare: channel.providers.iter().any(|spare| {
+                *spare.name != *self.provider && resolver.breakers.is_healthy(spare, None)
+            }),
         });
         let log = resolver.logs.get(&*self.provider);
         BacklogSelection {

@@ -18,11 +18,14 @@ use crate::ledger::status::backlog::ResolverStep;
 use crate::lock::Mutex;
 use crate::worker::templates::in_use;
 
-const ALL_STEPS: [ResolverStep; 3] = [
+const ALL_STEPS: [ResolverStep; 4] = [
     ResolverStep::Replay,
     ResolverStep::Lookup,
     ResolverStep::Policy,
+    ResolverStep::Deadline,
 ];
+/// The steps that `resolver.max_resends` limits.
+const RESEND_STEPS: [ResolverStep; 2] = [ResolverStep::Policy, ResolverStep::Deadline];
 /// How often a database that failed is checked for accepting writes.
 const RECOVERY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -122,10 +125,10 @@ impl Scheduler {
                 self.join_queues().await?;
                 // Lookups leave rows to the policy: resends over the budget, and rows at a failing log.
                 let held_back = std::mem::take(&mut self.report.lock().held_back);
-                if held_back == 0 && steps == [ResolverStep::Policy] {
+                if held_back == 0 && steps == RESEND_STEPS {
                     return Ok(());
                 }
-                steps = &[ResolverStep::Policy];
+                steps = &RESEND_STEPS;
             }
         }
         .await;
@@ -163,7 +166,7 @@ impl Scheduler {
                 let applies = match step {
                     ResolverStep::Replay => capability.dedupe.window().is_some(),
                     ResolverStep::Lookup => capability.look_up.times().is_some(),
-                    ResolverStep::Policy => true,
+                    ResolverStep::Policy | ResolverStep::Deadline => true,
                 };
                 if !applies || !self.running.insert((name.clone(), step)) {
                     continue;

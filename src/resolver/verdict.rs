@@ -95,7 +95,9 @@ pub(super) fn as_move(
         Verdict::Sent {
             provider_ids,
             source,
-        } => change.proof(*source, provider_ids.first().cloned()),
+        } => change
+            .proof(*source, provider_ids.first().cloned())
+            .with(row.provider.as_str().into()),
         // Replaces the provider's earlier message, which is not the reason.
         Verdict::Suppressed => change.text(&describe_decision(case, verdict)),
         Verdict::Failed
@@ -245,6 +247,11 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
         }
         Verdict::Requeue { new_key: false } => RESENT_ON_ABSENCE.into(),
         Verdict::Requeue { new_key: true } => format!("{RESENT_ON_ABSENCE} under a new key"),
+        Verdict::SendAgain { .. } if case.is_overdue() => format!(
+            "not settled within its deadline of {}, so {} sends it again: a possible duplicate",
+            rounded_duration(case.deadline.unwrap_or_default()),
+            case.policy
+        ),
         Verdict::SendAgain { .. } => format!(
             "cannot be settled, so {} sends it again: a possible duplicate",
             case.policy

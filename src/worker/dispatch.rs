@@ -38,7 +38,16 @@ pub(super) async fn dispatch(
             Ok(prepared) => prepared,
             Err(outcome) => {
                 let (notification, tried) = (&row.notification, outcome.into());
-                finish(lane, notification, row.claim, provider, tried, slot.permit).await;
+                finish(
+                    lane,
+                    notification,
+                    row.claim,
+                    provider,
+                    None,
+                    tried,
+                    slot.permit,
+                )
+                .await;
                 continue;
             }
         };
@@ -90,7 +99,16 @@ async fn record_and_send(lane: &Lane, ledger: &Ledger, changed: Vec<(RequestReco
                 let why = format!("cannot record the request in the ledger: {error}");
                 let tried = Outcome::not_sent(NotSent::LeaseTooShort, why).into();
                 let (notification, slot) = (&job.notification, job.slot.permit);
-                finish(lane, notification, job.claim, job.provider, tried, slot).await;
+                finish(
+                    lane,
+                    notification,
+                    job.claim,
+                    job.provider,
+                    None,
+                    tried,
+                    slot,
+                )
+                .await;
             }
         }
     }
@@ -116,12 +134,7 @@ async fn prepare(
     let turn = providers
         .iter()
         .position(|provider| attempt > 1 && *provider.name == *row.provider);
-    // Under a later key, a failover or an operator has chosen the provider.
-    let availabilities = match row.generation {
-        1 => lane.preferred_for(&row.notification),
-        _ => lane.availabilities_for(&row.notification),
-    };
-    let next = route::next(&availabilities, turn, in_doubt);
+    let next = route::next(&lane.availabilities_for(&row.notification), turn, in_doubt);
     let current = turn.filter(|turn| in_doubt || providers[*turn].serves(&row.notification));
     let first = || lane.channel.first_provider_for(&row.notification);
     let index = next.or(current).unwrap_or_else(first);
@@ -145,7 +158,15 @@ async fn prepare(
         Ok(memory) => memory,
         Err(error) => return (index, Err(error.into())),
     };
-    let (request, hash, new_key) = match run_blocking(size, || render(lane, index, row)) {
+    row.claim.resend.is_deduplicated =
+        in_doubt && run_blocking(size, || is_deduplicated(lane, index, row));
+    let mut alternatives = lane.alternatives(row, index).await.into_iter();
+    let (index, rendered) = run_blocking(size, || {
+        let other =
+            alternatives.find_map(|other| Some((other, Ok(render(lane, other, row).ok()?))));
+        other.unwrap_or_else(|| (index, render(lane, index, row)))
+    });
+    let (request, hash, new_key) = match rendered {
         Ok(rendered) => rendered,
         Err(error) => {
             return (
@@ -155,14 +176,35 @@ async fn prepare(
         }
     };
     let request = memory.transfer(&mut row.notification.content.attachments, request);
+    row.claim.resend.is_deduplicated &= !new_key;
+    let name = &providers[index].name;
     let record = (row.request_hash.is_none() || new_key).then(|| RequestRecord {
         id,
         attempt,
-        provider: providers[index].name.clone(),
+        provider: name.clone(),
         hash,
         new_key,
+        note: (in_doubt && **name != *row.provider).then(|| {
+            format!(
+                "in doubt at {}, so the resend goes to {name} under a new key",
+                row.provider
+            )
+        }),
     });
     (index, Ok((request, record)))
+}
+
+/// Whether its provider would recognize the request as a repeat for as long as the lease lasts.
+fn is_deduplicated(lane: &Lane, own: usize, row: &DueRow) -> bool {
+    let window = lane.channel.providers[own]
+        .adapter
+        .capability()
+        .dedupe
+        .window();
+    window
+        .zip(row.key_age)
+        .is_some_and(|(window, age)| age + lane.channel.lease <= window)
+        && render(lane, own, row).is_ok_and(|(.., new_key)| !new_key)
 }
 
 /// The request and its hash, and whether it needs a new send key because another request was recorded for this one.
@@ -172,19 +214,20 @@ fn render(
     row: &DueRow,
 ) -> Result<(Request, [u8; 32], bool), RenderError> {
     let mut provider = Cow::Borrowed(&lane.channel.providers[provider]);
-    // A row in doubt is bound to its provider, and has already been tried as a private copy if it needs to be one.
-    if row.claim.in_doubt {
+    let is_same_provider = *row.provider == *provider.name;
+    // A row in doubt has already been tried there as a private copy, if it needs to be one.
+    if row.claim.in_doubt && is_same_provider {
         provider.to_mut().private_copies = true;
     }
     let message = |generation| Message::new(&lane.channel, &row.notification, generation);
     let request = provider.request(&message(row.generation))?;
     let hash = request.hash();
-    let is_same_provider = *row.provider == *provider.name;
-    if row
-        .request_hash
-        .as_ref()
-        .is_none_or(|known| is_same_provider && known[..] == hash)
-    {
+    let keeps_key = match &row.request_hash {
+        Some(known) => is_same_provider && known[..] == hash,
+        // Only a new key keeps the request to the earlier provider in doubt.
+        None => is_same_provider || !row.claim.in_doubt,
+    };
+    if keeps_key {
         return Ok((request, hash, false));
     }
     let request = provider.request(&message(row.generation + 1))?;

@@ -1,5 +1,7 @@
 //! Turns the outcome of a claim into metrics and a transition for the settler.
 
+use std::time::Instant;
+
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::lane::Lane;
@@ -10,6 +12,7 @@ use crate::domain::change::Change;
 use crate::domain::notification::{Kind, Notification};
 use crate::domain::outcome::{NotSent, Outcome, describe, label};
 use crate::domain::phase::IllegalTransition;
+use crate::domain::policy::Policy;
 use crate::domain::route;
 use crate::domain::segments::segments;
 use crate::domain::settle::{Attempt, settle};
@@ -19,11 +22,13 @@ use crate::ledger::transition::unclassified::NewUnclassified;
 use crate::telemetry::metrics::result;
 
 /// Decides the transition for a claim and hands it to the settler. Every outcome of a worker passes through here.
+/// `expires` matters only if a request was made.
 pub(super) async fn finish(
     lane: &Lane,
     notification: &Notification,
     claim: OwnClaim,
     index: usize,
+    expires: Option<Instant>,
     tried: AttemptResult,
     slot: OwnedSemaphorePermit,
 ) {
@@ -38,7 +43,7 @@ pub(super) async fn finish(
     }
     if let Outcome::NotSent { cause, .. } = &mut outcome
         && *cause == NotSent::Unavailable
-        && must_back_off(lane, notification, &claim)
+        && must_back_off(lane, notification, &claim, index)
     {
         *cause = NotSent::NoRoute;
     }
@@ -65,7 +70,14 @@ pub(super) async fn finish(
         reason,
         address: notification.to.clone(),
     });
-    let decided = decide(lane, notification, &claim, index, &outcome);
+    let mut decided = decide(lane, notification, &claim, index, &outcome);
+    // The resolver must see new doubt by its deadline.
+    if decided.requested && !claim.in_doubt && channel.policy == Policy::AtLeastOnce {
+        let lifetime = expires.map(|end| end.saturating_duration_since(Instant::now()));
+        decided.wait = decided
+            .wait
+            .min(channel.resends.deadline(lifetime).or(decided.wait));
+    }
     let id = claim.id;
     match as_move(lane, notification, claim, index, outcome, decided) {
         Ok(change) => {
@@ -87,10 +99,13 @@ pub(super) async fn finish(
 }
 
 /// Whether the channel keeps claiming for providers that this notification cannot use.
-fn must_back_off(lane: &Lane, notification: &Notification, claim: &OwnClaim) -> bool {
+fn must_back_off(lane: &Lane, notification: &Notification, claim: &OwnClaim, index: usize) -> bool {
+    if claim.in_doubt {
+        let spare = failover(lane, notification, claim, index, NotSent::Unavailable).another;
+        return spare.is_none() && lane.has_healthy_provider();
+    }
     let mut providers = lane.channel.providers.iter();
-    !claim.in_doubt
-        && route::next(&lane.availabilities_for(notification), None, false).is_none()
+    route::next(&lane.availabilities_for(notification), None, false).is_none()
         && !providers.all(|one| one.serves(notification))
 }
 
@@ -103,7 +118,7 @@ fn decide(
     outcome: &Outcome,
 ) -> Change {
     let Failover { another, first } = if let Outcome::NotSent { cause, .. } = outcome {
-        failover(lane, notification, index, *cause)
+        failover(lane, notification, claim, index, *cause)
     } else {
         Failover::default()
     };
@@ -130,7 +145,20 @@ struct Failover {
     first: usize,
 }
 
-fn failover(lane: &Lane, notification: &Notification, index: usize, cause: NotSent) -> Failover {
+fn failover(
+    lane: &Lane,
+    notification: &Notification,
+    claim: &OwnClaim,
+    index: usize,
+    cause: NotSent,
+) -> Failover {
+    if claim.in_doubt {
+        let spare = lane.spares(notification, index).next();
+        return Failover {
+            another: spare.filter(|_| claim.resend.fails_over(cause)),
+            first: 0,
+        };
+    }
     let mut providers = lane.availabilities_for(notification);
     let mut first = lane.channel.first_provider_for(notification);
     // An avoided provider is the last resort after a refusal, but not while a spare is only slow.
@@ -170,8 +198,12 @@ fn as_move(
         Outcome::Accepted { provider_id, .. } => {
             let text = notification.content.text.as_deref();
             let sms = text.filter(|_| lane.channel.kind == Kind::Sms);
-            let sent = Move::accepted(claim, provider_id)?
+            let mut sent = Move::accepted(claim, provider_id)?
                 .with_segments(&lane.channel.name, sms.map(segments));
+            if !succeeded {
+                // A receipt from an earlier provider may have put that one on the row.
+                sent = sent.with(provider.name.clone());
+            }
             let capability = provider.adapter.capability();
             // Some receipts name the provider's id only.
             let by_provider_id =

@@ -1,8 +1,8 @@
-//! The runtime state of one channel: send slots, claimed jobs and the route to its providers.
+//! The runtime state of one channel: send slots and claimed jobs.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -11,16 +11,15 @@ use super::LINGER;
 use super::attachments::AttachmentBudget;
 use super::breakers::Breakers;
 use super::limiter::{Limiter, Limiters, Upload};
+pub use super::routing::Route;
 use super::settler::Settler;
 use super::slots::{Slot, Slots};
 use super::streams::{StreamGuard, Streams};
 use super::unreserved::Unreserved;
 use super::watermark::Watermark;
 use crate::config::{Channel, Retention};
-use crate::domain::breaker::Availability;
 use crate::domain::gate::Path;
 use crate::domain::notification::Notification;
-use crate::domain::route;
 use crate::domain::stream::{Gaps, Ordering};
 use crate::ledger::Ledger;
 use crate::ledger::claim::ClaimTerms;
@@ -28,18 +27,6 @@ use crate::ledger::claim::batch::OwnClaim;
 use crate::provider::Request;
 use crate::provider::client::Client;
 use crate::telemetry::metrics::{Metrics, result};
-
-/// Where a channel's next claims go.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Route {
-    /// Any number may be claimed, for the provider with this index.
-    Available(usize),
-    /// One may be claimed, to probe this provider.
-    Probe(usize),
-    /// None may be claimed for at least this long: every provider is unavailable, the channel is paused, or its budget
-    /// is exhausted.
-    Unavailable(Duration),
-}
 
 /// A claim with all that its request needs.
 pub struct Job {
@@ -151,62 +138,6 @@ impl Lane {
             watermark: Watermark::default(),
             over_budget: AtomicBool::new(false),
         }
-    }
-
-    /// The availability of each of the channel's providers, in order.
-    #[must_use]
-    pub fn availabilities(&self) -> Vec<Availability> {
-        let each = self.channel.providers.iter();
-        each.map(|provider| self.breakers.availability(provider).0)
-            .collect()
-    }
-
-    /// Like [`Lane::availabilities`], with the providers that cannot send this notification as unavailable.
-    #[must_use]
-    pub fn availabilities_for(&self, notification: &Notification) -> Vec<Availability> {
-        let each = self.channel.providers.iter();
-        each.map(|provider| match provider.serves(notification) {
-            true => self.breakers.availability(provider).0,
-            false => Availability::Unavailable,
-        })
-        .collect()
-    }
-
-    /// Like [`Lane::availabilities_for`], with the providers to avoid as unavailable if there is a spare.
-    #[must_use]
-    pub fn preferred_for(&self, notification: &Notification) -> Vec<Availability> {
-        let is_avoided = |index: usize| {
-            self.breakers
-                .is_avoided(&self.channel.providers[index], notification)
-        };
-        route::prefer(self.availabilities_for(notification), is_avoided)
-    }
-
-    /// The names of the channel's unavailable providers.
-    pub(super) fn unavailable_providers(&self) -> Vec<&str> {
-        let each = self.channel.providers.iter().zip(self.availabilities());
-        let unavailable = each.filter(|(_, it)| *it == Availability::Unavailable);
-        unavailable.map(|(provider, _)| &*provider.name).collect()
-    }
-
-    /// Where a new notification would go.
-    #[must_use]
-    pub fn route(&self) -> Route {
-        if let Some(left) = self.breakers.channel_paused(&self.channel.name) {
-            return Route::Unavailable(left);
-        }
-        if self.is_over_budget() {
-            return Route::Unavailable(super::due::POLL_INTERVAL);
-        }
-        let mut unavailable_for = Duration::MAX;
-        for (index, provider) in self.channel.providers.iter().enumerate() {
-            match self.breakers.availability(provider) {
-                (Availability::Available, _) => return Route::Available(index),
-                (Availability::ProbeDue, _) => return Route::Probe(index),
-                (Availability::Unavailable, left) => unavailable_for = unavailable_for.min(left),
-            }
-        }
-        Route::Unavailable(unavailable_for)
     }
 
     /// Whether sending nothing is intended: operators have paused the channel or all its providers, or its budget is

@@ -16,6 +16,7 @@ pub mod linger;
 pub mod poll;
 mod read_ahead;
 pub mod request;
+mod routing;
 pub mod send;
 pub mod settler;
 pub mod slots;

@@ -65,6 +65,7 @@ fn send<'l>(
             &job.notification,
             job.claim,
             job.provider,
+            job.expires,
             tried,
             slot,
         )

@@ -78,6 +78,16 @@ tests:
         eval_time: 8m
         exp_samples: [{ labels: '{alertname="NuncioProviderClosed",severity="ticket"}', value: 1 }]
 
+  - name: requests end in doubt, and the channels use their spare
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="provider_avoided",level="warning",provider="gateway"}', values: "1x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 18m
+        exp_samples: [{ labels: '{alertname="NuncioProviderAvoided",severity="ticket"}', value: 1 }]
+
   - name: all workers are gone
     interval: 1m
     input_series:

@@ -203,6 +203,24 @@ fn every_property_holds_with_failover() {
 }
 
 #[test]
+fn every_property_holds_with_a_deadline_alone_and_with_a_spare_beside_the_previous_release() {
+    for fails_over in [false, true] {
+        assert_all_hold(scenarios(|scenario| {
+            (scenario.policy == AtLeastOnce && scenario.dedupe != Deduplication::Tombstone)
+                .then_some(Scenario {
+                    deadline: Some(1),
+                    fails_over,
+                    is_upgrading: fails_over,
+                    may_pause: !fails_over,
+                    max_sends: 3,
+                    redeliveries: 0,
+                    ..scenario
+                })
+        }));
+    }
+}
+
+#[test]
 fn every_property_holds_with_operator_decisions_and_failover() {
     assert_all_hold(scenarios(|scenario| {
         (scenario.dedupe == Deduplication::Nothing).then_some(Scenario {

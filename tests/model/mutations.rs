@@ -4,8 +4,8 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 
 use crate::check::find_counterexample;
 use crate::properties::{
-    AT_MOST_ONE, BOUNDED, CLAIMED, COUNTED, GATED, IN_TIME, LEGAL, NO_EFFECT, NOTHING_VANISHES,
-    ONE_BODY, ONE_OWNER, ONE_PROVIDER, PROOF_KEPT, TERMINATES, UNCLASSIFIED,
+    AT_MOST_ONE, BOUNDED, BY_DEADLINE, CLAIMED, COUNTED, GATED, IN_TIME, LEGAL, NO_EFFECT,
+    NOTHING_VANISHES, ONE_BODY, ONE_OWNER, ONE_PROVIDER, PROOF_KEPT, TERMINATES, UNCLASSIFIED,
 };
 use crate::scenario::{Deduplication, Log, LogFault, Mutation, Scenario};
 
@@ -242,12 +242,24 @@ fn detects_a_replay_at_another_provider() {
 }
 
 #[test]
-fn detects_failover_from_an_unavailable_provider_while_in_doubt() {
+fn detects_a_resend_that_moves_under_its_old_key() {
     let scenario = Scenario {
+        policy: AtLeastOnce,
         fails_over: true,
-        ..AT_LEAST_ONCE
+        deadline: Some(1),
+        ..BY_REFERENCE
     };
-    assert_detected(Mutation::FailoverInDoubt, scenario, ONE_PROVIDER);
+    assert_detected(Mutation::MoveKeepsTheKey, scenario, NO_EFFECT);
+}
+
+#[test]
+fn detects_a_wait_beyond_the_deadline() {
+    let scenario = Scenario {
+        policy: AtLeastOnce,
+        deadline: Some(1),
+        ..BY_REFERENCE
+    };
+    assert_detected(Mutation::DeadlineIsIgnored, scenario, BY_DEADLINE);
 }
 
 #[test]

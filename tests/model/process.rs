@@ -2,6 +2,7 @@
 
 use nuncio::domain::change::Change;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::route::Resend;
 
 use crate::provider::{Flight, Observed};
 use crate::row::Takeover;
@@ -12,6 +13,7 @@ pub struct Held {
     pub attempt: u8,
     pub sends: u8,
     pub in_doubt: bool,
+    pub resend: Resend,
     pub generation: u8,
     pub provider: u8,
     pub bytes: u8,
@@ -37,6 +39,7 @@ pub enum Worker {
         attempt: u8,
         sends: u8,
         in_doubt: bool,
+        resend: Resend,
         provider: u8,
         observed: Observed,
     },

@@ -31,7 +31,10 @@ pub const GATED: &str = "no request starts after an opt-out or during a pause";
 pub const NOT_IN_DOUBT: &str =
     "at-most-once: no worker sends in doubt, unless an operator requested it";
 pub const ONE_BODY: &str = "a send key never carries two bodies";
-pub const ONE_PROVIDER: &str = "at most one of a channel's providers sends the message";
+pub const ONE_PROVIDER: &str =
+    "at most one of a channel's providers sends the message, unless the copy is counted";
+pub const BY_DEADLINE: &str =
+    "at-least-once: the first resend waits for no evidence beyond the deadline";
 pub const NOTHING_VANISHES: &str = "a message is in the queue, held by a worker, or in the ledger";
 pub const TERMINATES: &str = "every behaviour ends with the row final or parked";
 /// A reachability check, which shows that the invariants do not hold vacuously.
@@ -85,6 +88,7 @@ pub fn all() -> Vec<Property<Protocol>> {
         }),
         always(CLAIMED, |_, s| !s.history.unclaimed_request),
         always(IN_TIME, |_, s| !s.history.late_request),
+        always(BY_DEADLINE, |_, s| !s.history.late_resend),
         always(GATED, |_, s| !s.history.blocked_request),
         always(NOT_IN_DOUBT, |_, s| !s.history.sent_in_doubt),
         always(ONE_BODY, |m, s| {
@@ -93,6 +97,7 @@ pub fn all() -> Vec<Property<Protocol>> {
         always(ONE_PROVIDER, |m, s| {
             !(m.fails_over || m.may_move)
                 || !s.provider.effects_at_both()
+                || (m.fails_over && s.row.is_some_and(|row| row.possible_duplicates > 0))
                 || resends_after_restore(m, s)
         }),
         always(NOTHING_VANISHES, |_, s| {

@@ -15,7 +15,9 @@ use crate::decisions::{blocked, resolve as decide};
 use crate::process::Resolver;
 use crate::provider::{Flight, Observed, Provider};
 use crate::row::{Lease, Takeover};
-use crate::scenario::{Assumption, Log, Mutation, RESOLVE_WITHIN, Scenario, TIMEOUT, ticks};
+use crate::scenario::{
+    Assumption, Deduplication, Log, Mutation, RESOLVE_WITHIN, Scenario, TIMEOUT, in_ticks, ticks,
+};
 use crate::state::State;
 use crate::steps::{Description, Steps, due};
 
@@ -71,12 +73,18 @@ fn idle(steps: &mut Steps<'_>, index: usize) {
         return;
     }
     let takeover = row.take_over(steps.scenario);
-    next.resolvers[index] = Resolver::Investigating {
-        takeover,
-        announced: steps.scenario.mutated(Mutation::ReplayIsNotAnnounced),
-        replayed: None,
-    };
-    steps.add(WHO, "takes the row over", 0, next);
+    for &is_released in steps.scenario.releases() {
+        let mut next = next.clone();
+        next.resolvers[index] = Resolver::Investigating {
+            takeover: Takeover {
+                is_released,
+                ..takeover
+            },
+            announced: steps.scenario.mutated(Mutation::ReplayIsNotAnnounced),
+            replayed: None,
+        };
+        steps.add(WHO, "takes the row over", 0, next);
+    }
 }
 
 /// Gathers the evidence that the verdict requires, then takes the next step.
@@ -216,7 +224,20 @@ fn look_up(steps: &mut Steps<'_>, index: usize, takeover: &Takeover, case: &Case
 
 fn decided(steps: &Steps<'_>, index: usize, takeover: &Takeover, change: Change) -> State {
     let attempt = takeover.attempt;
-    with_state(steps, index, Resolver::Writing { attempt, change })
+    let mut next = with_state(steps, index, Resolver::Writing { attempt, change });
+    let scenario = steps.scenario;
+    let is_hastened = scenario.policy == Policy::AtLeastOnce
+        && (scenario.fails_over || scenario.dedupe == Deduplication::Nothing)
+        && takeover.possible_duplicates == 0
+        && takeover.sends < scenario.max_sends
+        && !(takeover.is_released || next.expired || next.paused > 0 || change.requested);
+    if let Some(deadline) = scenario
+        .deadline
+        .filter(|_| is_hastened && change.to == Phase::Sending)
+    {
+        next.history.late_resend |= takeover.doubt_age + change.wait.map_or(0, in_ticks) > deadline;
+    }
+    next
 }
 
 fn replaying(steps: &mut Steps<'_>, index: usize, takeover: Takeover, flight: Flight) {
@@ -313,6 +334,12 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
             && !scenario.mutated(Mutation::ScopeIsIgnored),
         hidden_by: None,
         trust_absence: scenario.trust_absence,
+        deadline: scenario
+            .resends()
+            .deadline(None)
+            .filter(|_| !takeover.is_released && !scenario.mutated(Mutation::DeadlineIsIgnored)),
+        has_spare: scenario.fails_over,
+        provider_is_failing: false,
         controls: ControlResult::None,
         older_key_in_doubt: takeover.older_key_in_doubt,
         sends_left: takeover.sends < scenario.max_sends,

@@ -1,6 +1,6 @@
 //! The ledger's row and its writes, as the statements in `src/ledger` make them.
 //!
-//! Columns that affect no modelled decision are omitted: `checks` only lengthens the backoff, which is always one tick.
+//! Columns that affect no modelled decision are omitted.
 
 use nuncio::domain::change::{Change, DoubtAfter};
 use nuncio::domain::outcome::Doubt;
@@ -8,7 +8,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::settle::Source;
 
 use crate::restore::IN_GAP;
-use crate::scenario::{LEASE, LEASE_GRACE, Mutation, RESOLVE_WITHIN, Scenario, in_ticks};
+use crate::scenario::{LEASE, LEASE_GRACE, Mutation, Scenario, in_ticks};
 
 /// Why a row is in doubt, since when, and under which send key the doubt began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -59,6 +59,8 @@ pub struct Row {
     pub proved: bool,
     /// A replay was recorded whose result another replay would not improve.
     pub repeated: bool,
+    /// A worker has requeued its resend: `checks` is not 0.
+    pub is_routed: bool,
 }
 
 /// The snapshot that a takeover reads.
@@ -79,6 +81,8 @@ pub struct Takeover {
     pub possible_duplicates: u8,
     pub proved: bool,
     pub repeated: bool,
+    /// The resolver is of 0.3.0.
+    pub is_released: bool,
     /// Remaining lease time and time since the takeover, by the resolver's own clock.
     pub left: u8,
     pub since: u8,
@@ -112,6 +116,7 @@ impl Row {
             lease: if now { Lease::Claim } else { Lease::Other },
             proved: false,
             repeated: false,
+            is_routed: false,
         }
     }
 
@@ -142,6 +147,9 @@ impl Row {
     /// `due.rs`, `stamp`. Returns whether the claim is still held.
     pub fn stamp(&mut self, attempt: u8, provider: u8, request: u8, new_key: bool) -> bool {
         if self.attempt != attempt || self.phase != Phase::Sending {
+            return false;
+        }
+        if self.proved && self.provider != provider {
             return false;
         }
         self.provider = provider;
@@ -211,6 +219,7 @@ impl Row {
             possible_duplicates: self.possible_duplicates,
             proved: self.proved,
             repeated: self.repeated,
+            is_released: false,
             left: LEASE,
             since: 0,
         }
@@ -254,6 +263,7 @@ impl Row {
             }),
         };
         self.source = change.source;
+        self.is_routed = scenario.fails_over && change.checked && change.to == Phase::Queued;
         self.sends = self.sends.wrapping_sub(u8::from(change.uncounted));
         if change.requested {
             self.last_request = 0;
@@ -288,7 +298,7 @@ impl Row {
         }
         self.last_request = (self.last_request + 1).min(scenario.oldest_request());
         if let Some(doubt) = &mut self.doubt {
-            doubt.age = (doubt.age + 1).min(RESOLVE_WITHIN);
+            doubt.age = (doubt.age + 1).min(scenario.oldest_doubt());
         }
     }
 
@@ -300,7 +310,9 @@ impl Row {
         let first = self
             .first_request
             .map_or(0, |age| scenario.oldest_key() - age);
-        let doubt = self.doubt.map_or(0, |doubt| RESOLVE_WITHIN - doubt.age);
+        let doubt = self
+            .doubt
+            .map_or(0, |doubt| scenario.oldest_doubt() - doubt.age);
         let last = (scenario.oldest_request() - self.last_request).unsigned_abs();
         u32::from(self.due) + u32::from(first) + u32::from(doubt) + u32::from(last)
     }

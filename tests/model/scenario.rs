@@ -119,7 +119,8 @@ pub enum Mutation {
     OperatorIgnoresTheVersion,
     AttemptsUsedUpInDoubtIsFailed,
     DueClaimMovesDoubt,
-    FailoverInDoubt,
+    MoveKeepsTheKey,
+    DeadlineIsIgnored,
     UnboundedResends,
     UnclassifiedIsResent,
     LateProofIsDropped,
@@ -165,6 +166,10 @@ pub struct Scenario {
     pub may_move: bool,
     /// The channel has two providers of the same kind, and either may be temporarily unavailable.
     pub fails_over: bool,
+    /// `resend.within`.
+    pub deadline: Option<u8>,
+    /// Any claim or takeover may be by a process of 0.3.0, which knows no deadline and moves no resend.
+    pub is_upgrading: bool,
     /// Some of the provider's responses match no rule.
     pub unclassified: bool,
     /// Lookups never fail and the provider stores no failure under a key, so evidence resolves all doubt.
@@ -201,6 +206,8 @@ impl Scenario {
             may_change: false,
             may_move: false,
             fails_over: false,
+            deadline: None,
+            is_upgrading: false,
             unclassified: false,
             reliable_evidence: false,
             may_be_quiet: false,
@@ -218,6 +225,24 @@ impl Scenario {
 
     pub fn assumes(&self, assumption: Assumption) -> bool {
         self.violated != Some(assumption)
+    }
+
+    /// Whether a process is of 0.3.0.
+    pub fn releases(&self) -> &'static [bool] {
+        if self.is_upgrading {
+            &[false, true]
+        } else {
+            &[false]
+        }
+    }
+
+    /// The age beyond which the age of doubt no longer matters. A second resend may wait for four empty lookups.
+    pub fn oldest_doubt(&self) -> u8 {
+        if self.deadline.is_some() && !self.fails_over {
+            4 * SETTLE
+        } else {
+            RESOLVE_WITHIN
+        }
     }
 
     /// The possible availabilities of the channel's providers, each with its cost in faults.
@@ -259,7 +284,7 @@ impl Scenario {
             max: self.max_possible_duplicates.into(),
             first: Duration::ZERO,
             longest: Duration::ZERO,
-            within: None,
+            within: self.deadline.map(ticks),
         }
     }
 
@@ -365,6 +390,8 @@ impl fmt::Display for Scenario {
             (", configuration may change", self.may_change),
             (", provider may change", self.may_move),
             (", two providers", self.fails_over),
+            (", deadline", self.deadline.is_some()),
+            (", beside 0.3.0", self.is_upgrading),
             (", log forgets", self.retention.is_some()),
             (", log misbehaves", self.log_fault.is_some()),
             (", no later control", self.may_lack_controls()),

@@ -21,6 +21,8 @@ pub struct History {
     pub unclaimed_request: bool,
     /// A request started after the notification expired.
     pub late_request: bool,
+    /// A resolver that made no replay decided to wait beyond the deadline.
+    pub late_resend: bool,
     /// A request started after an opt-out, or during a pause.
     pub blocked_request: bool,
     /// Possible duplicates that were counted, and lost in the restore.

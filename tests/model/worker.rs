@@ -7,7 +7,7 @@ use nuncio::domain::gate::Path;
 use nuncio::domain::outcome::{Doubt, NotSent, Outcome};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy;
-use nuncio::domain::route;
+use nuncio::domain::route::{self, Resend};
 use nuncio::domain::settle::Attempt;
 
 use crate::decisions;
@@ -15,7 +15,7 @@ use crate::process::{Held, Worker};
 use crate::provider::{Flight, Observed, Provider};
 use crate::restore::{self, Backup};
 use crate::row::Row;
-use crate::scenario::{LEASE, Mutation, TIMEOUT};
+use crate::scenario::{Deduplication, LEASE, Mutation, Scenario, TIMEOUT};
 use crate::state::State;
 use crate::steps::{Description, Steps, due};
 
@@ -36,6 +36,7 @@ pub fn steps(steps: &mut Steps<'_>) {
                 attempt,
                 sends,
                 in_doubt,
+                resend,
                 provider,
                 observed,
             } => {
@@ -52,7 +53,7 @@ pub fn steps(steps: &mut Steps<'_>) {
                     },
                     another: None,
                 };
-                settling(steps, index, attempt, claim, observed);
+                settling(steps, index, attempt, claim, resend, observed);
             }
         }
         if *worker != Worker::Idle {
@@ -88,20 +89,35 @@ fn idle(steps: &mut Steps<'_>, index: usize) {
     }
     if due(steps.state, Phase::Queued) && steps.state.paused == 0 {
         for (providers, faults) in steps.scenario.availabilities() {
-            claim_due(steps, index, providers, *faults);
+            for is_released in steps.scenario.releases() {
+                claim_due(steps, index, providers, *faults, *is_released);
+            }
         }
     }
 }
 
-fn claim_due(steps: &mut Steps<'_>, index: usize, providers: &[Availability], faults: u8) {
+fn claim_due(
+    steps: &mut Steps<'_>,
+    index: usize,
+    providers: &[Availability],
+    faults: u8,
+    is_released: bool,
+) {
     let mut next = steps.now();
     let in_use = next.provider_in_use(steps.scenario);
     let Some(row) = &mut next.row else { return };
+    let mut resend = resend(steps.scenario, row, next.bytes)
+        .filter(|_| !is_released)
+        .unwrap_or_default();
     let provider = if steps.scenario.fails_over {
-        let ignores_doubt = steps.scenario.mutated(Mutation::FailoverInDoubt);
-        let turn = (row.attempt > 0).then_some(row.provider.into());
-        let in_doubt = row.doubt.is_some() && !ignores_doubt;
-        match route::next(providers, turn, in_doubt) {
+        let own = usize::from(row.provider);
+        let moves = resend.starts_at_spare(providers[own] == Availability::Available);
+        let usual = route::next(
+            providers,
+            (row.attempt > 0).then_some(own),
+            row.doubt.is_some(),
+        );
+        match spare(providers, own).filter(|_| moves).or(usual) {
             Some(index) => u8::from(index > 0),
             None => return,
         }
@@ -116,16 +132,39 @@ fn claim_due(steps: &mut Steps<'_>, index: usize, providers: &[Availability], fa
         next.workers[index] = settling_with(held, Observed::NotSent(NotSent::ProviderLeft));
     } else if row.phase == Phase::Sending {
         let stamp = match known {
+            _ if was != provider && row.doubt.is_some() => {
+                Some(!steps.scenario.mutated(Mutation::MoveKeepsTheKey))
+            }
             None => Some(false),
             Some(bytes) if bytes != next.bytes || was != provider => Some(true),
             Some(_) => None,
         };
+        resend.is_deduplicated &= stamp != Some(true);
         next.workers[index] = Worker::Held(Held {
             stamp,
+            resend,
             ..held(row, provider, next.bytes, LEASE)
         });
     }
     steps.add(WHO, "claims the due row", faults, next);
+}
+
+/// The facts of a resend, if the channel has a spare. A pin only removes behaviours, so there is none.
+fn resend(scenario: &Scenario, row: &Row, bytes: u8) -> Option<Resend> {
+    let doubt = row.doubt.filter(|_| scenario.fails_over)?;
+    let is_remembered = |age| scenario.window.is_none_or(|window| age + LEASE <= window);
+    Some(Resend {
+        is_counted: row.possible_duplicates > 0,
+        is_pinned: false,
+        follows_failure: doubt.cause.blames_provider() && !row.is_routed,
+        is_deduplicated: scenario.dedupe != Deduplication::Nothing
+            && row.request == Some(bytes)
+            && row.first_request.is_some_and(is_remembered),
+    })
+}
+
+fn spare(providers: &[Availability], own: usize) -> Option<usize> {
+    Some(1 - own).filter(|other| providers[*other] == Availability::Available)
 }
 
 fn held(row: &Row, provider: u8, bytes: u8, left: u8) -> Held {
@@ -133,6 +172,7 @@ fn held(row: &Row, provider: u8, bytes: u8, left: u8) -> Held {
         attempt: row.attempt,
         sends: row.sends,
         in_doubt: row.doubt.is_some(),
+        resend: Resend::default(),
         generation: row.generation,
         provider,
         bytes,
@@ -245,6 +285,7 @@ fn settling_with(held: Held, observed: Observed) -> Worker {
         attempt: held.attempt,
         sends: held.sends,
         in_doubt: held.in_doubt,
+        resend: held.resend,
         provider: held.provider,
         observed,
     }
@@ -276,21 +317,41 @@ fn requesting(steps: &mut Steps<'_>, index: usize, held: Held, flight: Flight) {
 }
 
 /// The failover target depends on which providers are available at this moment.
-fn settling(steps: &mut Steps<'_>, index: usize, attempt: u8, claim: Attempt, observed: Observed) {
+fn settling(
+    steps: &mut Steps<'_>,
+    index: usize,
+    attempt: u8,
+    claim: Attempt,
+    resend: Resend,
+    observed: Observed,
+) {
     let mut before = None;
     for (providers, faults) in steps.scenario.availabilities() {
-        let another = route::after(providers, claim.provider);
-        let change = decisions::settle(steps.scenario, Attempt { another, ..claim }, observed);
+        let scenario = steps.scenario;
+        let decide = |observed| {
+            let another = if claim.in_doubt {
+                let fails_over =
+                    matches!(observed, Observed::NotSent(cause) if resend.fails_over(cause));
+                spare(providers, claim.provider).filter(|_| fails_over)
+            } else {
+                route::after(providers, claim.provider)
+            };
+            decisions::settle(scenario, Attempt { another, ..claim }, observed)
+        };
+        let change = decide(observed);
         if before.replace(change) != Some(change) {
             settle(steps, index, attempt, change, observed, *faults);
         }
         // Other messages may show that the refusal is part of a run.
         if observed == Observed::Refused
-            && let Outcome::NotSent { cause, .. } =
-                Attribution::Run.apply(observed.outcome(), claim.in_doubt, true)
+            && let Outcome::NotSent { cause, .. } = Attribution::Run.apply(
+                observed.outcome(),
+                claim.in_doubt && !resend.is_counted,
+                true,
+            )
         {
             let held = Observed::NotSent(cause);
-            let change = decisions::settle(steps.scenario, Attempt { another, ..claim }, held);
+            let change = decide(held);
             settle(steps, index, attempt, change, held, faults + 1);
         }
     }

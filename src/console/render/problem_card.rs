@@ -81,9 +81,14 @@ fn button(finding: &HealthFinding) -> Option<ProblemButton> {
     let (label, path) = match (finding.code, finding.level) {
         (FindingCode::Paused, _) => ("Resume", "/resume"),
         (FindingCode::ProviderUnavailable, Level::Critical) => ("Test now", "/test"),
+        (FindingCode::ProviderAvoided, _) => ("Use again", "/test"),
         (_, _) => return None,
     };
-    let (part, name) = match &finding.channel {
+    let paused_channel = finding
+        .channel
+        .as_ref()
+        .filter(|_| finding.code == FindingCode::Paused);
+    let (part, name) = match paused_channel {
         Some(channel) => (PauseTarget::Channel, channel),
         None => (PauseTarget::Provider, finding.provider.as_ref()?),
     };
@@ -139,6 +144,7 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         | FindingCode::InDoubt
         | FindingCode::ResolverStalled => ("View", filtered(&[("phase", "resolving")])),
         FindingCode::Overdue if cause != IN_QUEUE => ("View", filtered(&[("phase", "due")])),
+        FindingCode::ProviderAvoided => ("View", filtered(&[("phase", "any")])),
         FindingCode::Retrying => ("View", filtered(&[("phase", "retrying")])),
         FindingCode::ProviderUnavailable | FindingCode::Paused => {
             ("View queued", filtered(&[("phase", "queued")]))

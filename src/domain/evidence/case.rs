@@ -6,7 +6,7 @@ use super::capability::{Capability, Lookup};
 use super::controls::{AbsenceTrust, ControlResult};
 use super::receipt::Delivery;
 use super::scope_header::ScopeHeader;
-use crate::domain::outcome::{Doubt, LookupResult, Outcome};
+use crate::domain::outcome::{Doubt, LookupResult, NotSent, Outcome};
 use crate::domain::phase::Phase;
 use crate::domain::policy::Policy;
 use crate::domain::schedule::Resends;
@@ -74,6 +74,12 @@ pub struct Case {
     pub possible_duplicates: u32,
     /// How often, and when, at-least-once does that.
     pub resends: Resends,
+    /// The [`Resends::deadline`], as a value of `doubt_age`.
+    pub deadline: Option<Duration>,
+    /// Another provider of the channel is healthy and can send it.
+    pub has_spare: bool,
+    /// Its provider is unavailable or avoided, or has failed this pass's replay.
+    pub provider_is_failing: bool,
     /// The request was replayed, and another replay would give the same result.
     pub replay_exhausted: bool,
     /// Settled lookups by recipient that found nothing, before this pass. For a log by reference, 1 keeps
@@ -95,9 +101,14 @@ impl Case {
 
     /// Updates the case with the outcome of a replay.
     pub fn learn(&mut self, outcome: &Outcome) {
+        if let Outcome::NotSent { cause, .. } = outcome {
+            self.provider_is_failing |=
+                cause.is_provider_specific() && *cause != NotSent::Throttled;
+        }
         let Outcome::Unknown { cause, .. } = outcome else {
             return;
         };
+        self.provider_is_failing = true;
         if *cause == Doubt::Unclassified {
             // The repeat may have sent it just now: a log that does not show it yet proves nothing.
             self.last_request_age = Duration::ZERO;
@@ -133,6 +144,21 @@ impl Case {
                 AbsenceTrust::Always => !self.controls.is_lacking(),
                 AbsenceTrust::Never => false,
             }
+    }
+
+    /// The time left for evidence, if the row has a deadline. Only the first resend has one, so that an outage does not
+    /// use up the others.
+    #[must_use]
+    pub fn until_deadline(&self) -> Option<Duration> {
+        let applies = self.may_be_doubled() && self.possible_duplicates == 0 && !self.in_gap;
+        let deadline = self.deadline.filter(|_| applies)?;
+        Some(deadline.saturating_sub(self.doubt_age.saturating_add(self.since_read)))
+    }
+
+    /// Whether the deadline has passed.
+    #[must_use]
+    pub fn is_overdue(&self) -> bool {
+        self.until_deadline() == Some(Duration::ZERO)
     }
 
     /// The time until failed lookups or lacking controls leave the decision to the policy.

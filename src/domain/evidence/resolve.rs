@@ -68,6 +68,40 @@ pub enum Verdict {
 /// `docs/internals/resolver.md`.
 #[must_use]
 pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
+    let verdict = apply_deadline(case, by_evidence(case, schedule, chance));
+    mark_for_older_resolvers(case, verdict)
+}
+
+/// Row 20: the deadline caps every wait. After it, one lookup is all that can prevent the resend.
+fn apply_deadline(case: &Case, mut verdict: Verdict) -> Verdict {
+    let Some(left) = case.until_deadline() else {
+        return verdict;
+    };
+    // A replay makes no duplicate, so only a better provider is a reason to give it up.
+    let keeps_replaying = replay_is_safe(case) && !(case.has_spare && case.provider_is_failing);
+    if left.is_zero()
+        && !case.paused
+        && !keeps_replaying
+        && matches!(verdict, Verdict::Replay | Verdict::Wait { .. })
+    {
+        let needs_lookup = case.capability.look_up != Lookup::None
+            && !matches!(case.evidence, Evidence::LookUp(_));
+        return if needs_lookup {
+            Verdict::LookUp
+        } else {
+            send_again(case)
+        };
+    }
+    if let Verdict::Wait { pause, empty_read } = &mut verdict {
+        let cap = if left.is_zero() { PAUSED_RECHECK } else { left };
+        // Empty reads count only if they are a settle time apart.
+        *empty_read &= *pause <= cap;
+        *pause = cap.min(*pause);
+    }
+    verdict
+}
+
+fn by_evidence(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
     let backoff = |requested| schedule.pause(case.checks.saturating_add(1), requested, chance);
     let wait = |requested| wait_for(backoff(requested));
     match &case.evidence {
@@ -100,18 +134,17 @@ pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
                     ..case.clone()
                 };
                 case.learn(outcome);
-                resolve(&case, schedule, chance)
+                by_evidence(&case, schedule, chance)
             }
             Outcome::Unknown { check_after, .. } => wait(*check_after), // 3, 6
         },
         Evidence::LookUp(result) => {
-            let verdict = match result {
+            match result {
                 LookupResult::Found(ids) => found(case, ids),
                 LookupResult::Absent => absent(case, backoff(None)),
                 LookupResult::Failed { .. } if case.wait_left().is_zero() => without_evidence(case), // 12 → 13
                 LookupResult::Failed { retry_after, .. } => wait(*retry_after), // 12
-            };
-            mark_for_older_resolvers(case, verdict)
+            }
         }
         Evidence::Receipt(_) => Verdict::Sent {
             provider_ids: Vec::new(),
@@ -124,6 +157,9 @@ pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
 /// the row is not looked up again and again while it waits, unless another lookup may still bring proof.
 #[must_use]
 pub fn hold_back(case: &Case) -> Verdict {
+    if case.is_overdue() {
+        return mark_for_older_resolvers(case, wait_for(Duration::ZERO));
+    }
     let is_absent = case.evidence == Evidence::LookUp(LookupResult::Absent);
     let looks_again = case.lookup_failed() || (is_absent && case.needs_controls());
     let verdict = Verdict::Wait {
@@ -134,7 +170,7 @@ pub fn hold_back(case: &Case) -> Verdict {
         },
         empty_read: is_absent && !looks_again,
     };
-    mark_for_older_resolvers(case, verdict)
+    mark_for_older_resolvers(case, apply_deadline(case, verdict))
 }
 
 /// After a crash, a resolver of 0.3.0 resends on absence alone while `empty_reads` is 0, and stops looking at 2.
@@ -261,12 +297,11 @@ fn proved_absent(case: &Case) -> Verdict {
 /// settles it may still be on its way, and each further copy waits longer than the one before.
 fn without_evidence(case: &Case) -> Verdict {
     let mut since_request = case.capability.receipts.settle_within().unwrap_or_default();
-    // Most sends in a gap used the recorded key, so the provider drops most resends that keep it.
-    let keeps_key = case.in_gap && key_is_reusable(case);
-    if case.may_be_doubled() && !(keeps_key && case.possible_duplicates == 0) {
+    if case.may_be_doubled() && !(keeps_key(case) && case.possible_duplicates == 0) {
         since_request = since_request.max(case.resends.pause(case.possible_duplicates));
     }
     let pause = since_request.saturating_sub(case.last_request_age);
+    let pause = pause.max(until_second_resend(case));
     if pause > Duration::ZERO {
         return wait_for(pause);
     }
@@ -275,13 +310,41 @@ fn without_evidence(case: &Case) -> Verdict {
     } else if case.paused && (replay_is_safe(case) || case.may_be_doubled()) {
         wait_for(PAUSED_RECHECK) // 17
     } else if case.may_be_doubled() {
-        Verdict::SendAgain {
-            new_key: !keeps_key
-                && (needs_new_key(case) || case.capability.dedupe.window().is_some()),
-        }
+        send_again(case)
     } else {
         Verdict::Park
     }
+}
+
+/// Without a spare, the second resend is no earlier than without a deadline, so the resends outlast the same outages.
+fn until_second_resend(case: &Case) -> Duration {
+    if case.deadline.is_none()
+        || case.possible_duplicates != 1
+        || case.has_spare
+        || !case.may_be_doubled()
+    {
+        return Duration::ZERO;
+    }
+    let for_log = match case.capability.look_up {
+        Lookup::None => Duration::ZERO,
+        Lookup::ByReference { settle, .. } => settle,
+        Lookup::ByRecipient { settle, .. } => settle * EMPTY_READS,
+    };
+    let for_evidence = for_log.max(case.capability.receipts.settle_within().unwrap_or_default());
+    let usual_wait = |resends| for_evidence.max(case.resends.pause(resends));
+    (usual_wait(0) + usual_wait(1)).saturating_sub(case.doubt_age)
+}
+
+fn send_again(case: &Case) -> Verdict {
+    Verdict::SendAgain {
+        new_key: !keeps_key(case)
+            && (needs_new_key(case) || case.capability.dedupe.window().is_some()),
+    }
+}
+
+/// Most sends in a gap used the recorded key, so the provider drops most resends that keep it.
+fn keeps_key(case: &Case) -> bool {
+    case.in_gap && key_is_reusable(case)
 }
 
 /// The old key would replay a stored failure, or belongs to other bytes.

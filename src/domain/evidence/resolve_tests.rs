@@ -11,6 +11,8 @@ use crate::domain::schedule::Resends;
 
 #[path = "absence_tests.rs"]
 mod absence;
+#[path = "deadline_tests.rs"]
+mod deadline;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -55,6 +57,9 @@ fn case(policy: Policy, dedupe: Dedupe, look_up: Lookup, evidence: Evidence) -> 
         sends_left: true,
         possible_duplicates: 0,
         resends: Resends::DEFAULT,
+        deadline: None,
+        has_spare: false,
+        provider_is_failing: false,
         replay_exhausted: false,
         empty_reads: 0,
         checks: 0,

@@ -33,6 +33,8 @@ codes! {
         Parked = "parked",
         /// A provider's circuit breaker is open, or it is rate limiting requests.
         ProviderUnavailable = "provider_unavailable",
+        /// Channels prefer a spare to a provider whose requests end in doubt, or to its route to a country.
+        ProviderAvoided = "provider_avoided",
         /// The processes of one host keep crashing.
         CrashLoop = "crash_loop",
         /// A provider's log has messages that the ledger says were certainly not sent.

@@ -139,11 +139,11 @@ pub fn attribute(hint: Hint, history: &RefusalHistory, is_probe: bool) -> Attrib
 
 impl Attribution {
     /// The outcome to [settle](super::settle::settle) the message with. `has_alternative`: one of the channel's other
-    /// providers has not refused it.
+    /// providers has not refused it. `is_bound`: it is in doubt, and cannot fail over.
     #[must_use]
-    pub fn apply(self, outcome: Outcome, in_doubt: bool, has_alternative: bool) -> Outcome {
+    pub fn apply(self, outcome: Outcome, is_bound: bool, has_alternative: bool) -> Outcome {
         let is_final =
-            self == Self::Isolated || self == Self::Message && (in_doubt || !has_alternative);
+            self == Self::Isolated || self == Self::Message && (is_bound || !has_alternative);
         match outcome {
             Outcome::NotSent { text, .. } if is_final => Outcome::Refused {
                 opted_out: false,
@@ -152,8 +152,8 @@ impl Attribution {
                 error_code: super::error_code::in_response_text(&text),
                 text: format!("{text} (the provider accepts other messages)"),
             },
-            // In doubt it returns to the resolver, as after any refusal.
-            Outcome::Refused { text, .. } if !is_final && !in_doubt => Outcome::NotSent {
+            // A bound one returns to the resolver, as after any refusal.
+            Outcome::Refused { text, .. } if !is_final && !is_bound => Outcome::NotSent {
                 cause: NotSent::Unattributed,
                 retry_after: None,
                 text,

@@ -1,6 +1,7 @@
 //! The outcome of a request, and what follows from it: settlement, retries and failover.
 
 pub mod attribution;
+pub mod avoidance;
 pub mod breaker;
 pub mod error_code;
 pub mod failure;

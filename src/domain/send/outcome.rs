@@ -180,6 +180,17 @@ codes! {
     }
 }
 
+impl Doubt {
+    /// Whether the provider caused it, rather than nuncio or its database.
+    #[must_use]
+    pub const fn blames_provider(self) -> bool {
+        !matches!(
+            self,
+            Self::WorkerLost | Self::LedgerRestored | Self::KeyMismatch
+        )
+    }
+}
+
 impl NotSent {
     /// Whether the attempt counts against `max_sends`. Requests never made and faults that affect all messages do not.
     #[must_use]

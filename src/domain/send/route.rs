@@ -1,15 +1,19 @@
 //! Which of a channel's providers gets the next request.
 //!
-//! Invariant 11: another provider only when the earlier attempts certainly had no effect. Providers are identified by
-//! their index in the channel.
+//! Invariant 11: another provider only when the earlier attempts certainly had no effect, or the copy is counted.
+//! Providers are identified by their index in the channel.
 
 use std::time::Duration;
 
 use super::breaker::Availability;
+use super::outcome::NotSent;
 
 /// How long a route is avoided after receipts for a [run](super::attribution::RUN_LENGTH) of recipients have blamed it.
 /// Each return to it may lose messages, until their receipts arrive.
 pub const AVOIDED_FOR: Duration = Duration::from_secs(5 * 60);
+
+/// The longest that relapses make that time. A sender's registration takes days, and `nuncio providers try` ends the wait.
+pub const MAX_AVOIDED_FOR: Duration = Duration::from_secs(6 * 3600);
 
 /// A channel's SMS to one country through one provider.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,27 +24,62 @@ pub struct CountryRoute {
     pub country: String,
 }
 
-/// Treats the providers to avoid as unavailable, unless that would leave none.
+/// Treats the providers to avoid as unavailable, except for the best if that would leave none. The `penalty` of a provider
+/// that is not avoided is 0.
 #[must_use]
-pub fn prefer(
-    providers: Vec<Availability>,
-    is_avoided: impl Fn(usize) -> bool,
-) -> Vec<Availability> {
-    let mut preferred = providers.clone();
-    for index in (0..providers.len()).filter(|index| is_avoided(*index)) {
-        preferred[index] = Availability::Unavailable;
+pub fn prefer(providers: &[Availability], penalty: impl Fn(usize) -> u32) -> Vec<Availability> {
+    let penalties: Vec<u32> = (0..providers.len()).map(penalty).collect();
+    let each = || providers.iter().copied().zip(&penalties);
+    let usable = each().filter(|(availability, _)| *availability != Availability::Unavailable);
+    let lowest = usable.map(|(_, penalty)| penalty).min();
+    each()
+        .map(|(availability, penalty)| {
+            if Some(penalty) == lowest {
+                availability
+            } else {
+                Availability::Unavailable
+            }
+        })
+        .collect()
+}
+
+/// What decides whether a resend in doubt leaves its provider.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Resend {
+    /// The policy or an operator has counted it as a possible duplicate.
+    pub is_counted: bool,
+    /// Its provider has refused it for a reason that no other may bypass, such as an opt-out or fraud.
+    pub is_pinned: bool,
+    /// Its provider left the last request in doubt.
+    pub follows_failure: bool,
+    /// Its provider still knows the send key, so this request would make no copy there.
+    pub is_deduplicated: bool,
+}
+
+impl Resend {
+    /// Whether it starts at a healthy spare, if there is one.
+    #[must_use]
+    pub const fn starts_at_spare(self, is_own_healthy: bool) -> bool {
+        self.may_move() && (!is_own_healthy || (self.follows_failure && !self.is_deduplicated))
     }
-    match next(&preferred, None, false) {
-        Some(_) => preferred,
-        None => providers,
+
+    /// Whether it goes on to a healthy spare after an attempt that sent nothing.
+    #[must_use]
+    pub fn fails_over(self, cause: NotSent) -> bool {
+        // A provider that refuses it does not deduplicate it.
+        self.may_move() && (!self.is_deduplicated || cause == NotSent::Unattributed)
+    }
+
+    const fn may_move(self) -> bool {
+        self.is_counted && !self.is_pinned
     }
 }
 
 /// The provider for a notification's next request; `None` while none may be used.
 ///
 /// `turn` is its current provider: that of its last request, or the one it failed over to. In doubt it stays with that
-/// one, available or not. Otherwise unavailable providers are skipped. Without a current provider it starts with the
-/// first.
+/// one, available or not, unless [`Resend`] moves it. Otherwise unavailable providers are skipped. Without a current
+/// provider it starts with the first.
 #[must_use]
 pub fn next(providers: &[Availability], turn: Option<usize>, in_doubt: bool) -> Option<usize> {
     let takes = |index: &usize| {
@@ -80,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_notification_in_doubt_never_changes_provider() {
+    fn a_notification_in_doubt_waits_for_its_own_provider() {
         assert_eq!(next(&[Unavailable, Available], Some(0), true), None);
         assert_eq!(next(&[Available, Available], Some(1), true), Some(1));
     }
@@ -100,7 +139,7 @@ mod tests {
     #[test]
     fn an_avoided_provider_is_used_only_without_a_spare_or_in_doubt() {
         let first_avoided =
-            |providers: &[Availability]| prefer(providers.to_vec(), |index| index == 0);
+            |providers: &[Availability]| prefer(providers, |index| u32::from(index == 0));
         for (providers, expected) in [
             (&[Available, Available][..], Some(1)),
             (&[Available, ProbeDue], Some(1)),
@@ -111,7 +150,57 @@ mod tests {
             assert_eq!(next(&first_avoided(providers), None, false), expected);
             assert_ne!(next(&first_avoided(providers), Some(0), true), Some(1));
         }
-        assert_eq!(prefer(vec![Available; 2], |_| true), [Available; 2]);
+        assert_eq!(prefer(&[Available; 2], |_| 2), [Available; 2]);
+        assert_eq!(
+            prefer(&[Available; 2], |index| [60, 2][index]),
+            [Unavailable, Available]
+        );
+    }
+
+    #[test]
+    fn only_a_counted_resend_moves_and_only_from_a_provider_that_has_failed() {
+        let crashed = Resend {
+            is_counted: true,
+            ..Resend::default()
+        };
+        let failed = Resend {
+            follows_failure: true,
+            ..crashed
+        };
+        // From a healthy provider, from another, after throttling, and after a refusal.
+        for (resend, expected) in [
+            (failed, [true; 4]),
+            (crashed, [false, true, true, true]),
+            (
+                Resend {
+                    is_deduplicated: true,
+                    ..failed
+                },
+                [false, true, false, true],
+            ),
+            (
+                Resend {
+                    is_pinned: true,
+                    ..failed
+                },
+                [false; 4],
+            ),
+            (
+                Resend {
+                    is_counted: false,
+                    ..failed
+                },
+                [false; 4],
+            ),
+        ] {
+            let moves = [
+                resend.starts_at_spare(true),
+                resend.starts_at_spare(false),
+                resend.fails_over(NotSent::Throttled),
+                resend.fails_over(NotSent::Unattributed),
+            ];
+            assert_eq!(moves, expected, "{resend:?}");
+        }
     }
 
     #[test]

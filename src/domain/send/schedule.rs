@@ -66,6 +66,16 @@ impl Resends {
         within: None,
     };
 
+    /// How long doubt may last before the first resend. `lifetime` is the time from its start to the expiry: half of that
+    /// is left for the resend.
+    #[must_use]
+    pub fn deadline(&self, lifetime: Option<Duration>) -> Option<Duration> {
+        self.within
+            .into_iter()
+            .chain(lifetime.map(|lifetime| lifetime / 2))
+            .min()
+    }
+
     /// The pause after the last request, given the number of earlier possible duplicates.
     #[must_use]
     pub fn pause(&self, before: u32) -> Duration {

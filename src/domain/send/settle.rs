@@ -45,7 +45,8 @@ pub struct Attempt {
     pub in_doubt: bool,
     /// The provider that it was made to, by its index in the channel.
     pub provider: usize,
-    /// The failover target; see [`super::route::after`].
+    /// The failover target; see [`super::route::after`]. In doubt: a healthy spare, if the resend
+    /// [fails over](super::route::Resend::fails_over).
     pub another: Option<usize>,
 }
 
@@ -104,7 +105,11 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
         Outcome::NotSent {
             cause, retry_after, ..
         } if attempt.in_doubt => {
-            if cause.uses_attempt() {
+            let has_sends_left = !cause.uses_attempt() || attempt.sends < attempt.max_sends;
+            let spare = attempt
+                .another
+                .filter(|_| cause.is_provider_specific() && has_sends_left);
+            if cause.uses_attempt() && spare.is_none() {
                 stays_in_doubt(*retry_after)
             } else if *cause == NotSent::ProviderLeft || final_phase(*cause).is_some() {
                 // It must not be sent again after all: the resolver decides.
@@ -115,8 +120,15 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
             } else {
                 // The decision to send it again stands.
                 Change {
-                    wait: wait_for(*cause, *retry_after),
-                    uncounted: true,
+                    wait: match spare {
+                        Some(spare) if spare > attempt.provider => Some(Duration::ZERO),
+                        Some(_) => pause(None),
+                        None => wait_for(*cause, *retry_after),
+                    },
+                    uncounted: !cause.uses_attempt(),
+                    new_key: spare.is_some(),
+                    next_provider: spare,
+                    checked: true,
                     key_unused: !cause.reached_provider(),
                     doubt: DoubtAfter::Kept,
                     ..Change::to(Phase::Queued)
@@ -337,12 +349,12 @@ mod tests {
             ..attempt(1, in_doubt)
         };
         let unsure = unknown(Doubt::Timeout);
-        let unreachable = not_sent(NotSent::Unreachable, None);
         let late = not_sent(NotSent::LeaseTooShort, None);
         for (in_doubt, outcome, phase) in [
             (false, unsure, Phase::Sending),
-            (true, unreachable, Phase::Queued),
-            (true, not_sent(NotSent::Unattributed, None), Phase::Queued),
+            (true, refused(false), Phase::Sending),
+            (true, refused(true), Phase::Sending),
+            (true, late.clone(), Phase::Queued),
             (false, refused(false), Phase::Failed),
             (false, late, Phase::Queued),
         ] {
@@ -352,6 +364,27 @@ mod tests {
                 (phase, None),
                 "{outcome:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_resend_fails_over_under_a_new_key_and_stays_in_doubt() {
+        for cause in [
+            NotSent::Unreachable,
+            NotSent::Unattributed,
+            NotSent::NotProcessed,
+        ] {
+            for (provider, spare, seconds) in [(0, 1, 0), (1, 0, 2)] {
+                let resend = Attempt {
+                    provider,
+                    another: Some(spare),
+                    ..attempt(2, true)
+                };
+                let change = decide(resend, &not_sent(cause, None));
+                assert_eq!((change.to, change.doubt), (Phase::Queued, DoubtAfter::Kept));
+                assert_eq!((change.next_provider, change.new_key), (Some(spare), true));
+                assert_eq!(change.wait, Some(Duration::from_secs(seconds)));
+            }
         }
     }
 

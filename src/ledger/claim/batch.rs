@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
+use crate::domain::route::Resend;
 use crate::ledger::restore::detection::VerifiedLedger;
 use crate::ledger::transition::Move;
 use crate::ledger::{Ledger, LedgerError};
@@ -26,6 +27,8 @@ pub struct OwnClaim {
     pub sends: u32,
     /// An earlier attempt is in doubt.
     pub in_doubt: bool,
+    /// Where it may go, if it is in doubt.
+    pub resend: Resend,
     /// No earlier claim can have used its send key, so the dedupe window counts from this one.
     pub starts_window: bool,
     /// The batch of a first claim.
@@ -55,6 +58,7 @@ impl OwnClaim {
             attempt: 1,
             sends: 1,
             in_doubt: false,
+            resend: Resend::default(),
             starts_window: true,
             record: Some(record.clone()),
         })

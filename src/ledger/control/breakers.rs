@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::blocks::{self, BlockedRange};
 use super::pauses::{Pause, PauseTarget};
+use super::routes::{AvoidedRoute, FailingProvider};
 use crate::domain::breaker::{RECEIPT_DETAIL, RECEIPT_TRIP_PAUSE, TripCause};
 use crate::domain::mailbox;
 use crate::domain::route::CountryRoute;
@@ -40,7 +41,8 @@ pub struct AvailabilitySnapshot {
     pub unavailable: Vec<UnavailableProvider>,
     pub pauses: Vec<Pause>,
     pub blocks: Vec<BlockedRange>,
-    pub avoided: Vec<CountryRoute>,
+    pub avoided: Vec<AvoidedRoute>,
+    pub failing: Vec<FailingProvider>,
 }
 
 impl Ledger {
@@ -64,6 +66,8 @@ impl Ledger {
                union all
                select 'route', provider, channel, country, last_at, avoided_until, 0, now(), 0, 0
                from failing_route where avoided_until > now()
+               union all
+               select 'failing', provider, '', record::text, updated_at, null, 0, now(), 0, 0 from failing_provider
                order by 1, 2"#
         );
         let mut found = AvailabilitySnapshot::default();
@@ -97,11 +101,21 @@ impl Ledger {
                     });
                 }
                 Some(None) if row.part.as_deref() == Some("route") => {
-                    found.avoided.push(CountryRoute {
+                    let route = CountryRoute {
                         channel: row.why,
                         provider: row.name,
                         country: row.detail,
+                    };
+                    found.avoided.push(AvoidedRoute {
+                        route,
+                        until: row.until.unwrap_or(row.now),
+                        now: row.now,
                     });
+                }
+                Some(None) if row.part.as_deref() == Some("failing") => {
+                    found
+                        .failing
+                        .push(FailingProvider::read(row.name, &row.detail, row.now));
                 }
                 // Written by a later release.
                 Some(None) => {}

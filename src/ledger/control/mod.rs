@@ -11,4 +11,4 @@ pub mod pace;
 pub mod pauses;
 pub mod rate_limits;
 pub mod refusals;
-mod routes;
+pub mod routes;

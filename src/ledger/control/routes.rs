@@ -2,13 +2,101 @@
 
 use std::collections::BTreeSet;
 
+use chrono::{DateTime, Utc};
+use uuid::Uuid;
+
 use crate::domain::attribution::RUN_LENGTH;
-use crate::domain::route::{AVOIDED_FOR, CountryRoute};
+use crate::domain::route::{AVOIDED_FOR, CountryRoute, MAX_AVOIDED_FOR};
+use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord, WAIT_GROWTH};
 use crate::ledger::{Ledger, LedgerError, seconds};
 
+/// A provider's record, as of `now` by the database's clock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FailingProvider {
+    pub provider: String,
+    pub record: ProviderRecord,
+    pub now: DateTime<Utc>,
+}
+
+/// A route that is avoided at `now`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AvoidedRoute {
+    pub route: CountryRoute,
+    pub until: DateTime<Utc>,
+    pub now: DateTime<Utc>,
+}
+
+impl FailingProvider {
+    /// A record that cannot be decoded is that of a healthy provider, and the next failure replaces it.
+    pub(super) fn read(provider: String, json: &str, now: DateTime<Utc>) -> Self {
+        let record = serde_json::from_str(json).unwrap_or_default();
+        Self {
+            provider,
+            record,
+            now,
+        }
+    }
+}
+
 impl Ledger {
+    /// Applies an event to a provider's record. Returns the record before, and the result.
+    pub async fn record_provider_event(
+        &self,
+        provider: &str,
+        event: ProviderEvent,
+    ) -> Result<(ProviderRecord, FailingProvider), LedgerError> {
+        loop {
+            let query = sqlx::query!(
+                r#"select (select record::text from failing_provider where provider = $1), now() as "now!""#,
+                provider,
+            );
+            let stored = self.fetch_one(query).await?;
+            let json = stored.record.as_deref();
+            let mut current =
+                FailingProvider::read(provider.to_owned(), json.unwrap_or_default(), stored.now);
+            let before = current.record;
+            current.record = before.after(event, stored.now);
+            let query = sqlx::query!(
+                "insert into failing_provider as f (provider, record) values ($1, $2::text::jsonb)
+                 on conflict (provider) do update set record = excluded.record, updated_at = now()
+                 where f.record = $3::text::jsonb",
+                provider,
+                // Serializing times and numbers cannot fail.
+                serde_json::to_string(&current.record).unwrap_or_default(),
+                json,
+            );
+            if current.record == before || self.execute(query).await? == 1 {
+                return Ok((before, current));
+            }
+        }
+    }
+
+    /// Stops avoiding a provider and its routes, until their next failure. Returns whether any was avoided.
+    /// Safe to retry after an error.
+    pub async fn end_avoidance(&self, provider: &str) -> Result<bool, LedgerError> {
+        let (before, _) = self
+            .record_provider_event(provider, ProviderEvent::Ended)
+            .await?;
+        let query = sqlx::query!(
+            "update failing_route set avoided_until = null where provider = $1 and avoided_until > now()",
+            provider,
+        );
+        Ok(self.execute(query).await? > 0 || before.avoidance.is_some())
+    }
+
+    /// Keeps a notification's resends in doubt with its current provider.
+    /// Safe to retry after an error.
+    pub async fn pin_resends(&self, id: Uuid) -> Result<(), LedgerError> {
+        let query = sqlx::query!(
+            "insert into pinned_resend values ($1) on conflict do nothing",
+            id
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
     /// Records a recipient whom the route did not reach, and avoids the route if that completes a run. Only a delivery
-    /// ends the run, so once the route is used again, its first failure is enough.
+    /// ends the run, so once the route is used again, its first failure is enough, and lengthens the wait.
     /// Safe to retry after an error.
     pub async fn record_route_failure(
         &self,
@@ -22,13 +110,18 @@ impl Ledger {
                 recipients = (excluded.recipients || array_remove(r.recipients, $4))[1:$5],
                 last_at = now(),
                 avoided_until = case when cardinality(array_remove(r.recipients, $4)) + 1 >= $5
-                    then now() + make_interval(secs => $6) else r.avoided_until end",
+                    -- The difference is the previous wait, or less after a delivery.
+                    then now() + least(make_interval(secs => $7), greatest(make_interval(secs => $6),
+                        (r.avoided_until - r.last_at) * case when r.avoided_until > now() then 1 else $8 end))
+                    else r.avoided_until end",
             route.channel,
             route.provider,
             route.country,
             self.list_key().await?.hash(recipient),
             RUN_LENGTH.cast_signed(),
             seconds(AVOIDED_FOR),
+            seconds(MAX_AVOIDED_FOR),
+            WAIT_GROWTH.cast_signed(),
         );
         self.execute(query).await?;
         Ok(())

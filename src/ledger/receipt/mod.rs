@@ -27,6 +27,8 @@ pub struct DeliveryUpdate<'r> {
     pub id: Uuid,
     /// The reporting provider.
     pub provider: &'r str,
+    /// The generation of the send key that it names, if it names one.
+    pub generation: Option<u32>,
     /// The provider's message id, stored if the row has none.
     pub provider_id: Option<&'r str>,
     /// Stored only if it outranks the current status.
@@ -47,6 +49,8 @@ pub struct ReceiptTarget {
     /// The fencing token for a resulting transition.
     pub attempt: u32,
     pub phase: Phase,
+    /// The receipt was not recorded, because it reports that an earlier provider did not deliver its copy.
+    pub is_ignored: bool,
     /// An attempt's outcome is unknown.
     pub in_doubt: bool,
     /// A worker holds the claim, and its request may be in flight.
@@ -91,6 +95,9 @@ impl Ledger {
 
     /// Applies at most one update per row in one idempotent statement, without changing phases. Returns the state of
     /// the rows that exist.
+    ///
+    /// A resend may have moved a row. The first receipt from an earlier provider then makes that the row's provider, if
+    /// the row is in doubt. Its `undelivered` counts only if no other copy is sent or on its way.
     pub async fn record_deliveries(
         &self,
         updates: &[DeliveryUpdate<'_>],
@@ -102,6 +109,7 @@ impl Ledger {
         let ids: Vec<Uuid> = each().map(|t| t.id).collect();
         let providers: Vec<&str> = each().map(|t| t.provider).collect();
         let provider_ids: Vec<Option<&str>> = each().map(|t| t.provider_id).collect();
+        let generations: Vec<_> = each().map(|t| t.generation.map(i64::from)).collect();
         let deliveries: Vec<Delivery> = each().map(|t| t.delivery).collect();
         let timestamps: Vec<Option<DateTime<Utc>>> = each().map(|t| t.at).collect();
         let codes: Vec<Option<&str>> = each().map(|t| t.error_code).collect();
@@ -116,8 +124,8 @@ impl Ledger {
                 -- Subqueries keep the plan cached: see `schema::session`.
                 select * from unnest(
                     (select $1::uuid[]), (select $2::text[]), (select $3::text[]), (select $4::delivery[]),
-                    (select $5::timestamptz[]), (select $7::text[]), (select $8::text[]))
-                    as u(id, provider, provider_id, delivery, at, code, failure)
+                    (select $5::timestamptz[]), (select $7::text[]), (select $8::text[]), (select $9::bigint[]))
+                    as u(id, provider, provider_id, delivery, at, code, failure, generation)
             ), named as (
                 -- Claims the record in the provider's log, in case no response names it.
                 insert into provider_message (provider_id, notification_id, at)
@@ -126,21 +134,23 @@ impl Ledger {
                     and n.provider_id is null and n.provider = u.provider
             ), updated as (
                 update entry n set
-                    -- The type has another order.
-                    delivery = case when array_position($6, u.delivery)
-                            <= array_position($6, n.delivery) then n.delivery
-                        else u.delivery end,
-                    delivery_at = case when array_position($6, u.delivery)
-                            <= array_position($6, n.delivery) then n.delivery_at
-                        else coalesce(u.at, now()) end,
-                    last_text = case
-                        when array_position($6, u.delivery) <= array_position($6, n.delivery)
-                            or n.recipient = no_recipient() then n.last_text
-                        when f.failure is not null or n.delivery = 'undelivered'
-                            or n.delivery = 'forwarded' and f.can_defer then nullif(f.failure, '')
-                        else n.last_text end,
-                    provider_id = coalesce(o.provider_id, n.provider_id,
-                        case when n.provider = u.provider then u.provider_id end)
+                    (delivery, delivery_at, last_text, provider, provider_id) = (
+                        select case when is_new then u.delivery else n.delivery end,
+                            case when is_new then coalesce(u.at, now()) else n.delivery_at end,
+                            case when not is_new or n.recipient = no_recipient() then n.last_text
+                                when f.failure is not null or n.delivery = 'undelivered'
+                                    or n.delivery = 'forwarded' and f.can_defer then nullif(f.failure, '')
+                                else n.last_text end,
+                            sender,
+                            coalesce(o.provider_id, n.provider_id, case when sender = u.provider then u.provider_id end)
+                        from (select (n.possible_duplicates > 0 and n.provider <> u.provider
+                                and u.generation < n.generation) is true as is_earlier) a,
+                            -- The type has another order.
+                            lateral (select (array_position($6, u.delivery) <= array_position($6, n.delivery)) is not true
+                                and not (is_earlier and u.delivery = 'undelivered'
+                                    and n.phase not in ('parked', 'unconfirmed')) as is_new) b,
+                            lateral (select case when is_earlier and is_new and n.delivery is null
+                                and n.doubt_since is not null then u.provider else n.provider end as sender) c)
                 from u join notification o on o.id = u.id
                 -- Only an email can be deferred.
                 cross join lateral (
@@ -165,7 +175,7 @@ impl Ledger {
                 from updated where has_failed
             )
             select id as "id!", channel as "channel!", recipient as "recipient!",
-                attempt as "attempt!", provider as "provider!", provider_id,
+                attempt as "attempt!", provider as "provider!", provider_id, delivery is null as "is_ignored!",
                 phase as "phase!: Phase", in_doubt as "in_doubt!", held as "held!"
             from updated
             "#,
@@ -177,6 +187,7 @@ impl Ledger {
             &Delivery::ALL as &[Delivery],
             &codes as &[Option<&str>],
             &failures as &[Option<&str>],
+            &generations as &[Option<i64>],
         );
         let rows = self.fetch_all(query).await?;
         let targets = rows.into_iter().map(|row| {
@@ -185,6 +196,7 @@ impl Ledger {
                 recipient: row.recipient,
                 attempt: count(row.attempt),
                 phase: row.phase,
+                is_ignored: row.is_ignored,
                 in_doubt: row.in_doubt,
                 held: row.held,
                 provider: row.provider,

@@ -89,6 +89,8 @@ pub enum ResolverStep {
     Lookup,
     /// A decision without a request, limited by `resolver.max_resends`.
     Policy,
+    /// A last lookup and a resend, limited likewise. It must not wait behind other rows for a failing provider.
+    Deadline,
 }
 
 /// Selects the due rows of one provider that need one [`ResolverStep`].
@@ -113,6 +115,12 @@ pub struct SelectedChannel<'a> {
     /// A paused channel makes no replays.
     pub paused: bool,
     pub resolve_within: Duration,
+    /// Its policy resends in doubt.
+    pub resends: bool,
+    /// `resend.within`.
+    pub resend_within: Option<Duration>,
+    /// Another of its providers is healthy.
+    pub has_spare: bool,
 }
 
 impl Ledger {
@@ -160,10 +168,14 @@ impl Ledger {
         let names: Vec<&str> = channels().map(|c| c.name).collect();
         let paused: Vec<bool> = channels().map(|c| c.paused).collect();
         let within: Vec<f64> = channels().map(|c| seconds(c.resolve_within)).collect();
+        let resends: Vec<bool> = channels().map(|c| c.resends && !c.paused).collect();
+        let resend_within: Vec<_> = channels().map(|c| c.resend_within.map(seconds)).collect();
+        let has_spare: Vec<bool> = channels().map(|c| c.has_spare).collect();
         let step = match selection.step {
             ResolverStep::Replay => "replay",
             ResolverStep::Lookup => "lookup",
             ResolverStep::Policy => "policy",
+            ResolverStep::Deadline => "deadline",
         };
         let query = sqlx::query_scalar!(
             r#"with candidate as not materialized (
@@ -181,12 +193,18 @@ impl Ledger {
                         else delivery is not null end
                     and case
                         when delivery is not null then $5 = 'policy'
+                        when ($13::bool[])[c] and possible_duplicates = 0 and doubt_generation <> gap_generation()
+                            and doubt_cause <> 'unintelligible' and (expires_at <= now()) is not true
+                            and now() - doubt_since >= least(
+                                make_interval(secs => ($14::float8[])[c]), (expires_at - doubt_since) / 2)
+                            and (($15::bool[])[c] or (replay_until > now()) is not true
+                                or doubt_cause = 'replayed_failure') then $5 = 'deadline'
                         when replay_until > now() and not ($2::bool[])[c] and (expires_at <= now()) is not true
                             and doubt_cause is distinct from 'replayed_failure' then $5 = 'replay'
                         when $7 is null or empty_reads >= $10 then $5 = 'policy'
                         -- The log has failed for too long. Look-ups continue, in case it recovers.
                         when ($3::float8[])[c] <= $8 and doubt_since <= now() - make_interval(secs => $3[c])
-                            then $5 <> 'replay'
+                            then $5 in ('lookup', 'policy')
                         else $5 = 'lookup' end
              ), urgent as (
                 select id, row_number() over (order by deadline, due_at) as position from (
@@ -217,6 +235,9 @@ impl Ledger {
             EMPTY_READS.cast_signed(),
             i64::from(limit),
             newest_first,
+            &resends,                         // $13
+            &resend_within as &[Option<f64>], // $14
+            &has_spare,                       // $15
         );
         let mut ids = self.fetch_all(query).await?;
         let mut seen = HashSet::new();

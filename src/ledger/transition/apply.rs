@@ -119,7 +119,8 @@ impl Ledger {
                         doubt_generation = case when u.keeps_doubt then n.doubt_generation
                             when u.cause is not null then coalesce(n.doubt_generation, n.generation) end,
                         settled_by = u.proof,
-                        provider_id = coalesce(u.provider_id, n.provider_id),
+                        provider_id = case when u.provider <> n.provider then u.provider_id
+                            else coalesce(u.provider_id, n.provider_id) end,
                         provider = coalesce(u.provider, n.provider),
                         sends = n.sends - (u.uncounted is true)::int,
                         last_request_at = case when u.requested then now() else n.last_request_at end,
@@ -158,6 +159,10 @@ impl Ledger {
                 ), explained as (
                     insert into error_detail (notification_id, attempt, status, at, reason, code)
                     select id, attempt, becomes, now(), reason, error_code from done where reason is not null
+                ), restarted as (
+                    -- An operator's resend tries every provider again.
+                    delete from refusal where notification_id = any(array(
+                        select id from done where becomes = 'queued' and event = 'person'))
                 ), unrenderable as (
                     insert into without_form as f (notification_id, attempt)
                     select id, attempt from done where without_form

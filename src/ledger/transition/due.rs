@@ -8,10 +8,12 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use crate::domain::notification::{Kind, Notification};
+use crate::domain::outcome::Doubt;
 use crate::domain::phase::{Phase, transition};
+use crate::domain::route::Resend;
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::claim::content::{Undecodable, read_for_sending};
-use crate::ledger::{Ledger, LedgerError, count, seconds, to_deadline, to_usize};
+use crate::ledger::{Ledger, LedgerError, age, count, seconds, to_deadline, to_usize};
 use crate::time_zone::TimeZone;
 
 /// A due row that this process has just claimed.
@@ -30,6 +32,10 @@ pub struct DueRow {
     pub request_hash: Option<Vec<u8>>,
     /// When it expires, if it does, by this process's monotonic clock.
     pub expires: Option<Instant>,
+    /// The age of its send key, if an earlier request may have used it.
+    pub key_age: Option<Duration>,
+    /// The providers that have refused this message rather than the account.
+    pub refused_by: Vec<String>,
 }
 
 /// The result of one pass over a channel's due rows.
@@ -52,7 +58,7 @@ pub struct FinalizedRow {
 #[derive(Clone, Debug)]
 pub struct DueQuery<'a> {
     pub channel: &'a Arc<str>,
-    /// Unavailable providers. Rows in doubt with one of them are skipped, because they cannot fail over.
+    /// Unavailable providers without a healthy spare. Rows in doubt with one of them are skipped.
     pub unavailable: &'a [&'a str],
     /// The suppression list that applies, if any.
     pub suppression: Option<Kind>,
@@ -82,6 +88,8 @@ pub struct RequestRecord {
     pub hash: [u8; 32],
     /// Starts a new generation, because a different request was made under the current send key.
     pub new_key: bool,
+    /// A line for the history.
+    pub note: Option<String>,
 }
 
 /// A result row of [`Ledger::claim_due`].
@@ -101,8 +109,13 @@ struct DueRecord {
     generation: i32,
     provider: String,
     request_hash: Vec<u8>,
-    in_doubt: bool,
+    doubt_cause: Option<String>,
     starts_window: bool,
+    key_age: Option<f64>,
+    possible_duplicates: i32,
+    is_pinned: bool,
+    is_routed: bool,
+    refused_by: Vec<String>,
 }
 
 impl DuePage {
@@ -126,7 +139,10 @@ impl DuePage {
 impl DueRecord {
     fn claimed(self, channel: &Arc<str>, started: Instant) -> DueRow {
         let (content, undecodable) = read_for_sending(&self.content);
+        let cause = self.doubt_cause.as_deref().and_then(Doubt::from_name);
         DueRow {
+            key_age: self.key_age.filter(|_| !self.starts_window).map(age),
+            refused_by: self.refused_by,
             undecodable,
             notification: Notification {
                 id: self.id,
@@ -144,7 +160,14 @@ impl DueRecord {
                 id: self.id,
                 attempt: count(self.attempt),
                 sends: count(self.sends),
-                in_doubt: self.in_doubt,
+                in_doubt: self.doubt_cause.is_some(),
+                resend: Resend {
+                    is_counted: self.possible_duplicates > 0,
+                    is_pinned: self.is_pinned,
+                    follows_failure: !self.is_routed && cause.is_some_and(Doubt::blames_provider),
+                    // Known once it is rendered.
+                    is_deduplicated: false,
+                },
                 starts_window: self.starts_window,
                 record: None,
             },
@@ -250,7 +273,13 @@ impl Ledger {
                 select id as "id!", phase as "phase!: Phase", key as "key!", recipient as "recipient!",
                     content as "content!", stream, seq, send_at, expires_at, attempt as "attempt!",
                     sends as "sends!", generation as "generation!", provider as "provider!",
-                    request_hash as "request_hash!", doubt_since is not null as "in_doubt!",
+                    request_hash as "request_hash!", doubt_cause,
+                    possible_duplicates as "possible_duplicates!", checks > 0 as "is_routed!",
+                    doubt_since is not null and (select true from pinned_resend where notification_id = id) is true
+                        as "is_pinned!",
+                    array(select r.provider from refusal r where attempt > 1 and notification_id = id
+                        and (not names_account or strikes > 0)) as "refused_by!",
+                    extract(epoch from now() - first_request_at)::float8 as key_age,
                     (first_request_at = now()) is true as "starts_window!",
                     extract(epoch from expires_at - now())::float8 as expires_in
                 from claimed"#,
@@ -403,23 +432,32 @@ impl Ledger {
         let attempts: Vec<i64> = each().map(|request| request.attempt.into()).collect();
         let providers: Vec<&str> = each().map(|request| &*request.provider).collect();
         let hashes: Vec<&[u8]> = each().map(|request| &request.hash[..]).collect();
+        let notes: Vec<_> = each().map(|request| request.note.as_deref()).collect();
         let new_keys: Vec<bool> = each().map(|request| request.new_key).collect();
         let query = sqlx::query_scalar!(
-            "update entry n set
+            r#"with recorded as (update entry n set
                 request_hash = u.hash,
                 provider = u.provider,
                 generation = n.generation + u.new_key::int,
                 first_request_at = case when u.new_key then now() else n.first_request_at end
              from unnest(
                 (select $1::uuid[]), (select $2::bigint[]), (select $3::text[]), (select $4::bytea[]),
-                (select $5::bool[])) as u(id, attempt, provider, hash, new_key)
+                (select $5::bool[]), (select $6::text[])) as u(id, attempt, provider, hash, new_key, note)
              where n.id = u.id and n.attempt = u.attempt and n.phase = 'sending'
-             returning n.id",
+                -- A receipt since the claim has proved it sent by its current provider.
+                and (n.delivery is null or n.provider = u.provider)
+             returning n.id, n.attempt, u.note
+             ), logged as (
+                insert into history (notification_id, attempt, actor, event, detail)
+                select id, attempt, 'worker', 'decision', note from recorded where note is not null
+             )
+             select id as "id!" from recorded"#,
             &ids,
             &attempts,
             &providers as &[&str],
             &hashes as &[&[u8]],
             &new_keys,
+            &notes as &[Option<&str>],
         );
         Ok(self.fetch_all(query).await?.into_iter().collect())
     }

@@ -191,9 +191,11 @@ impl Move {
         self
     }
 
-    /// The next request goes to this provider, if it is available then.
+    /// The next request goes to this provider, if it is available then. It gets a new send key, so that nothing which
+    /// this provider says ends doubt about another. For a move to `sent`, it is the provider that has accepted it.
     #[must_use]
     pub fn with(mut self, provider: Arc<str>) -> Self {
+        self.change.new_key |= self.change.to != Phase::Sent;
         self.provider = Some(provider);
         self
     }

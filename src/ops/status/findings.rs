@@ -131,7 +131,9 @@ const fn runbook(code: FindingCode) -> &'static str {
         FindingCode::LogUnreliable => "runbook.md#task-a-log-does-not-show-accepted-messages",
         FindingCode::StatsStale => "runbook.md#task-statistics-are-stale",
         FindingCode::Parked => "runbook.md#task-settle-a-parked-notification",
-        FindingCode::ProviderUnavailable => "runbook.md#task-a-provider-is-unavailable",
+        FindingCode::ProviderUnavailable | FindingCode::ProviderAvoided => {
+            "runbook.md#task-a-provider-is-unavailable"
+        }
         FindingCode::CrashLoop => "runbook.md#task-a-worker-is-crash-looping",
         FindingCode::BrokerUnreachable => "runbook.md#task-the-broker-is-unreachable",
         FindingCode::NoWorker => "runbook.md#task-a-worker-is-not-ready",

@@ -20,6 +20,7 @@ impl StatusSnapshot {
     pub(super) fn interruptions(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
         let providers = self.outages.unavailable.iter();
         let mut all: Vec<_> = providers.map(|one| self.unavailable(names, one)).collect();
+        all.extend(self.outages.avoided(names));
         all.extend((self.outages.pauses.iter()).map(|one| self.paused(names, one)));
         all.extend(crash_loops(&self.processes).iter().map(|host| {
             let text = [

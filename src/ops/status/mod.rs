@@ -3,6 +3,7 @@
 //! Each consumer names the sections it needs, and only their queries run. `StatusSnapshot::findings` alone decides
 //! what is wrong; the consumers render its result.
 
+mod avoided;
 pub(crate) mod balance;
 #[cfg(test)]
 mod balance_tests;

@@ -10,6 +10,7 @@ use crate::domain::outcome::NotSent;
 use crate::domain::sanitize::sanitize;
 use crate::ledger::control::breakers::UnavailableProvider;
 use crate::ledger::control::pauses::{Pause, PauseTarget};
+use crate::ledger::control::routes::{AvoidedRoute, FailingProvider};
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
@@ -20,6 +21,9 @@ pub(crate) struct Outages {
     /// Excludes paused providers, and throttled ones whose Retry-After has passed.
     pub unavailable: Vec<UnavailableProvider>,
     pub pauses: Vec<Pause>,
+    /// These two only divert it.
+    pub failing: Vec<FailingProvider>,
+    pub avoided_routes: Vec<AvoidedRoute>,
 }
 
 /// Why a channel does not send, and for how long.
@@ -40,6 +44,8 @@ impl Outages {
         Ok(Self {
             unavailable,
             pauses,
+            failing: stored.failing,
+            avoided_routes: stored.avoided,
         })
     }
 

@@ -176,10 +176,12 @@ impl Run<'_> {
             "listed the log of {provider} and found it {how}{}: it was sent",
             id.map(|id| format!(" ({id})")).unwrap_or_default()
         );
-        let id = id
-            .filter(|_| *row.provider == **provider)
-            .map(str::to_owned);
-        let sent = Move::new(row.id, row.attempt, row.phase, Phase::Sent).ok()?;
+        let is_sender = *row.provider == **provider || proof.precedes_move(row, provider);
+        let id = id.filter(|_| is_sender).map(str::to_owned);
+        let mut sent = Move::new(row.id, row.attempt, row.phase, Phase::Sent).ok()?;
+        if is_sender {
+            sent = sent.with(provider.clone());
+        }
         Some(sent.proof(source, id).note("resolver", "look-up", detail))
     }
 }

@@ -36,6 +36,16 @@ pub(super) struct Link<'p> {
     pub(super) is_current: bool,
 }
 
+impl Link<'_> {
+    /// Whether this record of `provider` names a request from before a resend moved the row to another.
+    pub(super) fn precedes_move(&self, row: &ComparedRow, provider: &str) -> bool {
+        self.basis == Basis::Named
+            && row.provider != provider
+            && row.possible_duplicates > 0
+            && self.record.reference.map_or(1, generation_of) < row.generation
+    }
+}
+
 /// A notification and its messages.
 #[derive(Clone, Debug)]
 pub(super) struct Assigned<'p> {

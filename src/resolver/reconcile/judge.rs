@@ -95,12 +95,27 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         }
     };
     let applies = matches!(presence, Presence::Present | Presence::Contradicted) && !row.is_held;
-    let best = best.copied().filter(|_| applies);
+    let precedes_move = |link: &Link<'_>| link.precedes_move(row, &scope.provider);
+    // As with receipts, a copy that did not arrive must not stop the one at the spare.
+    let is_replaced = |link: &Link<'_>| {
+        precedes_move(link)
+            && link.record.delivery == Some(Delivery::Undelivered)
+            && matches!(row.phase, Phase::Queued | Phase::Sending)
+    };
+    let settling = best.copied().filter(|it| applies && !is_replaced(it));
+    let receipt = best.and_then(|best| {
+        let mut receipt = receipt(row, *best, &links, effect)?;
+        if precedes_move(best) {
+            receipt.reference = best.record.reference.or(Some(row.id));
+        }
+        let suppresses = precedes_move(best) && receipt.suppression_reason().is_some();
+        (settling.is_some() || suppresses).then_some(receipt)
+    });
     Judgement {
         row,
         presence,
-        proof: best.filter(|_| effect.proves_sent()),
-        receipt: best.and_then(|best| receipt(row, best, &links, effect)),
+        proof: settling.filter(|_| effect.proves_sent()),
+        receipt,
         extra_copies,
         uncounted_copies: (extra_copies + 1).saturating_sub(row.counted_messages()),
         links,

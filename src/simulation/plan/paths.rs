@@ -202,6 +202,9 @@ fn decide(
             max: situation.max_possible_duplicates,
             ..Resends::DEFAULT
         },
+        deadline: None,
+        has_spare: false,
+        provider_is_failing: false,
         replay_exhausted: false,
         other_scope: false,
         hidden_by: None,

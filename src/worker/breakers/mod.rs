@@ -7,8 +7,9 @@
 //! its first claim and then once a second. A local trip applies at once and is written with one statement.
 //!
 //! The same poll reads operators' pauses. A paused provider has a row like an unavailable one; a paused channel has no
-//! route to any provider. It also reads the blocked number ranges, and the routes that receipts blame.
+//! route to any provider. It also reads the blocked number ranges, and the providers and routes to avoid.
 
+mod avoidance;
 mod pauses;
 mod refusals;
 mod state;
@@ -20,17 +21,15 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use tokio_util::sync::CancellationToken;
 
+use self::avoidance::AvoidanceCache;
 use self::refusals::AcceptanceBuffer;
 pub use self::state::BreakerPermit;
 use self::state::{BreakerState, BreakerTransition, Trip};
 use crate::domain::attribution::RUN_DETAIL;
 use crate::domain::breaker::{Availability, HealthSignal, TripCause, health_signal};
-use crate::domain::country;
 use crate::domain::destination::in_range;
 use crate::domain::error_code::response_status;
-use crate::domain::notification::Notification;
 use crate::domain::outcome::{NotSent, Outcome, label};
-use crate::domain::route::CountryRoute;
 use crate::domain::schedule::Schedule;
 use crate::ledger::control::blocks::BlockedRange;
 use crate::ledger::control::pauses::PauseTarget;
@@ -58,7 +57,7 @@ pub struct Breakers {
     states: Mutex<HashMap<Arc<str>, BreakerState>>,
     pauses: PauseCache,
     blocks: RwLock<Vec<BlockedRange>>,
-    avoided: RwLock<Vec<CountryRoute>>,
+    avoidance: AvoidanceCache,
     pauses_read_at: Mutex<Option<Instant>>,
     acceptances: AcceptanceBuffer,
 }
@@ -73,7 +72,7 @@ impl Breakers {
             states: Mutex::default(),
             pauses: PauseCache::default(),
             blocks: RwLock::default(),
-            avoided: RwLock::default(),
+            avoidance: AvoidanceCache::default(),
             pauses_read_at: Mutex::default(),
             acceptances: AcceptanceBuffer::default(),
         }
@@ -104,28 +103,6 @@ impl Breakers {
     pub fn is_blocked(&self, recipient: &str) -> bool {
         let blocks = self.blocks.read().unwrap_or_else(PoisonError::into_inner);
         (blocks.iter()).any(|block| in_range(recipient, &block.prefix))
-    }
-
-    /// Whether receipts show that the provider does not deliver the notification's channel to its country.
-    #[must_use]
-    pub fn is_avoided(&self, provider: &Provider, notification: &Notification) -> bool {
-        let avoided = self.avoided.read().unwrap_or_else(PoisonError::into_inner);
-        avoided.iter().any(|route| {
-            *route.provider == *provider.name
-                && *route.channel == *notification.channel
-                && country::of(&notification.to) == Some(&route.country)
-        })
-    }
-
-    fn set_avoided(&self, routes: Vec<CountryRoute>) {
-        let mut avoided = self.avoided.write().unwrap_or_else(PoisonError::into_inner);
-        for route in routes.iter().filter(|route| !avoided.contains(route)) {
-            tracing::warn!(
-                provider = %route.provider, channel = %route.channel, country = %route.country,
-                "receipts report that the sender cannot reach this country: the channel prefers its other providers, if it has any"
-            );
-        }
-        *avoided = routes;
     }
 
     /// A moment before the pauses and blocks were last read.
@@ -183,14 +160,14 @@ impl Breakers {
     }
 
     /// Records the outcome of a permitted request, and writes any change of availability to the ledger. `schedule` is
-    /// that of the message's channel.
+    /// that of the message's channel. Returns whether it tripped the breaker.
     async fn record(
         &self,
         provider: &Provider,
         permit: BreakerPermit,
         outcome: &Outcome,
         schedule: &Schedule,
-    ) {
+    ) -> bool {
         let change = {
             let mut states = self.states.lock();
             // Most outcomes change nothing and need no entry.
@@ -201,7 +178,7 @@ impl Breakers {
                     HealthSignal::Healthy | HealthSignal::NoSignal
                 ) =>
                 {
-                    return;
+                    return false;
                 }
                 None => states.entry(provider.name.clone()).or_default(),
             };
@@ -209,7 +186,7 @@ impl Breakers {
                 if health_signal(outcome) == HealthSignal::Failure && state.may_log_failure() {
                     tracing::warn!(provider = %provider.name, why = detail(outcome), "provider request failed");
                 }
-                return;
+                return false;
             };
             state.is_writing = true;
             change
@@ -219,6 +196,7 @@ impl Breakers {
             state.is_writing = false;
         }
         self.update_gauges();
+        matches!(change, BreakerTransition::Tripped { .. })
     }
 
     /// Writes a transition to the ledger. If that fails or another worker was first, the next poll corrects the local
@@ -288,7 +266,7 @@ impl Breakers {
         let rows = found.unavailable;
         let changes = self.pauses.read(&found.pauses);
         *self.blocks.write().unwrap_or_else(PoisonError::into_inner) = found.blocks;
-        self.set_avoided(found.avoided);
+        self.avoidance.replace(found.avoided, found.failing);
         *self.pauses_read_at.lock() = Some(began);
         for (part, name) in changes.paused {
             let channel = (part == PauseTarget::Channel).then(|| tracing::field::display(&name));

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures_util::FutureExt as _;
 use uuid::Uuid;
 
 use super::{BreakerPermit, Breakers};
@@ -11,9 +12,11 @@ use crate::domain::attribution::{Attribution, Hint, attribute, probe_delay, sign
 use crate::domain::breaker::Availability;
 use crate::domain::gate::Path;
 use crate::domain::outcome::{NotSent, Outcome, describe};
+use crate::domain::send::avoidance::is_failure;
 use crate::ledger::LedgerError;
 use crate::lock::Mutex;
 use crate::provider::Provider;
+use crate::reconnect::retry;
 use crate::worker::gate::Gate;
 
 /// Acceptances that the ledger does not know of yet. They are flushed once a second and before each attribution, so an
@@ -75,8 +78,22 @@ impl Breakers {
             self.acceptances.push(provider, retried, permit.issued);
         }
         let Some(hint) = Hint::of(&outcome) else {
-            self.record(provider, permit, &outcome, &channel.schedule)
+            let has_tripped = self
+                .record(provider, permit, &outcome, &channel.schedule)
                 .await;
+            // One message that keeps failing must not keep a provider avoided, so only its first replay counts.
+            if gate.path != Path::Replay
+                || has_tripped
+                || (gate.attempt == 2 && is_failure(&outcome))
+            {
+                self.avoidance.count(provider, &outcome, has_tripped);
+            }
+            if matches!(
+                (gate.path, &outcome),
+                (Path::Resend | Path::Replay, Outcome::Refused { .. })
+            ) {
+                Box::pin(self.pin_resends(gate)).await;
+            }
             return outcome;
         };
         let text = describe(&outcome).0;
@@ -105,8 +122,23 @@ impl Breakers {
             .providers
             .iter()
             .any(|other| other.serves(notification) && !has_refused(&other.name));
-        let in_doubt = matches!(gate.path, Path::Resend | Path::Replay);
-        attribution.apply(outcome, in_doubt, has_alternative)
+        let is_bound = gate.path == Path::Replay || (gate.path == Path::Resend && !has_alternative);
+        attribution.apply(outcome, is_bound, has_alternative)
+    }
+
+    /// Written before the outcome, so that the next resend cannot bypass the refusal at a spare.
+    async fn pin_resends(&self, gate: &Gate<'_>) {
+        let report = |error: &LedgerError| {
+            self.metrics.ledger_errors.inc();
+            tracing::warn!(%error, "cannot record the refusal of a resend yet");
+            Instant::now() < gate.lease_ends
+        };
+        retry(
+            gate.stop,
+            || self.ledger.pin_resends(gate.notification.id).boxed(),
+            report,
+        )
+        .await;
     }
 
     async fn attribute(

@@ -22,6 +22,7 @@ async fn recorded_events(h: &Harness) -> Vec<(String, &'static str)> {
 
 async fn record_delivery(h: &Harness, id: Uuid, delivery: Delivery) {
     let update = DeliveryUpdate {
+        generation: None,
         id,
         provider: "gateway",
         provider_id: None,

@@ -250,6 +250,7 @@ async fn a_rejected_transition_leaves_the_claim_for_the_resolver() {
     claimed.expect("claimed");
     // A receipt proves that it was sent, so it must not be requeued.
     let update = DeliveryUpdate {
+        generation: None,
         id,
         provider: "sms",
         provider_id: None,

@@ -186,6 +186,7 @@ async fn a_stale_attempt_or_another_phase_changes_nothing() {
         assert_eq!(world.snapshot().await, before, "{change:?}");
     }
     let request = RequestRecord {
+        note: None,
         id,
         attempt: 1,
         provider: "another".into(),

@@ -25,6 +25,7 @@ fn statistics_survive_pruning_and_recounts_until_their_own_retention_ends() {
         let oldest = "select md5('old120')::uuid";
         let oldest = sqlx::query_scalar(oldest).fetch_one(&h.pool).await.unwrap();
         let failure = DeliveryUpdate {
+            generation: None,
             id: oldest,
             provider: "gateway",
             provider_id: None,

@@ -9,6 +9,7 @@ use nuncio::receipts::record::ReceiptRecorder;
 use serde_json::{Value, json};
 
 use super::refusals::{config, twilio};
+use super::resends::operate;
 use crate::harness::{Config, Publisher, Row, World, wait_until};
 use crate::providers::account::json_fault;
 use crate::providers::fake::Fault;
@@ -17,19 +18,24 @@ use crate::receipts::phases::receipt;
 /// Logged by each process that learns of a route to avoid.
 const AVOIDED: &str = "the channel prefers its other providers";
 
-fn ledger(world: &World) -> Ledger {
+pub(super) fn ledger(world: &World) -> Ledger {
     Ledger::open(world.database.url.as_str()).unwrap()
 }
 
-fn american(index: u32) -> String {
+pub(super) fn american(index: u32) -> String {
     format!("+1415555{}", 2000 + index)
 }
 
-fn message(key: &str, to: &str) -> Value {
+pub(super) fn message(key: &str, to: &str) -> Value {
     json!({ "version": 1, "key": key, "to": to, "text": key })
 }
 
-async fn send(world: &World, publisher: &Publisher, channel: &str, message: Value) -> Row {
+pub(super) async fn send(
+    world: &World,
+    publisher: &Publisher,
+    channel: &str,
+    message: Value,
+) -> Row {
     publisher.json(channel, &message).await;
     let key = message["key"].as_str().unwrap();
     world
@@ -62,7 +68,7 @@ async fn send_offers(world: &World, publisher: &Publisher, recipients: Range<u32
     rows
 }
 
-async fn execute(world: &World, statement: &'static str) {
+pub(super) async fn execute(world: &World, statement: &'static str) {
     sqlx::query(statement)
         .execute(&world.database.pool)
         .await
@@ -148,7 +154,7 @@ async fn receipts_for_five_recipients_move_only_that_channel_and_country_to_the_
 
     execute(
         &world,
-        "update failing_route set avoided_until = avoided_until - interval '5 minutes'",
+        "update failing_route set avoided_until = avoided_until - interval '5 minutes', last_at = last_at - interval '5 minutes'",
     )
     .await;
     let next = std::cell::Cell::new(200);
@@ -159,6 +165,21 @@ async fn receipts_for_five_recipients_move_only_that_channel_and_country_to_the_
     });
     report(&world, &returned.await, Delivery::Undelivered).await;
     assert!(is_avoided().await, "still no delivery");
+    let wait = sqlx::query_scalar::<_, String>(
+        "select (avoided_until - last_at)::text from failing_route",
+    );
+    assert_eq!(
+        wait.fetch_one(&world.database.pool).await.unwrap(),
+        "00:20:00"
+    );
+
+    let listed = world.nuncio(&config, &["providers"]).await.stdout;
+    assert!(
+        listed.contains("Provider p0 is avoided on offers to US"),
+        "{listed}"
+    );
+    world.nuncio(&config, &["providers", "try", "p0"]).await;
+    assert!(!is_avoided().await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -190,10 +211,16 @@ async fn without_a_spare_an_avoided_provider_still_sends() {
     assert_eq!((row.phase, row.attempt), (Phase::Sent, 1));
 }
 
-/// Invariant 11, for each way to a spare.
+/// Invariant 11, for each way to a spare. 21408 is a fraud guard.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_resend_in_doubt_stays_with_a_provider_that_is_avoided_or_refuses_its_route_or_sender() {
-    for code in [0, 21612, 21606] {
+async fn a_counted_resend_leaves_a_provider_that_is_avoided_or_refuses_its_route_or_sender() {
+    for (code, counted, provider) in [
+        (0, 1, "p1"),
+        (21612, 1, "p1"),
+        (21606, 1, "p1"),
+        (21408, 1, "p0"),
+        (0, 0, "p0"),
+    ] {
         let world = World::new().await;
         let (first, second) = (twilio(0, |_| false).await, twilio(0, |_| false).await);
         let config = at_least_once(config(&world, &[&first, &second]));
@@ -208,30 +235,73 @@ async fn a_resend_in_doubt_stays_with_a_provider_that_is_avoided_or_refuses_its_
                 row.doubt_cause.is_some()
             })
             .await;
-        if code == 0 {
+        // As the resolver decides after a crash, which is no reason to move.
+        let resend = async || {
+            let update = "update entry set phase = 'queued', due_at = now(), doubt_cause = 'worker_lost', possible_duplicates = $1";
+            sqlx::query(update)
+                .bind(counted)
+                .execute(&world.database.pool)
+                .await
+                .unwrap();
+        };
+        if code != 0 {
+            first.inject(json_fault(400, json!({ "code": code })));
+            resend().await;
+        }
+        if code == 21408 {
+            let is_refused = |row: &Row| {
+                row.last_text
+                    .as_ref()
+                    .is_some_and(|text| text.contains("HTTP 400"))
+            };
+            world
+                .wait_for_row("is refused", "offers", "k", is_refused)
+                .await;
+        }
+        if matches!(code, 0 | 21408) {
             avoid_first_provider(&world).await;
             worker.wait_for_log(AVOIDED).await;
-        } else {
-            first.inject(json_fault(400, json!({ "code": code })));
+            resend().await;
         }
-        // As the resolver decides when it finds no evidence.
-        execute(&world, "update entry set phase = 'queued', due_at = now()").await;
-        let is_decided = |row: &Row| {
-            let is_refused = row
-                .last_text
-                .as_ref()
-                .is_some_and(|text| text.contains("HTTP 400"));
-            row.phase.is_final() || is_refused
-        };
-        let row = world
-            .wait_for_row("is resent", "offers", "k", is_decided)
-            .await;
-        let phase = if code == 0 {
-            Phase::Sent
-        } else {
-            Phase::Sending
-        };
-        assert_eq!((row.phase, &*row.provider), (phase, "p0"), "{code}");
-        assert!(second.state().accepted.is_empty());
+        let row = &world.wait_until_terminal(1).await[0];
+        let moves = u8::from(provider == "p1");
+        assert_eq!(
+            (row.phase, &*row.provider),
+            (Phase::Sent, provider),
+            "{code}"
+        );
+        // Both providers get identical bytes.
+        assert_eq!(
+            (row.generation, row.possible_duplicates),
+            ((1 + moves).into(), counted)
+        );
+        assert_eq!(second.state().accepted.len(), usize::from(moves));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operators_resend_of_a_refused_message_tries_every_provider_again() {
+    for (refusals, provider) in [(1, "p0"), (2, "p1")] {
+        let world = World::new().await;
+        let (first, second) = (twilio(0, |_| false).await, twilio(0, |_| false).await);
+        for fake in std::iter::repeat_n(&first, refusals).chain([&second]) {
+            fake.inject(json_fault(400, json!({ "code": 21612 })));
+        }
+        let mut config = config(&world, &[&first, &second]);
+        config.whole = Some(config.toml().replace("max_sends = 2", "max_sends = 8"));
+        let publisher = world.publisher(&config).await;
+        let _worker = world.start(&config).await;
+        assert_eq!(
+            send_offers(&world, &publisher, 0..1).await[0].phase,
+            Phase::Failed
+        );
+        operate(
+            &world,
+            &config,
+            &["resolve", "offer 0", "--channel", "offers", "--resend"],
+        )
+        .await;
+        let row = &world.wait_until_terminal(1).await[0];
+        assert_eq!((row.phase, &*row.provider), (Phase::Sent, provider));
     }
 }

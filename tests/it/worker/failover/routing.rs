@@ -1,4 +1,5 @@
-//! A message fails over only if its earlier attempts certainly had no effect. Both providers count what they send.
+//! A message fails over only if its earlier attempts certainly had no effect, or the copy is counted. Both providers
+//! count what they send.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +26,7 @@ fn config(world: &World, spare: &Sandbox, supports: Supports, retry: &str) -> Co
     config.channel(channel("again", AtLeastOnce))
 }
 
-async fn audit(world: &World, config: &Config, spare: &Sandbox) {
+pub(super) async fn audit(world: &World, config: &Config, spare: &Sandbox) {
     let audit = Audit {
         sent_elsewhere: spare.counts().await,
         ..Audit::default()
@@ -33,7 +34,7 @@ async fn audit(world: &World, config: &Config, spare: &Sandbox) {
     world.audit_with(config, &audit).await;
 }
 
-async fn sent(sandbox: &Sandbox) -> u64 {
+pub(super) async fn sent(sandbox: &Sandbox) -> u64 {
     let counts: BTreeMap<String, u64> = sandbox.counts().await;
     counts.values().sum()
 }
@@ -90,13 +91,13 @@ async fn a_message_waits_for_the_only_provider_that_can_render_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unknown_outcome_never_fails_over_under_either_policy() {
+async fn after_an_unknown_outcome_only_a_counted_resend_goes_to_the_spare() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
     let config = config(&world, &spare, Supports::Nothing, "");
     let publisher = world.publisher(&config).await;
-    // Accepted without a response. The later refusal says nothing about that first request.
-    let doubt = || vec![Fault::Hang, Fault::Refuse503];
+    // Accepted without a response.
+    let doubt = || vec![Fault::Hang];
     let references = [("once", "a"), ("again", "b")].map(|(c, k)| World::reference(c, k));
     world
         .sandbox
@@ -115,17 +116,17 @@ async fn an_unknown_outcome_never_fails_over_under_either_policy() {
     );
     assert_eq!(
         (again.phase, again.provider.as_str()),
-        (Phase::Sent, "again")
+        (Phase::Sent, "again-spare")
     );
-    assert_eq!((once.sends, again.sends), (1, 3));
-    assert_eq!(spare.summary().await["requests"], 0);
-    assert_eq!(sent(&world.sandbox).await, 3);
+    assert_eq!((again.generation, again.possible_duplicates), (2, 1));
+    assert_eq!(spare.summary().await["requests"], 1);
+    assert_eq!(sent(&world.sandbox).await, 2);
     worker.stop().await;
     audit(&world, &config, &spare).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unavailable_provider_is_skipped_except_by_its_messages_in_doubt() {
+async fn an_unavailable_provider_is_skipped_by_new_messages_and_by_counted_resends() {
     let world = World::new().await;
     let spare = Sandbox::serve(Settings::default()).await;
     let config = config(&world, &spare, Supports::Nothing, NO_RETRY);
@@ -146,27 +147,9 @@ async fn an_unavailable_provider_is_skipped_except_by_its_messages_in_doubt() {
     world
         .advance_time(std::time::Duration::from_secs(3600))
         .await;
-    world
-        .wait_for_row("queued for a resend", "again", "doubtful", |row| {
-            row.phase == Phase::Queued
-        })
-        .await;
     publisher.send_all(keys("again", 20)).await;
-    wait_until("the others are sent", async || {
-        (sent(&spare).await == 20).then_some(())
-    })
-    .await;
-    let queued = world.row("again", "doubtful").await;
-    assert_eq!(
-        (queued.phase, queued.provider.as_str()),
-        (Phase::Queued, "again")
-    );
-    make_available(&world).await;
-    let resent = world
-        .wait_for_row("sent", "again", "doubtful", |row| row.phase == Phase::Sent)
-        .await;
-    assert_eq!(resent.provider, "again");
-    assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (2, 20));
+    world.wait_until_terminal(21).await;
+    assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (1, 21));
     worker.stop().await;
     resolver.stop().await;
     audit(&world, &config, &spare).await;

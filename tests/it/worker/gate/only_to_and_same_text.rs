@@ -146,3 +146,29 @@ async fn identical_texts_under_different_keys_are_sent_once_across_workers() {
     }
     world.audit(&config).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_text_says_whether_its_original_is_in_doubt() {
+    let world = World::new().await;
+    let config = config_with(&world, "same_text_within = \"10m\"");
+    let publisher = world.publisher(&config).await;
+    world
+        .sandbox
+        .script([(ANN, vec![Fault::CutAfterAccept])])
+        .await;
+    let _worker = world.start_with_roles(&config, "worker").await;
+    for (to, key, expected) in [
+        (ANN, "lost", "may have been sent"),
+        (BOB, "accepted", "was sent"),
+    ] {
+        send(&publisher, key, to, "hello").await;
+        let has_outcome =
+            |row: &crate::harness::Row| row.phase == Phase::Sent || row.doubt_since.is_some();
+        world
+            .wait_for_row("has an outcome", "sms", key, has_outcome)
+            .await;
+        send(&publisher, expected, to, "hello").await;
+        let reason = final_row(&world, expected).await.last_text.unwrap();
+        assert!(reason.contains(expected), "{reason}");
+    }
+}

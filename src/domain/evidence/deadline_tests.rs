@@ -1,0 +1,113 @@
+//! Row 20: the deadline of at-least-once.
+
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+const COUNTED: Verdict = Verdict::SendAgain { new_key: false };
+
+/// In doubt for this many seconds of its 20, at a provider whose receipts may take an hour.
+fn aged(seconds: u32, dedupe: Dedupe, log: Lookup, evidence: Evidence) -> Case {
+    let mut case = Case {
+        doubt_age: seconds * SECOND,
+        last_request_age: seconds * SECOND,
+        deadline: Some(20 * SECOND),
+        ..case(Policy::AtLeastOnce, dedupe, log, evidence)
+    };
+    case.capability.receipts = ReceiptSupport::by_reference(true, HOUR);
+    case
+}
+
+#[test]
+fn the_deadline_is_the_setting_or_half_the_lifetime_whichever_is_shorter() {
+    for (within, lifetime, expected) in [
+        (None, None, None),
+        (Some(MINUTE), None, Some(MINUTE)),
+        (None, Some(10 * MINUTE), Some(5 * MINUTE)),
+        (Some(MINUTE), Some(MINUTE), Some(30 * SECOND)),
+    ] {
+        assert_eq!(
+            Resends {
+                within,
+                ..Resends::DEFAULT
+            }
+            .deadline(lifetime),
+            expected
+        );
+    }
+}
+
+#[test]
+fn the_deadline_caps_every_wait_and_ends_in_a_counted_resend() {
+    for (log, evidence) in [
+        (Lookup::None, Evidence::None),
+        (EXACT, ABSENT),
+        (FUZZY, ABSENT),
+        (EXACT, failed_lookup(900)),
+    ] {
+        assert_eq!(
+            decide(&aged(5, Dedupe::None, log, evidence.clone())),
+            wait(15)
+        );
+        let overdue = aged(20, Dedupe::None, log, evidence);
+        assert_eq!((decide(&overdue), hold_back(&overdue)), (COUNTED, wait(0)));
+    }
+}
+
+#[test]
+fn a_lookup_comes_first_and_presence_prevents_the_resend() {
+    for log in [EXACT, FUZZY] {
+        let overdue = |evidence| decide(&aged(20, Dedupe::None, log, evidence));
+        assert_eq!(overdue(Evidence::None), Verdict::LookUp);
+        assert!(matches!(overdue(found(&["id"])), Verdict::Sent { .. }));
+    }
+}
+
+#[test]
+fn a_safe_replay_is_given_up_only_at_a_failing_provider_with_a_healthy_spare() {
+    for (has_spare, has_failed, expected) in [
+        (true, true, Verdict::SendAgain { new_key: true }),
+        (true, false, Verdict::Replay),
+        (false, true, wait(1)),
+    ] {
+        let mut case = Case {
+            has_spare,
+            ..aged(20, REPLAY, Lookup::None, Evidence::None)
+        };
+        if has_failed && let Evidence::Replay(outcome) = unknown(Doubt::Timeout, None) {
+            case.learn(&outcome);
+            case.evidence = Evidence::Replay(outcome);
+        }
+        assert_eq!(decide(&case), expected);
+    }
+}
+
+#[test]
+fn only_a_first_resend_that_the_policy_and_the_gate_allow_is_hastened() {
+    for mutate in [
+        |c: &mut Case| c.deadline = None,
+        |c: &mut Case| c.policy = Policy::AtMostOnce,
+        |c: &mut Case| c.possible_duplicates = 1,
+        |c: &mut Case| c.resends.max = 0,
+        |c: &mut Case| c.sends_left = false,
+        |c: &mut Case| c.in_gap = true,
+        |c: &mut Case| c.cause = Doubt::Unclassified,
+        |c: &mut Case| c.suppressed = true,
+        |c: &mut Case| c.paused = true,
+    ] {
+        let mut case = aged(20, Dedupe::None, EXACT, ABSENT);
+        mutate(&mut case);
+        assert_eq!(decide(&case), wait(40), "{case:?}");
+    }
+}
+
+#[test]
+fn without_a_spare_the_second_resend_is_no_earlier_than_without_a_deadline() {
+    for (has_spare, expected) in [(false, wait(3580)), (true, COUNTED)] {
+        let case = Case {
+            has_spare,
+            possible_duplicates: 1,
+            ..aged(3620, Dedupe::None, Lookup::None, Evidence::None)
+        };
+        assert_eq!(decide(&case), expected);
+    }
+}

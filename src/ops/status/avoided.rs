@@ -1,0 +1,78 @@
+//! Findings about the providers and routes that channels avoid.
+
+use super::findings::HealthFinding;
+use super::outages::Outages;
+use crate::config::ConfiguredNames;
+use crate::domain::health::{FindingCode, Level};
+use crate::ledger::control::routes::{AvoidedRoute, FailingProvider};
+use crate::output::format;
+use crate::output::rich_text::{RichText, text};
+
+impl Outages {
+    /// Omits what an earlier configuration has left behind.
+    pub(crate) fn avoided(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
+        let providers = self
+            .failing
+            .iter()
+            .filter(|it| names.has_spare(&it.provider));
+        let routes = self.avoided_routes.iter().filter(|it| {
+            names
+                .providers_of(&it.route.channel)
+                .contains(&it.route.provider)
+        });
+        providers
+            .filter_map(provider)
+            .chain(routes.map(route))
+            .collect()
+    }
+}
+
+fn provider(failing: &FailingProvider) -> Option<HealthFinding> {
+    let (avoidance, now) = (failing.record.avoidance?, failing.now);
+    let next = if !avoidance.responds {
+        "it must pass a test that sends nothing".to_owned()
+    } else if avoidance.trials_from > now {
+        format!(
+            "single messages try it in {}",
+            format::span(avoidance.trials_from - now)
+        )
+    } else {
+        "single messages try it".to_owned()
+    };
+    let details = text![
+        "Its errors or timeouts left requests in doubt, so channels have preferred a healthy spare since ",
+        RichText::since(avoidance.since, now),
+        format!(". They return by themselves. Next: {next}."),
+    ];
+    Some(finding(&failing.provider, "", details))
+}
+
+fn route(AvoidedRoute { route, until, now }: &AvoidedRoute) -> HealthFinding {
+    let details = text![
+        "Receipts report that its sender cannot reach this country. The channel prefers its other providers, if it has any, until ",
+        RichText::ago(*until, *now),
+        ".",
+    ];
+    let scope = format!(" on {} to {}", format::name(&route.channel), route.country);
+    HealthFinding {
+        channel: Some(route.channel.clone()),
+        country: Some(route.country.clone()),
+        ..finding(&route.provider, &scope, details)
+    }
+}
+
+fn finding(provider: &str, scope: &str, details: RichText) -> HealthFinding {
+    let name = format::name(provider);
+    let headline = format!("Provider {name} is avoided{scope}");
+    let command = format!("nuncio providers try {name}");
+    HealthFinding {
+        provider: Some(provider.to_owned()),
+        ..HealthFinding::with_times(
+            FindingCode::ProviderAvoided,
+            Level::Warning,
+            headline,
+            details,
+            command,
+        )
+    }
+}

@@ -1,0 +1,248 @@
+//! The deadline of at-least-once, and what each provider's evidence means after a resend has moved.
+
+use std::time::Duration;
+
+use nuncio::domain::phase::Phase::{Parked, Sending, Sent};
+use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+use nuncio::domain::receipt::Delivery::{self, Bounced, Delivered, Undelivered};
+use nuncio::receipts::record::ReceiptRecorder;
+use nuncio::simulation::sandbox::{Fault, FaultPlan, Settings};
+use nuncio::telemetry::metrics::Metrics;
+use serde_json::Value;
+
+use super::breaker::{always, keys};
+use super::routes::{execute, ledger};
+use super::routing::{audit, sent};
+use crate::harness::{Channel, Config, Row, Sandbox, Supports, World};
+use crate::receipts::phases::receipt;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Only the deadline can end its waits within a test.
+fn with_deadline(supports: Supports) -> Channel {
+    let channel = Channel {
+        settle: "30m".into(),
+        ..Channel::new("sms", AtLeastOnce, supports)
+    };
+    channel.setting("retry = { first = \"10m\", longest = \"10m\" }\nresend = { first = \"10m\", within = \"1s\" }")
+}
+
+async fn with_spare(channel: Channel) -> (World, Sandbox, Config) {
+    let (world, spare) = (
+        World::new().await,
+        Sandbox::serve(Settings::default()).await,
+    );
+    let config = world
+        .config()
+        .channel(channel.fallback("spare", spare.address));
+    (world, spare, config)
+}
+
+/// Runs an operator's command, which must succeed.
+pub(super) async fn operate(world: &World, config: &Config, command: &[&str]) {
+    let arguments = [command, &["--reason", "outage", "--by", "ann", "--yes"]].concat();
+    let exit = world.nuncio(config, &arguments).await;
+    assert_eq!(exit.code, Some(0), "{exit:?}");
+}
+
+/// Sends `count` messages, until each is final or parked.
+async fn run(world: &World, config: &Config, count: usize) -> Vec<Row> {
+    let worker = world.start(config).await;
+    world
+        .publisher(config)
+        .await
+        .send_all(keys("sms", count))
+        .await;
+    let rows = world.wait_until_terminal(count).await;
+    worker.stop().await;
+    rows
+}
+
+/// Records the first provider's receipt for the first send key.
+async fn report(world: &World, delivery: Delivery) -> Row {
+    let recorder = ReceiptRecorder {
+        ledger: ledger(world),
+        metrics: Metrics::new().into(),
+    };
+    let mut incoming = receipt(
+        Some(World::reference("sms", "sms 0")),
+        Some("first"),
+        delivery,
+    );
+    incoming.provider = "sms".into();
+    recorder.receive(&[incoming]).await.unwrap();
+    world.row("sms", "sms 0").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn at_the_deadline_the_spare_sends_what_neither_log_nor_replay_has_settled() {
+    for (supports, fault, expected) in [
+        (Supports::FuzzyLookup, Fault::Fail500, ("spare", 2, 1)),
+        (Supports::Replay, Fault::Fail500, ("spare", 2, 1)),
+        (Supports::Lookup, Fault::AcceptThen502, ("sms", 1, 0)),
+    ] {
+        let (world, spare, config) = with_spare(with_deadline(supports)).await;
+        world.sandbox.plan(always(fault)).await;
+        let row = &run(&world, &config, 1).await[0];
+        assert_eq!(
+            (&*row.provider, row.generation, row.possible_duplicates),
+            expected,
+            "{supports:?}"
+        );
+        assert_eq!(sent(&world.sandbox).await + sent(&spare).await, 1);
+        audit(&world, &config, &spare).await;
+    }
+}
+
+/// One lookup at a time would take longer than a test waits.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_without_capacity_delays_no_resend_beyond_one_request_timeout() {
+    let mut channel = with_deadline(Supports::Lookup).timeouts("3s", "60s");
+    channel.first_provider_extra = "lookup_rate = \"60/h\"".into();
+    let (world, spare, config) = with_spare(channel).await;
+    world.sandbox.plan(always(Fault::Fail500)).await;
+    run(&world, &config, 8).await;
+    assert_eq!(sent(&spare).await, 8);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_setting_or_a_spare_a_message_is_resent_halfway_to_its_expiry() {
+    let world = World::new().await;
+    let channel = Channel {
+        settle: "30m".into(),
+        ..Channel::new("sms", AtLeastOnce, Supports::FuzzyLookup)
+    };
+    let config = world
+        .config()
+        .channel(channel.setting("expires_after = \"10m\""));
+    world.sandbox.script([("*", vec![Fault::Fail500])]).await;
+    let _worker = world.start(&config).await;
+    world.publisher(&config).await.send("sms", "code").await;
+    world
+        .wait_for_row("waits", "sms", "code", |row| row.checks > 0)
+        .await;
+    let shift = "update entry set due_at = due_at - interval '5 min', doubt_since = doubt_since - interval '5 min',
+        expires_at = expires_at - interval '5 min'";
+    execute(&world, shift).await;
+    let row = &world.wait_until_terminal(1).await[0];
+    assert_eq!((row.phase, row.possible_duplicates), (Sent, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operators_resend_leaves_a_paused_provider_but_not_a_healthy_one_that_deduplicates() {
+    for (is_paused, expected) in [(true, ("spare", 2)), (false, ("sms", 1))] {
+        let (world, spare, config) =
+            with_spare(Channel::new("sms", AtMostOnce, Supports::Replay)).await;
+        world
+            .sandbox
+            .script([("*", vec![Fault::CutAfterAccept])])
+            .await;
+        let mut worker = world.start_with_roles(&config, "worker").await;
+        world.publisher(&config).await.send("sms", "k").await;
+        world
+            .wait_for_row("is in doubt", "sms", "k", |row| row.doubt_since.is_some())
+            .await;
+        execute(
+            &world,
+            "update entry set phase = 'parked', parked_at = now(), due_at = null",
+        )
+        .await;
+        if is_paused {
+            operate(&world, &config, &["pause", "--provider", "sms"]).await;
+            worker.wait_for_log("paused by an operator").await;
+        }
+        operate(
+            &world,
+            &config,
+            &["resolve", "k", "--channel", "sms", "--resend"],
+        )
+        .await;
+        let row = &world.wait_until_terminal(1).await[0];
+        assert_eq!((&*row.provider, row.generation), expected);
+        assert_eq!(
+            (sent(&world.sandbox).await, sent(&spare).await),
+            (1, is_paused.into())
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_earlier_providers_receipt_settles_doubt_but_its_undelivered_does_not_mark_the_current_copy()
+ {
+    let (world, spare, config) = with_spare(with_deadline(Supports::Nothing)).await;
+    world.sandbox.plan(always(Fault::CutAfterAccept)).await;
+    spare.plan(always(Fault::Fail500)).await;
+    let _worker = world.start(&config).await;
+    world.publisher(&config).await.send("sms", "sms 0").await;
+    let has_failed_again = |row: &Row| {
+        row.last_text
+            .as_ref()
+            .is_some_and(|text| text.contains("HTTP 500"))
+    };
+    world
+        .wait_for_row("is in doubt at the spare", "sms", "sms 0", has_failed_again)
+        .await;
+    let row = report(&world, Undelivered).await;
+    assert_eq!(
+        (row.phase, &*row.provider, row.delivery),
+        (Sending, "spare", None)
+    );
+    let row = report(&world, Delivered).await;
+    assert_eq!(
+        (row.phase, &*row.provider, row.provider_id.as_deref()),
+        (Sent, "sms", Some("first"))
+    );
+
+    let (world, _spare, config) = with_spare(with_deadline(Supports::Nothing)).await;
+    world.sandbox.plan(always(Fault::CutAfterAccept)).await;
+    run(&world, &config, 1).await;
+    assert_eq!(report(&world, Undelivered).await.delivery, None);
+    let row = report(&world, Bounced).await;
+    assert_eq!((&*row.provider, row.delivery), ("spare", Some(Bounced)));
+    let suppressed = sqlx::query_scalar::<_, i64>("select count(*) from suppression");
+    assert_eq!(suppressed.fetch_one(&world.database.pool).await.unwrap(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn absence_at_the_spare_ends_no_doubt_and_both_logs_reconcile() {
+    for (supports, at_spare, phase, provider) in [
+        (Supports::Lookup, Fault::Fail500, Parked, "sms"),
+        (Supports::Lookup, Fault::Ok, Sent, "spare"),
+        (Supports::FuzzyLookup, Fault::Ok, Sent, "spare"),
+    ] {
+        let channel = Channel::new("sms", AtLeastOnce, supports)
+            .setting("resend.within = \"1s\"\nmax_possible_duplicates = 1");
+        let (world, spare, mut config) = with_spare(channel).await;
+        if supports == Supports::Lookup {
+            let trusted = "[providers.spare]\ntrust_absence = \"always\"";
+            config.whole = Some(config.toml().replace("[providers.spare]", trusted));
+        }
+        world
+            .sandbox
+            .plan(FaultPlan {
+                log_lag: Some(HOUR),
+                ..always(Fault::CutAfterAccept)
+            })
+            .await;
+        spare.script([("*", vec![at_spare])]).await;
+        assert_eq!(run(&world, &config, 1).await[0].phase, phase);
+
+        world.sandbox.plan(FaultPlan::default()).await;
+        let full = world
+            .nuncio(
+                &config,
+                &["reconcile", "--full", "--since", "30m", "--json"],
+            )
+            .await;
+        let report: Value = serde_json::from_str(&full.stdout).unwrap();
+        let [first, second] = [0, 1].map(|index| &report["providers"][index]);
+        assert_eq!(
+            [&first["status"], &second["status"]],
+            ["matches"; 2],
+            "{report}"
+        );
+        assert_eq!(first["counts"]["log_messages"], 1);
+        let row = world.row("sms", "sms 0").await;
+        assert_eq!((row.phase, &*row.provider), (Sent, provider));
+    }
+}
