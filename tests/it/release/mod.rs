@@ -147,7 +147,7 @@ pub const FIFTH: Release = Release {
         "plan --channel codes",
         "providers",
         "workers",
-        "status",
+        "list --stuck",
     ],
 };
 

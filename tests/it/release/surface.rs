@@ -97,7 +97,7 @@ async fn every_released_json_field_and_view_column_still_exists() {
             let json = serde_json::from_str(&output.stdout);
             let json = json.unwrap_or_else(|error| panic!("{command:?}: {error}: {output:?}"));
             fields(&json, command[0].to_owned(), &mut found);
-            // `surface.txt` lists this part of `status` under its own name.
+            // `surface.txt` lists this part of `list --stuck` under its own name.
             fields(&json["balance"], "balance".to_owned(), &mut found);
         }
         let columns: Vec<String> = sqlx::query_scalar(
