@@ -87,6 +87,14 @@ pub struct PlanArgs {
     #[arg(long, value_name = "N", help_heading = LOSSES)]
     pub max_possible_duplicates: Option<u32>,
 
+    /// With at-least-once, the longest wait for evidence before the first resend: the channel's resend.within
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = LOSSES)]
+    pub resend_within: Option<Duration>,
+
+    /// How long a message may be sent; see the channel's setting of that name
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = LOSSES)]
+    pub expires_after: Option<Duration>,
+
     /// Use the documented features of this provider for --dedupe and --look-up
     #[arg(long, value_name = "NAME", value_parser = provider, help_heading = PROMISES)]
     pub provider: Option<CatalogueEntry>,
@@ -204,6 +212,8 @@ impl PlanArgs {
         self.tries.get_or_insert(channel.max_sends.min(MAX_TRIES));
         self.max_possible_duplicates
             .get_or_insert(channel.resends.max);
+        self.resend_within = self.resend_within.or(channel.resends.within);
+        self.expires_after = self.expires_after.or(channel.expires_after);
         self.act_after.get_or_insert(channel.lease);
         self.margin.get_or_insert(provider.request_timeout);
         self.configured = Some(ConfiguredChannel {
@@ -229,6 +239,9 @@ impl PlanArgs {
             foreign_match: self.foreign_match,
             tries: self.tries.unwrap_or(8),
             max_possible_duplicates: self.max_possible_duplicates.unwrap_or(Resends::DEFAULT.max),
+            resend_within: self.resend_within,
+            expires_after: self.expires_after,
+            is_quiet: false,
             act_after: self.act_after.unwrap_or(Duration::from_secs(60)),
             margin: self.margin.unwrap_or(Duration::from_secs(10)),
             trust_absence: (self.configured.as_ref())

@@ -15,7 +15,7 @@ use crate::domain::{
 };
 
 /// Counts and costs are given per this many messages.
-const MILLION: u32 = 1_000_000;
+pub(super) const MILLION: u32 = 1_000_000;
 
 /// What things cost, in any one currency. Each 0 or more.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]

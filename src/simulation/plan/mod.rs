@@ -9,7 +9,7 @@
 //! | `predict` | expected counts for N messages under a policy |
 //! | `decision`, `sweep` | the cheaper policy and the break-even price; the same over a range of one input |
 //! | `formulas`, `simulation`, `memory` | closed forms, a seeded run, the size of a dedup memory |
-//! | `report`, `render` | the whole result as one value, and as text |
+//! | `report`, `render`, `assumptions` | the whole result as one value, and as text; what it assumes |
 //! | `catalogue` | the capabilities of known providers |
 //! | `probability`, `notation`, `text` | probabilities; the syntax of capabilities and durations; figures and tables |
 //!
@@ -17,6 +17,7 @@
 //! provider remembers a key, or longer than its log lags, is worse than these numbers.
 
 mod args;
+mod assumptions;
 mod catalogue;
 mod decision;
 mod formulas;

@@ -38,8 +38,10 @@ pub(super) enum FinalPhase {
     Sent,
     /// `parked`
     Parked,
-    /// `failed`: proved absent, and no attempt left.
+    /// `failed` or `expired`: proved absent, and no attempt or time left.
     Failed,
+    /// `unconfirmed`: it expired in doubt.
+    Unconfirmed,
 }
 
 /// The actual state of a message between two attempts, whether or not nuncio knows it.
@@ -202,21 +204,28 @@ fn decide(
             max: situation.max_possible_duplicates,
             ..Resends::DEFAULT
         },
-        deadline: None,
+        deadline: situation.deadline(),
         has_spare: false,
         provider_is_failing: false,
         replay_exhausted: false,
         other_scope: false,
         hidden_by: None,
         trust_absence: situation.trust_absence,
-        // The faults are independent, so other messages are accepted and logged meanwhile.
-        controls: ControlResult::Found,
+        controls: if situation.is_quiet {
+            ControlResult::FoundEarlier
+        } else {
+            ControlResult::Found
+        },
         empty_reads: 0,
         checks: 0,
         request_timeout: situation.margin,
         resolve_within: Duration::ZERO,
     };
     loop {
+        case.doubt_age = case.key_age;
+        case.expired = situation
+            .expires_after
+            .is_some_and(|age| case.key_age >= age);
         case.evidence = match resolve(&case, &Schedule::DEFAULT, 1.0) {
             Verdict::Replay => {
                 return Continue(Truth {
@@ -234,13 +243,12 @@ fn decide(
             Verdict::Requeue { new_key } => return Continue(truth.sent_again(new_key, false)),
             Verdict::SendAgain { new_key } => return Continue(truth.sent_again(new_key, true)),
             Verdict::Sent { .. } => return Break(FinalPhase::Sent),
-            Verdict::Failed => return Break(FinalPhase::Failed),
-            // Nothing expires here, is superseded or suppressed.
-            Verdict::Park
-            | Verdict::Expired
-            | Verdict::Superseded
-            | Verdict::Suppressed
-            | Verdict::Unconfirmed => return Break(FinalPhase::Parked),
+            Verdict::Failed | Verdict::Expired => return Break(FinalPhase::Failed),
+            Verdict::Unconfirmed => return Break(FinalPhase::Unconfirmed),
+            // Nothing is superseded or suppressed here.
+            Verdict::Park | Verdict::Superseded | Verdict::Suppressed => {
+                return Break(FinalPhase::Parked);
+            }
         };
     }
 }

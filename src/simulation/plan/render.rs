@@ -233,7 +233,11 @@ fn comparison(kinds: &[Comparison]) -> String {
 }
 
 fn assumptions(report: &PlanReport) -> String {
-    let lines = report.assumptions.map(|text| wrap("- ", text));
+    let lines: Vec<_> = report
+        .assumptions
+        .iter()
+        .map(|text| wrap("- ", text))
+        .collect();
     format!("Assumptions:\n{}", lines.join("\n"))
 }
 

@@ -86,6 +86,60 @@ fn the_report_states_the_worst_case_number_of_copies() {
     assert_eq!(json["most_copies"]["at_most_once"], 8, "its log misleads");
 }
 
+fn report(args: &str) -> serde_json::Value {
+    serde_json::from_str(&output(&format!("--json {args}")).unwrap()).unwrap()
+}
+
+#[test]
+fn the_assumptions_say_what_a_quiet_account_parks() {
+    let report = report("--look-up by-reference:5m,30d");
+    assert_eq!(
+        report["decision"]["at_most_once"]["counts"]["parked"]["mean"],
+        0.0
+    );
+    let traffic = report["assumptions"][0].as_str().unwrap();
+    assert!(traffic.contains("at-most-once parks 1,000 "), "{traffic}");
+}
+
+#[test]
+fn a_deadline_before_the_settle_time_counts_resends_and_saves_expiring_messages() {
+    for (args, resent_in_doubt, lost_at_most_once) in [
+        ("", 0.0, 0.0),
+        ("--resend-within 1h", 0.0, 0.0),
+        ("--resend-within 20s", 1000.0, 0.0),
+        ("--expires-after 10m", 1000.0, 1000.0),
+    ] {
+        let report = report(&format!("--look-up by-reference:15m,30d {args}"));
+        for (policy, name, expected) in [
+            ("at_least_once", "possible_duplicates", resent_in_doubt),
+            ("at_least_once", "lost", 0.0),
+            ("at_most_once", "lost", lost_at_most_once),
+        ] {
+            let mean = report["decision"][policy]["counts"][name]["mean"]
+                .as_f64()
+                .unwrap();
+            assert!(
+                (mean - expected).abs() < 5.0,
+                "{args}: {policy} {name} {mean}"
+            );
+        }
+    }
+}
+
+#[test]
+fn at_most_once_is_not_recommended_for_the_code_channels_of_init() {
+    const CODES: &str = "--tries 20 --act-after 30s --resend-within 20s --expires-after 10m";
+    for provider in catalogue() {
+        let report = report(&format!("{CODES} --provider {}", provider.name));
+        let verdict = &report["decision"]["verdict"];
+        assert_ne!(
+            verdict["cheaper"]["policy"], "at-most-once",
+            "{}: {verdict}",
+            provider.name
+        );
+    }
+}
+
 #[test]
 fn a_provider_s_promise_can_be_overridden_one_by_one() {
     let text = output("--provider postmark --look-up none").unwrap_or_default();

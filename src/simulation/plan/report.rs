@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use super::{
     args::{ConfiguredChannel, PlanArgs},
+    assumptions::describe_assumptions,
     catalogue::CatalogueEntry,
     decision::{Comparison, PolicyDecision, Prices, compare_capabilities, decide},
     formulas::Formulas,
@@ -14,31 +15,11 @@ use super::{
 };
 use crate::domain::policy::Policy;
 
-/// The assumptions behind the numbers, a sentence or two each. Printed with every decision, and part of its JSON.
-pub const ASSUMPTIONS: [&str; 8] = [
-    "Losses are independent and rates constant. An outage longer than the provider's window or \
-     its log's retention is worse than this; so is one that takes the workers with it.",
-    "The rates contain only failures that leave it open whether the message was sent. Others, such \
-     as a refused connection, are retried under both policies and cost nothing here.",
-    "If a message is in doubt, both policies first repeat the request while the provider remembers \
-     the key, then search its log after the settle time, and send again if an exact log proves that \
-     nothing was sent. A log that misses messages is --late-log.",
-    "If it is still in doubt, at-most-once parks it, and at-least-once sends it again under a new \
-     key and counts a possible duplicate. Both park it if a fuzzy log shows several matches, or if \
-     no attempts or possible duplicates (--max-possible-duplicates) are left.",
-    "An operator closes each parked message without sending it again. That costs their time and, if \
-     the message was lost, its price. If operators resend some, at-most-once is cheaper than shown.",
-    "A worker that dies while sending leaves a lost request if it died before the request, and a \
-     lost response if after it (--crash-after-send).",
-    "Delivery receipts are left out. With them, fewer messages are parked or doubled.",
-    "No message expires while it is in doubt. In reality, such a message is closed as unconfirmed.",
-];
-
 /// Everything `nuncio plan` can say about one channel. In JSON an infinite number is null.
 #[derive(Clone, Debug, Serialize)]
 pub struct PlanReport {
     /// The assumptions behind the numbers.
-    pub assumptions: [&'static str; 8],
+    pub assumptions: Vec<String>,
     /// The channel that was named.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub channel: Option<ConfiguredChannel>,
@@ -93,7 +74,7 @@ impl PlanReport {
             points: sweep(over, &situation, &prices),
         };
         Self {
-            assumptions: ASSUMPTIONS,
+            assumptions: describe_assumptions(&situation),
             channel: args.configured.clone(),
             provider: args.provider,
             situation,

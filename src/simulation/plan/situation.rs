@@ -47,6 +47,15 @@ pub struct Situation {
     /// Whether a search of the log that finds nothing proves that nothing was sent.
     #[serde(skip)]
     pub trust_absence: AbsenceTrust,
+    /// No later message shows that the log has caught up.
+    #[serde(skip)]
+    pub is_quiet: bool,
+    /// The channel's `resend.within`.
+    #[serde(skip)]
+    pub resend_within: Option<Duration>,
+    /// The lifetime of a message.
+    #[serde(skip)]
+    pub expires_after: Option<Duration>,
 }
 
 impl Situation {
@@ -73,6 +82,9 @@ impl Situation {
             act_after: Duration::from_secs(60),
             margin: Duration::from_secs(10),
             trust_absence: AbsenceTrust::Checked,
+            is_quiet: false,
+            resend_within: None,
+            expires_after: None,
         }
     }
 
@@ -103,6 +115,12 @@ impl Situation {
             Policy::AtMostOnce => 1,
             Policy::AtLeastOnce => self.max_possible_duplicates.saturating_add(1).min(tries),
         }
+    }
+
+    /// How long at-least-once waits for evidence before its first resend.
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        let halfway = self.expires_after.map(|lifetime| lifetime / 2);
+        self.resend_within.into_iter().chain(halfway).min()
     }
 
     /// How long after an attempt the resolver acts on it, when the request was repeated so often before.

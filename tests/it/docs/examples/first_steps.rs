@@ -237,8 +237,10 @@ async fn plan_takes_the_settings_of_a_channel_unless_options_override_them() {
         plan
     };
     let limits = "--tries 20 --margin 10s";
-    let codes =
-        format!("{limits} --act-after 30s --dedupe replay:24h --look-up by-reference:5m,30d");
+    let codes = format!(
+        "{limits} --act-after 30s --dedupe replay:24h --look-up by-reference:5m,30d \
+         --resend-within 20s --expires-after 10m"
+    );
     assert_eq!(plan("--channel sms-codes").await, plan(&codes).await);
     assert_eq!(
         plan("--channel sms-no-dedupe --look-up none").await,
