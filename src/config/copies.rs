@@ -1,5 +1,7 @@
 //! The worst-case number of copies that a recipient can get, for `nuncio check`.
 
+use std::time::Duration;
+
 use super::types::Channel;
 use crate::domain::capability::Capability;
 use crate::domain::controls::AbsenceTrust;
@@ -38,9 +40,7 @@ fn describe_log_risk(provider: &Provider, max_sends: u32) -> Option<String> {
     let (name, trust) = (&provider.name, provider.trust_absence);
     let copies = format!("up to {max_sends} copies, uncounted, if its log");
     let risk = match trust {
-        AbsenceTrust::Checked => format!(
-            "{copies} shows newer messages before older ones; one extra if it lags unnoticed during a crash"
-        ),
+        AbsenceTrust::Checked => format!("{copies} shows newer messages before older ones"),
         AbsenceTrust::Always => format!("{copies} lags beyond settle, as it may in an incident"),
         AbsenceTrust::Never => {
             "its log causes no copy, and the policy decides every lost request".into()
@@ -63,20 +63,36 @@ fn describe_counted_copies(channel: &Channel) -> Vec<String> {
     let mut lines = vec![format!(
         "worst case: {max} copies of a notification per recipient ({because})"
     )];
-    lines.extend(channel.providers.iter().filter_map(describe_fewer_copies));
+    let halfway = channel.expires_after.map(|lifetime| lifetime / 2);
+    let deadline = channel.resends.within.into_iter().chain(halfway).min();
+    let providers = channel.providers.iter();
+    lines.extend(providers.filter_map(|provider| describe_fewer_copies(provider, deadline)));
+    if let Some(deadline) = deadline.map(format_duration) {
+        let condition = if channel.providers.len() > 1 {
+            "perhaps to another provider, which cannot deduplicate it"
+        } else {
+            "unless a replay is safe"
+        };
+        lines.push(format!(
+            "after at most {deadline} in doubt, a counted copy is sent, {condition}"
+        ));
+    }
     lines
 }
 
 /// Why a provider's doubts are usually settled without a resend.
-fn describe_fewer_copies(provider: &Provider) -> Option<String> {
+fn describe_fewer_copies(provider: &Provider, deadline: Option<Duration>) -> Option<String> {
     let Capability {
         dedupe, look_up, ..
     } = provider.adapter.capability();
     let repeats = dedupe
         .window()
         .map(|window| format!("it deduplicates requests for {}", format_duration(window)));
-    let log = (look_up.proves_absence() && provider.trust_absence != AbsenceTrust::Never)
-        .then(|| "its log proves what was not sent".to_owned());
+    let (settle, _) = look_up.times().unwrap_or_default();
+    let is_in_time = deadline.is_none_or(|deadline| settle < deadline);
+    let log =
+        (look_up.proves_absence() && is_in_time && provider.trust_absence != AbsenceTrust::Never)
+            .then(|| "its log proves what was not sent".to_owned());
     let why: Vec<String> = repeats.into_iter().chain(log).collect();
     let name = &provider.name;
     (!why.is_empty()).then(|| format!("usually one with {name}: {}", why.join(", and ")))

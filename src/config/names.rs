@@ -44,6 +44,9 @@ pub struct ConfiguredNames {
     pub budgets: Vec<(String, Quota)>,
     /// The channels whose policy prefers a duplicate to a loss.
     pub at_least_once: Vec<String>,
+    /// Those of them on which a send limit causes a loss. With both `expires_after` and `resend.within`, a channel is
+    /// for codes, and its limits are meant to stop abuse.
+    pub lossy_limits: Vec<String>,
     /// The providers that have a `rate`.
     pub rates: HashMap<String, Rate>,
     /// Each provider's capability, where it is known.
@@ -125,6 +128,9 @@ impl ConfiguredNames {
         let budget = text("budget").and_then(parse_quota);
         if text("policy") == Some("at-least-once") {
             self.at_least_once.push(name.to_owned());
+            if key("expires_after").is_none() || channel.pointer("/resend/within").is_none() {
+                self.lossy_limits.push(name.to_owned());
+            }
         }
         if text("kind") == Some("sms") {
             self.sms_channels.push(name.to_owned());

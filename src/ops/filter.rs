@@ -289,10 +289,10 @@ pub(crate) fn normalize(mut filter: Filter, names: &ConfiguredNames) -> Result<F
         ));
     }
     if filter.subset == Some(Subset::Lost) {
-        filter.at_least_once.clone_from(&names.at_least_once);
-        (filter.at_least_once)
+        filter.lossy_limits.clone_from(&names.lossy_limits);
+        (filter.lossy_limits)
             .retain(|name| filter.channel.as_ref().is_none_or(|only| only == name));
-        (filter.phases).extend((!filter.at_least_once.is_empty()).then_some(Phase::Suppressed));
+        (filter.phases).extend((!filter.lossy_limits.is_empty()).then_some(Phase::Suppressed));
     }
     if let Some(to) = &mut filter.to {
         *to = canonical(to, filter.channel.as_deref(), names)?;

@@ -17,8 +17,9 @@ struct ChannelTemplate {
 const CHANNELS: [ChannelTemplate; 3] = [
     ChannelTemplate {
         purpose: "codes",
-        comment: "Login codes and reset links. A late one is useless, and the user can ask for another.",
-        settings: r#"policy = "at-most-once"
+        comment: "Login codes and reset links. A second copy is harmless, but a late or lost one locks the user out.",
+        settings: r#"policy = "at-least-once"
+resend.within = "20s"           # the longest wait for evidence after a lost response
 priority = "high"
 expires_after = "10m"
 keep_content = "1h"             # then the text is erased from the ledger
@@ -33,6 +34,7 @@ ignores_suppression = true      # an opt-out must not lock anyone out
         purpose: "transactional",
         comment: "Orders, invoices and warnings. A rare duplicate is better than a loss.",
         settings: r#"policy = "at-least-once"
+resend.within = "1m"
 # per_recipient = "500/h"       # stops a producer's loop, but drops the excess for good
 "#,
         sms: "budget = \"5000/d\"\n",

@@ -293,6 +293,10 @@ mod tests {
                 let may_drop = channel.limits.per_recipient.is_some();
                 let is_limited = ["codes", "marketing"].map(|it| channel.name.ends_with(it));
                 assert_eq!(may_drop, is_limited.contains(&true), "{text}");
+                let deadline = [("codes", 20), ("transactional", 60)]
+                    .into_iter()
+                    .find_map(|(name, seconds)| channel.name.ends_with(name).then_some(seconds));
+                assert_eq!(channel.resends.within.map(|it| it.as_secs()), deadline);
                 let body = match channel.kind {
                     Kind::Sms => r#"{"key":"k","to":"+442079460018","text":"a"}"#,
                     Kind::Email => r#"{"key":"k","to":"ann@example.org","subject":"a","text":"a"}"#,

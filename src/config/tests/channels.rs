@@ -182,6 +182,35 @@ fn the_worst_case_number_of_copies_is_described() {
 }
 
 #[test]
+fn a_log_that_settles_after_the_deadline_is_not_said_to_prevent_copies() {
+    for (settings, deadline, log_helps) in [
+        (
+            "resend.within = \"20s\"\nexpires_after = \"1h\"",
+            "20s",
+            false,
+        ),
+        (
+            "resend.within = \"1h\"\nexpires_after = \"4m\"",
+            "2m",
+            false,
+        ),
+        ("expires_after = \"1h\"", "30m", true),
+    ] {
+        let config = parse_valid(&format!(
+            "[channels.mail]\nkind = \"email\"\npolicy = \"at-least-once\"\nproviders = [\"p\"]\n\
+             from = \"shop@example.org\"\n{settings}\n\
+             [providers.p]\nkind = \"postmark\"\nserver_token = \"token\"\nsettle = \"5m\""
+        ));
+        let text = describe_copies(&config.channels[0]).join("; ");
+        assert!(
+            text.contains(&format!("at most {deadline} in doubt")),
+            "{text}"
+        );
+        assert_eq!(text.contains("usually one"), log_helps, "{text}");
+    }
+}
+
+#[test]
 fn a_resend_deadline_needs_a_channel_that_can_resend() {
     const POLICY: &str = "policy = \"at-least-once\"";
     let file = MINIMAL.replace(POLICY, &format!("{POLICY}\nresend.within = \"20s\""));

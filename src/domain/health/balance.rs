@@ -44,13 +44,13 @@ pub enum FinalClass {
 
 /// Classifies a final notification. `cause` is its error code or reason in the statistics.
 #[must_use]
-pub fn classify(phase: Phase, cause: &str, policy: Policy) -> FinalClass {
+pub fn classify(phase: Phase, cause: &str, has_lossy_limits: bool) -> FinalClass {
     match phase {
         Phase::Sent => FinalClass::Sent,
         Phase::Cancelled | Phase::Superseded => FinalClass::Stopped,
         Phase::Unconfirmed if cause == CLOSED_ON_PURPOSE => FinalClass::Stopped,
         Phase::Suppressed => match NotSent::ALL.iter().find(|one| one.as_str() == cause) {
-            Some(guard) => classify_guard(*guard, policy),
+            Some(guard) => classify_guard(*guard, has_lossy_limits),
             // The provider refused it as an opt-out, and this is its code.
             None => FinalClass::Stopped,
         },
@@ -60,11 +60,10 @@ pub fn classify(phase: Phase, cause: &str, policy: Policy) -> FinalClass {
     }
 }
 
-/// The causes of the suppressed notifications that an at-least-once channel has lost.
+/// The causes of the suppressed notifications that a channel with lossy limits has lost.
 #[must_use]
 pub fn lost_suppressions() -> Vec<&'static str> {
-    let is_loss =
-        |guard: &&NotSent| classify_guard(**guard, Policy::AtLeastOnce) == FinalClass::Lost;
+    let is_loss = |guard: &&NotSent| classify_guard(**guard, true) == FinalClass::Lost;
     (NotSent::ALL
         .iter()
         .filter(is_loss)
@@ -72,14 +71,12 @@ pub fn lost_suppressions() -> Vec<&'static str> {
     .collect()
 }
 
-const fn classify_guard(guard: NotSent, policy: Policy) -> FinalClass {
+const fn classify_guard(guard: NotSent, has_lossy_limits: bool) -> FinalClass {
     use NotSent as N;
     match guard {
         N::Suppressed | N::NotInOnlyTo | N::SameText | N::RangeBlocked => FinalClass::Stopped,
-        N::OverRecipientLimit | N::OutsideRegions => match policy {
-            Policy::AtMostOnce => FinalClass::Stopped,
-            Policy::AtLeastOnce => FinalClass::Lost,
-        },
+        N::OverRecipientLimit | N::OutsideRegions if has_lossy_limits => FinalClass::Lost,
+        N::OverRecipientLimit | N::OutsideRegions => FinalClass::Stopped,
         // None of these suppresses a notification.
         N::Unreachable
         | N::Throttled
@@ -129,6 +126,8 @@ impl FinalGroup {
 pub struct ChannelOutcomes {
     pub channel: String,
     pub policy: Policy,
+    /// Whether what `per_recipient` and `regions` suppress is lost, rather than stopped on purpose.
+    pub has_lossy_limits: bool,
     pub groups: Vec<FinalGroup>,
     /// The most that expired, ran out of attempts or ended unconfirmed within an hour. It is read only if
     /// [`Self::depends_on_peak`].
@@ -138,7 +137,7 @@ pub struct ChannelOutcomes {
 impl ChannelOutcomes {
     fn of_class(&self, class: FinalClass) -> impl Iterator<Item = &FinalGroup> {
         let groups = self.groups.iter();
-        groups.filter(move |one| classify(one.phase, &one.cause, self.policy) == class)
+        groups.filter(move |one| classify(one.phase, &one.cause, self.has_lossy_limits) == class)
     }
 
     #[must_use]
@@ -165,8 +164,7 @@ impl ChannelOutcomes {
     pub fn is_dropped(&self, group: &FinalGroup) -> bool {
         let is_over_limit = group.is_suppressed_by(NotSent::OverRecipientLimit)
             || (group.is_suppressed_by(NotSent::OutsideRegions) && group.count >= MIN_FOREIGN);
-        group.is_suppressed_by(NotSent::RangeBlocked)
-            || (is_over_limit && self.policy == Policy::AtLeastOnce)
+        group.is_suppressed_by(NotSent::RangeBlocked) || (is_over_limit && self.has_lossy_limits)
     }
 
     /// Whether the finding `unsent` applies.

@@ -83,7 +83,7 @@ pub struct Filter {
     /// In this part of those phases.
     pub subset: Option<Subset>,
     /// For [`Subset::Lost`]: the channels on which a send limit causes a loss.
-    pub at_least_once: Vec<String>,
+    pub lossy_limits: Vec<String>,
     /// On this channel.
     pub channel: Option<String>,
     /// Last sent, or to be sent, through this provider.

@@ -129,7 +129,7 @@ macro_rules! matching {
             moment_params($filter.ended_since).0,
             moment_params($filter.ended_since).1,
             $filter.subset.map(Subset::as_str),
-            &$filter.at_least_once,
+            &$filter.lossy_limits,
             &balance::lost_suppressions() as &[&str],
         )
     };

@@ -46,6 +46,7 @@ impl Ledger {
                     true => Policy::AtLeastOnce,
                     false => Policy::AtMostOnce,
                 },
+                has_lossy_limits: names.lossy_limits.contains(channel),
                 groups: own.flat_map(final_groups).collect(),
                 peak_hour: 0,
             };

@@ -166,6 +166,45 @@ async fn a_limit_that_drops_messages_is_reported_only_on_an_at_least_once_channe
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_limit_is_intended_on_a_channel_with_both_an_expiry_and_a_resend_deadline() {
+    let world = World::new().await;
+    let channels = [
+        (
+            "codes",
+            "expires_after = \"1h\"\nresend.within = \"20s\"",
+            0,
+        ),
+        ("orders", "resend.within = \"1m\"", 1),
+        ("warnings", "expires_after = \"1h\"", 1),
+    ];
+    let mut config = world.config();
+    for (name, settings, _) in channels {
+        let channel = Channel::new(name, AtLeastOnce, Supports::Nothing).setting(settings);
+        config = config.channel(channel.setting("per_recipient = \"1/h\""));
+    }
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    for (name, ..) in channels {
+        for key in ["first", "second"] {
+            let mut message = body(name, key);
+            message["to"] = "+447400123456".into();
+            publisher.json(name, &message).await;
+        }
+    }
+    world.wait_until_terminal(6).await;
+    worker.stop().await;
+    collect(&harness(&world)).await;
+    let listed = list(&world, &config).await;
+    assert_eq!(findings(&listed), ["warning dropped - 1"; 2]);
+    let listed: Value = serde_json::from_str(&listed).unwrap();
+    let rows = world.nuncio(&config, &["list", "--phase", "lost"]).await;
+    for (index, (name, _, lost)) in channels.into_iter().enumerate() {
+        assert_eq!(listed["balance"][index]["lost"], lost, "{name}");
+        assert_eq!(rows.stdout.contains(name), lost > 0, "{name}: {rows:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_exhausted_budget_says_how_many_wait_and_how_many_will_expire() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing).setting("budget = \"100/d\"");

@@ -195,6 +195,23 @@ async fn a_stored_but_unapplied_receipt_settles_its_row() {
 }
 
 #[tokio::test]
+async fn the_limits_of_a_code_channel_do_not_stop_its_resend() {
+    let world = World::new().await;
+    let channel = Channel::new("codes", AtLeastOnce, Supports::Nothing)
+        .setting("resend = { first = \"1h\", within = \"1s\" }\nexpires_after = \"1h\"")
+        .setting("per_recipient = \"1/h\"\nsame_text_within = \"1h\"\nkeep_content = \"0s\"");
+    let config = world.config().channel(channel);
+    let reference = World::reference("codes", "login");
+    world.sandbox.script([(reference, vec![Fault::Drop])]).await;
+    let worker = world.start(&config).await;
+    world.publisher(&config).await.send("codes", "login").await;
+    world.wait_until_terminal(1).await;
+    let row = world.row("codes", "login").await;
+    assert_eq!((row.phase, row.possible_duplicates), (Sent, 1));
+    worker.stop().await;
+}
+
+#[tokio::test]
 async fn resends_in_doubt_stop_at_max_possible_duplicates() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing).setting(
