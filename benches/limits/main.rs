@@ -11,6 +11,7 @@
 mod harness;
 
 mod configured_rate;
+mod outage;
 mod reconciling;
 mod scenarios;
 mod sending;
@@ -41,6 +42,12 @@ struct Args {
     /// The nuncio binary to measure.
     #[arg(long, value_name = "PATH", default_value = env!("CARGO_BIN_EXE_nuncio"))]
     nuncio: PathBuf,
+    /// Instead, measure how many messages get through a provider's outage.
+    #[arg(long, requires = "against", conflicts_with_all = ["only", "jobs"])]
+    outage: bool,
+    /// The baseline for --outage. It runs without resend.within.
+    #[arg(long, value_name = "BINARY", requires = "outage")]
+    against: Option<PathBuf>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -52,6 +59,9 @@ struct Args {
 #[tokio::main]
 async fn main() -> ExitCode {
     let args = Args::parse();
+    if let Some(baseline) = &args.against {
+        return outage::compare(&args.nuncio, baseline, args.json).await;
+    }
     let mut scenarios = scenarios::all();
     let names: Vec<&str> = scenarios.iter().map(|(name, _)| &**name).collect();
     let is_unknown = |pattern: &&String| !names.iter().any(|name| matches(pattern, name));

@@ -45,12 +45,23 @@ impl Setup {
 
     /// Adds an at-least-once channel.
     pub fn add_channel(&mut self, name: &str, kind: &str, provider: &str, settings: &str) {
-        let (queue, policy) = (self.queues.queue(name), Policy::AtLeastOnce);
+        self.add_channel_with(name, kind, Policy::AtLeastOnce, &[provider], settings);
+    }
+
+    pub fn add_channel_with(
+        &mut self,
+        name: &str,
+        kind: &str,
+        policy: Policy,
+        providers: &[&str],
+        settings: &str,
+    ) {
+        let queue = self.queues.queue(name);
         self.queues
             .channels
             .push(Channel::new(name, policy, Supports::Nothing));
         self.toml += &format!(
-            "[channels.{name}]\nkind = \"{kind}\"\npolicy = \"{policy}\"\nproviders = [\"{provider}\"]\n\
+            "[channels.{name}]\nkind = \"{kind}\"\npolicy = \"{policy}\"\nproviders = {providers:?}\n\
              queue = \"{queue}\"\n{settings}\n"
         );
     }
