@@ -42,6 +42,14 @@ impl<'w> Fleet<'w> {
         }
     }
 
+    /// Adds a worker of the previous release. Its replacement is a current one.
+    pub async fn start_previous_release(&mut self, config: &Config) {
+        let binary = std::env::var_os("NUNCIO_PREVIOUS_RELEASE")
+            .expect("NUNCIO_PREVIOUS_RELEASE is set, as by `scripts/chaos --pairs`");
+        let worker = self.world.start_binary(binary.as_ref(), config).await;
+        self.running.push(worker);
+    }
+
     /// Sets the configuration of workers that start from now on.
     pub fn reconfigure(&mut self, config: Config) {
         self.config = config;

@@ -8,6 +8,7 @@ use crate::features::{Fault, Round};
 use crate::retry::until_fault_takes_effect;
 use crate::round;
 use crate::servers::SERVERS;
+use crate::tally::Tally;
 
 /// Runs on servers shared with other rounds.
 async fn shared(kind: &str, seed: u64, evidence: &[&str]) {
@@ -107,7 +108,7 @@ const ACTIONS: &[&str] = &[
 ];
 
 /// One feature round, whose journals must have the expected facts.
-async fn features(fault: Fault, part: usize, expected: &[&str]) {
+async fn features(fault: Fault, part: usize, expected: &[&str]) -> Tally {
     let _shared = SERVERS.read().await;
     let round = &Round::covering(fault, 1)[part];
     let tally = round.run().await;
@@ -118,6 +119,13 @@ async fn features(fault: Fault, part: usize, expected: &[&str]) {
             "no {fact}:\n{tally}"
         );
     }
+    tally
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn resends_at_a_spare_are_counted_when_workers_are_killed() {
+    let tally = features(Fault::Kill, 5, &["LeftInDoubt"]).await;
+    assert!(tally.of("moves in doubt") > 0, "{tally}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

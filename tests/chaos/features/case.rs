@@ -41,6 +41,7 @@ const FACTORS: &[&[&str]] = &[
     &["", "blind-log", "late-log", "forgetful-log"],
     &["", "several-recipients"],
     &["", "avoided-route", "refused-sender"],
+    &["", "deadline"],
 ];
 
 /// Combinations of more than two levels that have had bugs, and one of each way to reach several recipients or a spare.
@@ -141,6 +142,58 @@ pub const EVIDENCE_REGRESSIONS: [&[&str]; 10] = [
     &["at-least-once", "log", "incident"],
 ];
 
+/// Doubt beside a spare, with each kind of evidence, and the deadline without a spare.
+pub const OUTAGES: [&[&str]; 9] = [
+    &[
+        "at-least-once",
+        "two-providers",
+        "deadline",
+        "receipts",
+        "reconcile",
+    ],
+    &[
+        "at-least-once",
+        "two-providers",
+        "deadline",
+        "replay",
+        "incident",
+    ],
+    &[
+        "at-least-once",
+        "two-providers",
+        "deadline",
+        "log",
+        "late-log",
+        "resend-failures",
+    ],
+    &[
+        "at-least-once",
+        "two-providers",
+        "deadline",
+        "fuzzy-log",
+        "reconcile-every",
+    ],
+    &[
+        "at-least-once",
+        "two-providers",
+        "deadline",
+        "per-recipient",
+        "same-text",
+        "keep-content",
+    ],
+    &[
+        "at-least-once",
+        "two-providers",
+        "expiry",
+        "replay+log",
+        "pause-provider",
+        "regions",
+    ],
+    &["at-least-once", "deadline", "receipts", "pause-channel"],
+    &["at-most-once", "two-providers", "bulk-resend", "incident"],
+    &["at-most-once", "two-providers", "replay", "incident"],
+];
+
 /// Shorter than a pause, so that a timeout which runs during the pause is noticed.
 pub const GAP_TIMEOUT: Millis = 5000;
 
@@ -161,8 +214,10 @@ pub static ZONES: LazyLock<[String; 2]> = LazyLock::new(|| {
 });
 
 /// The configurations of a round, in the order in which workers get them.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Deployment {
+    /// Like the first, without the keys that the previous release lacks.
+    PreviousRelease,
     First,
     /// With a new sender or scope.
     Changed,
@@ -215,6 +270,10 @@ impl Case {
     /// Only the provider with receipts has a response that blames the sender.
     pub fn has_refused_senders(&self) -> bool {
         self.has("refused-sender") && self.has("receipts") && !self.has("smtp")
+    }
+
+    pub fn has_deadline(&self) -> bool {
+        self.has("deadline") && self.has("at-least-once")
     }
 
     /// Whether the log shows every record from `settle` until `retention`.
@@ -274,7 +333,7 @@ impl Case {
         channel.window = "1d".into();
         channel.retention = "1d".into();
         let [sender, stream] = ["new-sender", "new-scope"].map(|level| {
-            let is_new = self.has(level) && deployment != Deployment::First;
+            let is_new = self.has(level) && deployment > Deployment::First;
             if is_new { "new" } else { "old" }
         });
         channel.stream = Some(stream);
@@ -322,11 +381,14 @@ impl Case {
                 channel = channel.setting(line);
             }
         }
-        if self.has_refused_senders() {
-            // A message in doubt stays with the provider that refuses it, until this limit parks it.
-            let resend =
-                "resend = { first = \"200ms\", longest = \"1s\" }\nmax_possible_duplicates = 2";
-            channel = channel.setting(resend);
+        // Without a healthy spare, a message in doubt stays with a provider that refuses it, until this limit parks it.
+        let max_resends = if self.has_refused_senders() { 2 } else { 100 };
+        channel = channel.setting(&format!(
+            "resend.first = \"200ms\"\nresend.longest = \"1s\"\nmax_possible_duplicates = {max_resends}"
+        ));
+        if self.has_deadline() && deployment != Deployment::PreviousRelease {
+            // Shorter than any settle time.
+            channel = channel.setting("resend.within = \"800ms\"");
         }
         if self.has("two-providers") {
             channel = channel.fallback(&format!("{name}-fallback"), providers[1]);

@@ -25,6 +25,8 @@ pub enum Fault {
     Disconnect,
     Restore,
     RestoreAlone,
+    /// Like `Kill`, and the other worker is of the previous release.
+    Upgrade,
 }
 
 impl fmt::Display for Fault {
@@ -36,18 +38,20 @@ impl fmt::Display for Fault {
             Self::Disconnect => "disconnect",
             Self::Restore => "restore",
             Self::RestoreAlone => "restore-alone",
+            Self::Upgrade => "upgrade",
         })
     }
 }
 
 impl Fault {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Kill,
         Self::Stop,
         Self::Rolling,
         Self::Disconnect,
         Self::Restore,
         Self::RestoreAlone,
+        Self::Upgrade,
     ];
 
     pub(super) async fn inject(self, stage: &Stage<'_>, fleet: &mut Fleet<'_>, mut rng: Rng) {
@@ -55,12 +59,12 @@ impl Fault {
         let listeners = &stage.application.listeners;
         clock.sleep_until(rng.i64(1500..3000)).await;
         match self {
-            Self::Kill | Self::Rolling => {
+            Self::Kill | Self::Upgrade | Self::Rolling => {
                 for turn in 0..3 {
-                    if self == Self::Kill {
-                        fleet.kill(VICTIM).await;
-                    } else {
+                    if self == Self::Rolling {
                         fleet.restart(turn % fleet.size(), Signal::TERM);
+                    } else {
+                        fleet.kill(VICTIM).await;
                     }
                     listeners.discover(fleet).await;
                     clock.sleep_until(clock.now() + rng.i64(500..2500)).await;

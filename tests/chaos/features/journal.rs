@@ -32,6 +32,12 @@ pub enum Fact {
         sent: bool,
         is_new_scope: bool,
     },
+    /// The response to the latest request does not say whether it was sent.
+    LeftInDoubt,
+    /// Its first resend was minutes away when the round skipped time.
+    AwaitsEvidence,
+    /// A worker of the previous release shares the ledger.
+    PreviousReleaseStarted,
     /// The provider will report the latest copy as undelivered.
     Undelivered,
     /// A lookup by reference, in the right scope, did not show a copy that the log should have shown.

@@ -2,6 +2,7 @@
 
 mod controls;
 mod limits;
+mod resends;
 
 use nuncio::domain::phase::Phase;
 
@@ -38,10 +39,19 @@ impl<'a> Judge<'a> {
         let copies = self.known_copies();
         let is_early = |send_at| timeline.requests(None).iter().any(|at| *at < send_at);
         let is_late = |expiry| self.has_late_request(None, expiry, Millis::MAX);
+        let moves = self.moves_in_doubt();
         let checks = [
             (
                 copies.len() > 1 + self.allowed_duplicates(),
                 "uncounted duplicate",
+            ),
+            (
+                moves.count > self.allowed_duplicates(),
+                "uncounted move to another provider",
+            ),
+            (
+                moves.reuses_key,
+                "send key in doubt used at another provider",
             ),
             (self.repeats_text(), "same text sent twice"),
             (self.exceeds_quota(), "over per_recipient"),
@@ -105,6 +115,7 @@ impl<'a> Judge<'a> {
         let is_restored = !timeline.restores().is_empty();
         Some(match fact {
             Fact::WrongContent => (true, "wrong content"),
+            Fact::AwaitsEvidence => (self.misses_deadline(at), "resend.within ignored"),
             Fact::Reported(phase) => {
                 let end = if matches!(phase, Phase::Failed | Phase::Suppressed) {
                     lost.min(reopening)
@@ -176,6 +187,8 @@ impl<'a> Judge<'a> {
             | Fact::Stored
             | Fact::RescheduleStored
             | Fact::Request { .. }
+            | Fact::LeftInDoubt
+            | Fact::PreviousReleaseStarted
             | Fact::MayEnd(_)
             | Fact::Undelivered
             | Fact::Hidden

@@ -77,6 +77,49 @@ fn a_second_copy_needs_a_count_or_a_resend() {
 }
 
 #[test]
+fn a_move_in_doubt_needs_a_new_key_and_a_count_or_an_operator() {
+    let uncounted = "uncounted move to another provider";
+    let same_key = "send key in doubt used at another provider";
+    let doubt = [NO_COPY, Fact::LeftInDoubt];
+    let resent = [NO_COPY, Fact::LeftInDoubt, Fact::Resending];
+    for (level, before, generation, counted, expected) in [
+        ("at-most-once", &[NO_COPY][..], 1, 0, ""),
+        ("at-most-once", &doubt, 2, 1, uncounted),
+        ("at-most-once", &resent, 2, 1, ""),
+        ("log", &doubt, 1, 0, ""),
+        ("at-least-once", &doubt, 2, 0, uncounted),
+        ("at-least-once", &doubt, 2, 1, ""),
+        ("at-least-once", &doubt, 1, 1, same_key),
+        ("at-least-once", &[COPY], 1, 1, same_key),
+    ] {
+        let moved = Fact::Request {
+            provider: 1,
+            generation,
+            sent: true,
+            is_new_scope: false,
+        };
+        let facts: Vec<_> = (0..).zip([before, &[moved]].concat()).collect();
+        let mut own = outcome(Sent, &facts);
+        own.row.possible_duplicates = counted;
+        assert_eq!(
+            judge_outcomes(&[level], vec![own]),
+            expected,
+            "{level} {facts:?}"
+        );
+    }
+}
+
+#[test]
+fn a_first_resend_waits_for_minutes_only_without_a_deadline() {
+    let facts = [(0, NO_COPY), (1, Fact::AwaitsEvidence), (2, COPY)];
+    assert_eq!(judge_sent(&facts), "");
+    assert_eq!(
+        judge(&["at-least-once", "deadline"], &[(Sent, &facts)]),
+        "resend.within ignored"
+    );
+}
+
+#[test]
 fn one_message_more_than_per_recipient_allows_must_be_suppressed() {
     let sent = (Sent, &[(0, COPY)][..]);
     let suppressed = (Suppressed, &[][..]);
@@ -366,6 +409,7 @@ fn a_hidden_copy_is_excused_only_without_a_control_that_would_reveal_the_log() {
         let mut control = outcome(Sent, &[(at, request(true, is_new_scope))]);
         control.row.accepted = Some(at..at + 10);
         let own = [
+            (0, Fact::PreviousReleaseStarted),
             (1000, Fact::Submitting),
             (1000, COPY),
             (5000, Fact::Hidden),
@@ -377,9 +421,16 @@ fn a_hidden_copy_is_excused_only_without_a_control_that_would_reveal_the_log() {
 }
 
 #[test]
-fn a_copy_that_an_incident_hides_is_excused_only_after_a_plain_crash() {
-    for (met_provider_fault, expected) in [(false, ""), (true, "uncounted duplicate")] {
-        let mut own = outcome(Sent, &[(1000, COPY), (5000, Fact::Hidden), (7000, COPY)]);
+fn a_copy_that_an_incident_hides_is_excused_only_after_a_plain_crash_beside_the_previous_release() {
+    for (first, met_provider_fault, expected) in [
+        (Fact::PreviousReleaseStarted, false, ""),
+        (Fact::PreviousReleaseStarted, true, "uncounted duplicate"),
+        (Fact::Submitted, false, "uncounted duplicate"),
+    ] {
+        let mut own = outcome(
+            Sent,
+            &[(0, first), (1000, COPY), (5000, Fact::Hidden), (7000, COPY)],
+        );
         own.row.met_provider_fault = met_provider_fault;
         assert_eq!(judge_outcomes(&["incident"], vec![own]), expected);
     }

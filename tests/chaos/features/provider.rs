@@ -211,6 +211,9 @@ impl Provider {
                 is_new_scope: stream == "new",
             },
         );
+        if matches!(behavior, Behavior::LoseRequest | Behavior::LoseResponse) {
+            journal.record(index, Fact::LeftInDoubt);
+        }
         if sent {
             let (id, at) = (uuid::Uuid::new_v4(), Utc::now());
             let is_delivered = behavior != Behavior::FailDelivery;

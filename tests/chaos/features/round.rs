@@ -15,7 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::application::{Application, Listeners, event_receiver};
 use super::case::{
-    Case, Deployment, EVIDENCE_REGRESSIONS, INBOUND, RECEIPTS_LOGIN, REGRESSIONS, covering_array,
+    Case, Deployment, EVIDENCE_REGRESSIONS, INBOUND, OUTAGES, RECEIPTS_LOGIN, REGRESSIONS,
+    covering_array,
 };
 use super::fault::Fault;
 use super::judge::Judge;
@@ -54,15 +55,16 @@ impl fmt::Display for Round {
 }
 
 impl Round {
-    /// The rounds of a fault: parts 0 and 4 have the regressions, and the others together cover all pairs.
+    /// The rounds of a fault: parts 0, 4 and 5 have fixed cases, and the others together cover all pairs.
     pub fn covering(fault: Fault, seed: u64) -> Vec<Self> {
         let mut rng = Rng::with_seed(seed << 8 | fault as u64);
         let cases = covering_array(&mut rng);
         let regressions = REGRESSIONS.map(Case::with);
         let evidence_regressions = EVIDENCE_REGRESSIONS.map(Case::with);
+        let outages = OUTAGES.map(Case::with);
         let parts = std::iter::once(&regressions[..])
             .chain(cases.chunks(cases.len().div_ceil(PARTS)))
-            .chain([&evidence_regressions[..]])
+            .chain([&evidence_regressions[..], &outages])
             .enumerate();
         parts
             .map(|(part, cases)| Self {
@@ -105,7 +107,7 @@ impl Round {
             "abcd".repeat(11),
         );
         config.end += &smtp_client::intake_sections();
-        let (mut redeployed, mut funded) = (config.clone(), config.clone());
+        let [mut previous, mut redeployed, mut funded] = [(); 3].map(|()| config.clone());
         let mut first_providers = Vec::new();
         for workload in &workloads {
             let [first, second] = [0, 1].map(|index| Provider::new(index, workload, &listeners));
@@ -118,6 +120,7 @@ impl Round {
                     .case
                     .channel(&workload.channel, addresses, deployment)
             };
+            previous = previous.channel(channel(Deployment::PreviousRelease));
             config = config.channel(channel(Deployment::First));
             redeployed = redeployed.channel(channel(Deployment::Changed));
             funded = funded.channel(channel(Deployment::Funded));
@@ -137,7 +140,8 @@ impl Round {
             ledger_lock: RwLock::new(()),
             fault_over: CancellationToken::new(),
         };
-        let mut fleet = stage.start(&redeployed).await;
+        let previous = (self.fault == Fault::Upgrade).then_some(&previous);
+        let mut fleet = stage.start(previous, &redeployed).await;
 
         let producers = join_all(
             workloads
@@ -200,14 +204,14 @@ impl Round {
                         .collect();
                     tally.count(&format!("journal: {name}"), 1);
                 }
-                let rules = Judge {
+                let judge = Judge {
                     case,
                     start,
                     all,
                     own,
-                }
-                .violations()
-                .join(", ");
+                };
+                tally.count("moves in doubt", judge.moves_in_doubt().count as u64);
+                let rules = judge.violations().join(", ");
                 if !rules.is_empty() {
                     tally.count("violations", 1);
                     tally.count(&format!("violations: {rules}"), 1);

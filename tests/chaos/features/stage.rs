@@ -42,8 +42,9 @@ pub struct Stage<'a> {
 }
 
 impl<'a> Stage<'a> {
-    /// Starts two workers, then the clocks. Later workers use the `redeployed` configuration.
-    pub async fn start(&self, redeployed: &Config) -> Fleet<'a> {
+    /// Starts two workers, then the clocks. Later workers use the `redeployed` configuration. With `previous`, the
+    /// first worker is of the previous release.
+    pub async fn start(&self, previous: Option<&Config>, redeployed: &Config) -> Fleet<'a> {
         sqlx::query("insert into suppression_key (key) values ($1) on conflict (one) do update set key = $1")
             .bind(&LIST_KEY[..])
             .execute(&self.world.database.pool)
@@ -55,7 +56,10 @@ impl<'a> Stage<'a> {
             .await;
         assert_eq!(installed.code, Some(0), "{installed:?}");
         let mut fleet = Fleet::new(self.world, &self.proxied(self.config), 0);
-        for _ in 0..2 {
+        if let Some(config) = previous {
+            fleet.start_previous_release(&self.proxied(config)).await;
+        }
+        while fleet.size() < 2 {
             fleet.start(1);
             fleet.ready().await;
         }
@@ -63,6 +67,9 @@ impl<'a> Stage<'a> {
         self.application.listeners.discover(&mut fleet).await;
         for workload in self.workloads {
             workload.journal.now();
+        }
+        if previous.is_some() {
+            self.record(&Fact::PreviousReleaseStarted);
         }
         fleet
     }
@@ -272,6 +279,7 @@ impl<'a> Stage<'a> {
                     copies.map(move |at| at + lag)
                 });
                 clock.sleep_until(logged.max().unwrap_or(0)).await;
+                self.record_long_waits().await;
                 self.skip_time().await;
                 let rows = self.world.rows().await;
                 if has_skipped || rows.iter().all(|row| row.phase != Phase::Sending) {
@@ -285,6 +293,23 @@ impl<'a> Stage<'a> {
                 idle_since = clock.now();
             }
             clock.sleep_until(clock.now() + 500).await;
+        }
+    }
+
+    /// Journals the rows in doubt that were never resent, and wait for longer than a lease or a pause explains.
+    async fn record_long_waits(&self) {
+        let waiting = sqlx::query_scalar::<_, Uuid>(
+            "select id from notification
+             where phase = 'sending' and possible_duplicates = 0 and due_at > now() + interval '2 minutes'",
+        );
+        let waiting = waiting.fetch_all(&self.world.database.pool).await;
+        let waiting = waiting.expect("the ledger can be read");
+        for workload in self.workloads {
+            for index in 0..workload.messages.len() {
+                if waiting.contains(&workload.id(index)) {
+                    workload.journal.record(index, Fact::AwaitsEvidence);
+                }
+            }
         }
     }
 
