@@ -42,7 +42,7 @@ pub struct Change {
     pub new_key: bool,
     /// The index of the next provider in the channel's list, if it changes.
     pub next_provider: Option<usize>,
-    /// Counts an inconclusive resolver pass. On a queued row, it records that a worker has chosen its resend's provider.
+    /// Counts an inconclusive resolver pass. On a queued row, it records that a worker has chosen its provider.
     pub checked: bool,
     /// Counts a lookup by recipient that found nothing after the settle time.
     pub empty_read: bool,

@@ -261,10 +261,9 @@ fn case(
         sends_left: row.sends < channel.max_sends,
         possible_duplicates: row.possible_duplicates,
         resends: channel.resends,
-        deadline: channel.resends.deadline(
-            row.expires_in
-                .map(|left| left.saturating_add(row.doubt_age)),
-        ),
+        lifetime: row
+            .expires_in
+            .map(|left| left.saturating_add(row.doubt_age)),
         has_spare: false,
         provider_is_failing: false,
         replay_exhausted: row.repeated_in_vain,

@@ -160,12 +160,20 @@ async fn prepare(
     };
     row.claim.resend.is_deduplicated =
         in_doubt && run_blocking(size, || is_deduplicated(lane, index, row));
+    // Only an operator can overrule such a refusal, by pausing the provider.
+    row.claim.resend.is_pinned &= in_doubt && !lane.breakers.is_paused(&providers[index]);
     let mut alternatives = lane.alternatives(row, index).await.into_iter();
     let (index, rendered) = run_blocking(size, || {
         let other =
             alternatives.find_map(|other| Some((other, Ok(render(lane, other, row).ok()?))));
         other.unwrap_or_else(|| (index, render(lane, index, row)))
     });
+    if in_doubt {
+        let mut spares = lane.spares(row, index).into_iter();
+        row.claim.fallback = run_blocking(size, || {
+            spares.find(|spare| render(lane, *spare, row).is_ok())
+        });
+    }
     let (request, hash, new_key) = match rendered {
         Ok(rendered) => rendered,
         Err(error) => {

@@ -85,7 +85,7 @@ impl DueSelection {
         rows: &'a [DueSize],
         mut position: Option<Upload>,
     ) -> Vec<&'a DueSize> {
-        let (channel, availabilities) = (&lane.channel, lane.availabilities());
+        let (channel, availabilities) = (&lane.channel, lane.prefer(&lane.availabilities(), None));
         let mut selected = Vec::new();
         for row in rows {
             if row.bytes >= MIN_UPLOAD_ROW_BYTES {

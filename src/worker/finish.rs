@@ -7,6 +7,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::lane::Lane;
 use super::request::{AttemptResult, report_unclassified, suppression_reason};
 use super::settler::{RefusedRecipient, Settled};
+use crate::domain::breaker::Availability;
 use crate::domain::capability::ReceiptSupport;
 use crate::domain::change::Change;
 use crate::domain::notification::{Kind, Notification};
@@ -15,6 +16,7 @@ use crate::domain::phase::IllegalTransition;
 use crate::domain::policy::Policy;
 use crate::domain::route;
 use crate::domain::segments::segments;
+use crate::domain::send::avoidance::TRIAL_PENALTY;
 use crate::domain::settle::{Attempt, settle};
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::transition::Move;
@@ -117,7 +119,11 @@ fn decide(
     index: usize,
     outcome: &Outcome,
 ) -> Change {
-    let Failover { another, first } = if let Outcome::NotSent { cause, .. } = outcome {
+    let Failover {
+        another,
+        first,
+        is_last_resort,
+    } = if let Outcome::NotSent { cause, .. } = outcome {
         failover(lane, notification, claim, index, *cause)
     } else {
         Failover::default()
@@ -133,6 +139,7 @@ fn decide(
     };
     let mut decided = settle(attempt, outcome, &lane.channel.schedule, fastrand::f64());
     decided.next_provider = decided.next_provider.map(|next| next + first);
+    decided.checked |= is_last_resort && decided.next_provider.is_some();
     decided
 }
 
@@ -143,6 +150,8 @@ struct Failover {
     another: Option<usize>,
     /// Where the next round begins.
     first: usize,
+    /// The next provider is avoided, and the next claim must use it nevertheless.
+    is_last_resort: bool,
 }
 
 fn failover(
@@ -153,16 +162,27 @@ fn failover(
     cause: NotSent,
 ) -> Failover {
     if claim.in_doubt {
-        let spare = lane.spares(notification, index).next();
+        let spare = claim.fallback.filter(|spare| {
+            let is_last_resort = cause == NotSent::Unattributed
+                && lane.availabilities()[*spare] == Availability::Available;
+            is_last_resort || lane.is_healthy(*spare, notification)
+        });
         return Failover {
             another: spare.filter(|_| claim.resend.fails_over(cause)),
-            first: 0,
+            ..Failover::default()
         };
     }
     let mut providers = lane.availabilities_for(notification);
     let mut first = lane.channel.first_provider_for(notification);
     // An avoided provider is the last resort after a refusal, but not while a spare is only slow.
-    let preferred = lane.preferred_for(notification);
+    // One that passes its tests is also better than a provider that certainly fails.
+    let has_failed = matches!(cause, NotSent::Unreachable | NotSent::NotProcessed);
+    let penalty = |index: usize| {
+        lane.breakers
+            .penalty(&lane.channel.providers[index], Some(notification))
+    };
+    let tolerated = if has_failed { TRIAL_PENALTY } else { 0 };
+    let preferred = route::prefer(&providers, |index| penalty(index).saturating_sub(tolerated));
     if preferred != providers
         && !matches!(
             cause,
@@ -172,9 +192,11 @@ fn failover(
         first = route::next(&preferred, None, false).unwrap_or(first);
         providers = preferred;
     }
+    let (another, first) = (route::after(&providers, index), first.min(index));
     Failover {
-        another: route::after(&providers, index),
-        first: first.min(index),
+        another,
+        first,
+        is_last_resort: has_failed && penalty(another.unwrap_or(first)) == TRIAL_PENALTY,
     }
 }
 

@@ -67,7 +67,7 @@ impl Lane {
         self.prefer(&self.availabilities_for(notification), Some(notification))
     }
 
-    fn prefer(
+    pub(super) fn prefer(
         &self,
         providers: &[Availability],
         notification: Option<&Notification>,
@@ -95,19 +95,22 @@ impl Lane {
             .any(|it| self.breakers.is_healthy(it, None))
     }
 
-    /// The other healthy providers that serve a notification, in failover order from `own`.
-    pub(super) fn spares(
-        &self,
-        notification: &Notification,
-        own: usize,
-    ) -> impl Iterator<Item = usize> {
+    /// Whether the provider with this index is available, and not avoided for this notification.
+    pub(super) fn is_healthy(&self, index: usize, notification: &Notification) -> bool {
+        self.breakers
+            .is_healthy(&self.channel.providers[index], Some(notification))
+    }
+
+    /// The other providers that serve a row and have not refused it: the healthy first, in failover order from `own`.
+    pub(super) fn spares(&self, row: &DueRow, own: usize) -> Vec<usize> {
         let providers = &self.channel.providers;
-        (own + 1..providers.len())
-            .chain(0..own)
-            .filter(move |index| {
-                let spare = &providers[*index];
-                spare.serves(notification) && self.breakers.is_healthy(spare, Some(notification))
-            })
+        let mut spares: Vec<usize> = (own + 1..providers.len()).chain(0..own).collect();
+        spares.retain(|index| {
+            providers[*index].serves(&row.notification)
+                && !row.is_refused_by(&providers[*index].name)
+        });
+        spares.sort_by_cached_key(|index| !self.is_healthy(*index, &row.notification));
+        spares
     }
 
     /// The avoided providers before the one `in_use` that this channel may try with one message now.
@@ -129,24 +132,20 @@ impl Lane {
     /// The providers that a claimed row prefers to `own`, best first. It stays if none of them can render it.
     pub(super) async fn alternatives(&self, row: &DueRow, own: usize) -> Vec<usize> {
         let (providers, notification) = (&self.channel.providers, &row.notification);
-        if providers.len() == 1 {
-            return Vec::new();
-        }
-        let has_refused = |index: usize| {
-            row.refused_by
-                .iter()
-                .any(|name| **name == *providers[index].name)
-        };
         if row.claim.in_doubt {
-            let is_healthy = self
-                .breakers
-                .is_healthy(&providers[own], Some(notification));
-            let moves = row.claim.resend.starts_at_spare(is_healthy);
-            return self
-                .spares(notification, own)
-                .filter(|spare| moves && !has_refused(*spare))
+            let moves = row
+                .claim
+                .resend
+                .starts_at_spare(self.is_healthy(own, notification));
+            let spares = self.spares(row, own).into_iter();
+            return spares
+                .filter(|spare| moves && self.is_healthy(*spare, notification))
                 .collect();
         }
+        if providers.len() == 1 || row.is_routed {
+            return Vec::new();
+        }
+        let has_refused = |index: usize| row.is_refused_by(&providers[index].name);
         // An avoided provider is the last resort after a refusal.
         let mut usable = self.availabilities_for(notification);
         for index in (0..providers.len()).filter(|index| *index != own && has_refused(*index)) {

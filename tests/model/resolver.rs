@@ -334,10 +334,7 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
             && !scenario.mutated(Mutation::ScopeIsIgnored),
         hidden_by: None,
         trust_absence: scenario.trust_absence,
-        deadline: scenario
-            .resends()
-            .deadline(None)
-            .filter(|_| !takeover.is_released && !scenario.mutated(Mutation::DeadlineIsIgnored)),
+        lifetime: None,
         has_spare: scenario.fails_over,
         provider_is_failing: false,
         controls: ControlResult::None,
@@ -351,6 +348,9 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
         request_timeout: ticks(TIMEOUT),
         resolve_within: ticks(RESOLVE_WITHIN),
     };
+    if takeover.is_released || scenario.mutated(Mutation::DeadlineIsIgnored) {
+        case.resends.within = None;
+    }
     if let Some(phase) = blocked(scenario, state, Path::Replay, takeover.left).and_then(final_phase)
     {
         case.block(phase);

@@ -74,8 +74,8 @@ pub struct Case {
     pub possible_duplicates: u32,
     /// How often, and when, at-least-once does that.
     pub resends: Resends,
-    /// The [`Resends::deadline`], as a value of `doubt_age`.
-    pub deadline: Option<Duration>,
+    /// The `doubt_age` at which it expires.
+    pub lifetime: Option<Duration>,
     /// Another provider of the channel is healthy and can send it.
     pub has_spare: bool,
     /// Its provider is unavailable or avoided, or has failed this pass's replay.
@@ -109,7 +109,7 @@ impl Case {
             return;
         };
         self.provider_is_failing = true;
-        if *cause == Doubt::Unclassified {
+        if !matches!(cause, Doubt::ReplayedFailure | Doubt::KeyMismatch) {
             // The repeat may have sent it just now: a log that does not show it yet proves nothing.
             self.last_request_age = Duration::ZERO;
         }
@@ -146,13 +146,47 @@ impl Case {
             }
     }
 
-    /// The time left for evidence, if the row has a deadline. Only the first resend has one, so that an outage does not
-    /// use up the others.
+    /// The `doubt_age` at which it is resent without evidence. Only the first resend is hastened, so that an outage does
+    /// not use up the others.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Duration> {
+        let first = self
+            .resends
+            .deadline(self.lifetime)
+            .filter(|_| self.may_be_doubled() && !self.in_gap)?;
+        // A message that expires before its second resend keeps the one that it would have had without a deadline.
+        let usual = self.usual_resend(0);
+        let is_last_chance = self
+            .lifetime
+            .is_some_and(|end| usual < end && end <= self.usual_resend(1));
+        match self.possible_duplicates {
+            0 => Some(first),
+            1 if first < usual && is_last_chance => Some(usual),
+            _ => None,
+        }
+    }
+
+    /// The earliest `doubt_age` of a resend that follows this many others, if there is no deadline.
+    pub(super) fn usual_resend(&self, before: u32) -> Duration {
+        let for_log = match self.capability.look_up {
+            Lookup::None => Duration::ZERO,
+            Lookup::ByReference { settle, .. } => settle,
+            Lookup::ByRecipient { settle, .. } => settle * super::resolve::EMPTY_READS,
+        };
+        let for_evidence =
+            for_log.max(self.capability.receipts.settle_within().unwrap_or_default());
+        (0..=before)
+            .map(|resend| for_evidence.max(self.resends.pause(resend)))
+            .sum()
+    }
+
+    /// The time left for evidence, if the row has a deadline.
     #[must_use]
     pub fn until_deadline(&self) -> Option<Duration> {
-        let applies = self.may_be_doubled() && self.possible_duplicates == 0 && !self.in_gap;
-        let deadline = self.deadline.filter(|_| applies)?;
-        Some(deadline.saturating_sub(self.doubt_age.saturating_add(self.since_read)))
+        Some(
+            self.deadline()?
+                .saturating_sub(self.doubt_age.saturating_add(self.since_read)),
+        )
     }
 
     /// Whether the deadline has passed.

@@ -10,9 +10,9 @@ fn aged(seconds: u32, dedupe: Dedupe, log: Lookup, evidence: Evidence) -> Case {
     let mut case = Case {
         doubt_age: seconds * SECOND,
         last_request_age: seconds * SECOND,
-        deadline: Some(20 * SECOND),
         ..case(Policy::AtLeastOnce, dedupe, log, evidence)
     };
+    case.resends.within = Some(20 * SECOND);
     case.capability.receipts = ReceiptSupport::by_reference(true, HOUR);
     case
 }
@@ -84,7 +84,7 @@ fn a_safe_replay_is_given_up_only_at_a_failing_provider_with_a_healthy_spare() {
 #[test]
 fn only_a_first_resend_that_the_policy_and_the_gate_allow_is_hastened() {
     for mutate in [
-        |c: &mut Case| c.deadline = None,
+        |c: &mut Case| c.resends.within = None,
         |c: &mut Case| c.policy = Policy::AtMostOnce,
         |c: &mut Case| c.possible_duplicates = 1,
         |c: &mut Case| c.resends.max = 0,
@@ -110,4 +110,31 @@ fn without_a_spare_the_second_resend_is_no_earlier_than_without_a_deadline() {
         };
         assert_eq!(decide(&case), expected);
     }
+}
+
+#[test]
+fn a_message_that_expires_before_its_second_resend_keeps_the_time_of_its_usual_first() {
+    for (seconds, expected) in [(3000, wait(600)), (3600, COUNTED)] {
+        let case = Case {
+            lifetime: Some(90 * MINUTE),
+            possible_duplicates: 1,
+            last_request_age: MINUTE,
+            ..aged(seconds, Dedupe::None, Lookup::None, Evidence::None)
+        };
+        assert_eq!(decide(&case), expected);
+    }
+}
+
+#[test]
+fn absence_just_after_a_replay_in_doubt_is_no_proof() {
+    let mut case = Case {
+        has_spare: true,
+        ..aged(300, REPLAY, EXACT, ABSENT)
+    };
+    case.learn(&Outcome::Unknown {
+        cause: Doubt::Timeout,
+        check_after: None,
+        text: String::new(),
+    });
+    assert_eq!(decide(&case), Verdict::SendAgain { new_key: true });
 }

@@ -318,21 +318,14 @@ fn without_evidence(case: &Case) -> Verdict {
 
 /// Without a spare, the second resend is no earlier than without a deadline, so the resends outlast the same outages.
 fn until_second_resend(case: &Case) -> Duration {
-    if case.deadline.is_none()
+    if case.resends.deadline(case.lifetime).is_none()
         || case.possible_duplicates != 1
         || case.has_spare
         || !case.may_be_doubled()
     {
         return Duration::ZERO;
     }
-    let for_log = match case.capability.look_up {
-        Lookup::None => Duration::ZERO,
-        Lookup::ByReference { settle, .. } => settle,
-        Lookup::ByRecipient { settle, .. } => settle * EMPTY_READS,
-    };
-    let for_evidence = for_log.max(case.capability.receipts.settle_within().unwrap_or_default());
-    let usual_wait = |resends| for_evidence.max(case.resends.pause(resends));
-    (usual_wait(0) + usual_wait(1)).saturating_sub(case.doubt_age)
+    case.usual_resend(1).saturating_sub(case.doubt_age)
 }
 
 fn send_again(case: &Case) -> Verdict {

@@ -57,7 +57,7 @@ fn case(policy: Policy, dedupe: Dedupe, look_up: Lookup, evidence: Evidence) -> 
         sends_left: true,
         possible_duplicates: 0,
         resends: Resends::DEFAULT,
-        deadline: None,
+        lifetime: None,
         has_spare: false,
         provider_is_failing: false,
         replay_exhausted: false,

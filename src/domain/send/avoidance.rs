@@ -38,6 +38,9 @@ const MAX_WAIT: Duration = Duration::from_secs(600);
 const MIN_TEST_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_TEST_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The [penalty](ProviderRecord::penalty) of an avoided provider that may be tried again.
+pub const TRIAL_PENALTY: u32 = 1;
+
 /// How long a channel leaves the trials to those that have less to lose by a failed one.
 #[must_use]
 pub fn trial_delay(policy: Policy, deadline: Option<Duration>) -> Duration {
@@ -245,7 +248,7 @@ impl ProviderRecord {
     pub fn penalty(&self, now: DateTime<Utc>) -> u32 {
         match self.avoidance {
             None => 0,
-            Some(avoidance) if avoidance.is_on_trial(Duration::ZERO, now) => 1,
+            Some(avoidance) if avoidance.is_on_trial(Duration::ZERO, now) => TRIAL_PENALTY,
             Some(_) => self.failures,
         }
     }

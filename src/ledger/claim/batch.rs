@@ -29,6 +29,8 @@ pub struct OwnClaim {
     pub in_doubt: bool,
     /// Where it may go, if it is in doubt.
     pub resend: Resend,
+    /// The index of another provider that can take that resend.
+    pub fallback: Option<usize>,
     /// No earlier claim can have used its send key, so the dedupe window counts from this one.
     pub starts_window: bool,
     /// The batch of a first claim.
@@ -59,6 +61,7 @@ impl OwnClaim {
             sends: 1,
             in_doubt: false,
             resend: Resend::default(),
+            fallback: None,
             starts_window: true,
             record: Some(record.clone()),
         })

@@ -143,8 +143,10 @@ impl Ledger {
                                 else n.last_text end,
                             sender,
                             coalesce(o.provider_id, n.provider_id, case when sender = u.provider then u.provider_id end)
-                        from (select (n.possible_duplicates > 0 and n.provider <> u.provider
-                                and u.generation < n.generation) is true as is_earlier) a,
+                        from (select (n.possible_duplicates > 0 and u.generation < n.generation
+                                -- Its first receipt has put it on the row, and the spare has yet to respond.
+                                and (n.provider <> u.provider or n.phase = 'sending' and n.delivery is not null)
+                            ) is true as is_earlier) a,
                             -- The type has another order.
                             lateral (select (array_position($6, u.delivery) <= array_position($6, n.delivery)) is not true
                                 and not (is_earlier and u.delivery = 'undelivered'

@@ -34,8 +34,17 @@ pub struct DueRow {
     pub expires: Option<Instant>,
     /// The age of its send key, if an earlier request may have used it.
     pub key_age: Option<Duration>,
+    /// A worker has chosen its provider: see [`Change::checked`](crate::domain::change::Change::checked).
+    pub is_routed: bool,
     /// The providers that have refused this message rather than the account.
     pub refused_by: Vec<String>,
+}
+
+impl DueRow {
+    #[must_use]
+    pub fn is_refused_by(&self, provider: &str) -> bool {
+        self.refused_by.iter().any(|name| name == provider)
+    }
 }
 
 /// The result of one pass over a channel's due rows.
@@ -142,6 +151,7 @@ impl DueRecord {
         let cause = self.doubt_cause.as_deref().and_then(Doubt::from_name);
         DueRow {
             key_age: self.key_age.filter(|_| !self.starts_window).map(age),
+            is_routed: self.is_routed,
             refused_by: self.refused_by,
             undecodable,
             notification: Notification {
@@ -161,6 +171,7 @@ impl DueRecord {
                 attempt: count(self.attempt),
                 sends: count(self.sends),
                 in_doubt: self.doubt_cause.is_some(),
+                fallback: None,
                 resend: Resend {
                     is_counted: self.possible_duplicates > 0,
                     is_pinned: self.is_pinned,

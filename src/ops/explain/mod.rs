@@ -50,6 +50,23 @@ pub(crate) async fn rows(
     lookup::find(ledger, key, &channels).await
 }
 
+/// One command for each listable log that may have a parked row. A resend may have moved it from another provider.
+fn reconcile_commands(names: &ConfiguredNames, row: &Row) -> Vec<String> {
+    let was_resent = row.possible_duplicates > 0;
+    let first = row.first_request_at.filter(|_| !was_resent).or(row.send_at);
+    let since = age(first.unwrap_or(row.accepted_at), row.now);
+    names
+        .listable
+        .iter()
+        .filter(|_| row.phase == Phase::Parked)
+        .filter(|name| {
+            **name == row.provider
+                || (was_resent && names.providers_of(&row.channel).contains(name))
+        })
+        .map(|name| format!("nuncio reconcile --full --since {since} --provider {name}"))
+        .collect()
+}
+
 /// A notification, its history, and the circumstances that affect it.
 pub(crate) struct Explanation {
     pub row: Row,
@@ -81,9 +98,9 @@ struct Circumstances {
     over_budget_until: Option<DateTime<Utc>>,
     /// It waits for the channel's send window.
     outside_send_window: bool,
-    /// The command that may still find a parked notification in its provider's log.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reconcile: Option<String>,
+    /// The commands that may still find a parked notification in a provider's log.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    reconcile: Vec<String>,
 }
 
 /// An unclassified response without the recipient and content that it may echo.
@@ -167,15 +184,7 @@ impl Explanation {
                 .find_map(|entry| entry.category.clone()),
             over_budget_until,
             outside_send_window: waits_for_window(&row),
-            reconcile: (row.phase == Phase::Parked && names.listable.contains(&row.provider)).then(
-                || {
-                    let since = age(row.first_request_at.unwrap_or(row.accepted_at), row.now);
-                    format!(
-                        "nuncio reconcile --full --since {since} --provider {}",
-                        row.provider
-                    )
-                },
-            ),
+            reconcile: reconcile_commands(names, &row),
         };
         Ok(Self {
             history: ledger.history(row.id).await?,
@@ -223,7 +232,7 @@ impl Explanation {
         if all.outside_send_window {
             remarks.push("It is waiting for the channel's `send_window` to open.".into());
         }
-        remarks.extend(all.reconcile.as_ref().map(|command| {
+        remarks.extend(all.reconcile.iter().map(|command| {
             text![format!(
                 "The provider's log may show it by now. Before you decide, run `{command}`."
             )]

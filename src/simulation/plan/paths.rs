@@ -202,9 +202,10 @@ fn decide(
         possible_duplicates: truth.possible_duplicates,
         resends: Resends {
             max: situation.max_possible_duplicates,
+            within: situation.resend_within,
             ..Resends::DEFAULT
         },
-        deadline: situation.deadline(),
+        lifetime: situation.expires_after,
         has_spare: false,
         provider_is_failing: false,
         replay_exhausted: false,

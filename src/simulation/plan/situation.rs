@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::notation::as_text;
 use super::probability::Probability;
 use crate::domain::controls::AbsenceTrust;
+use crate::domain::schedule::Resends;
 use crate::domain::{
     capability::{Dedupe, Lookup},
     policy::Policy,
@@ -119,8 +120,11 @@ impl Situation {
 
     /// How long at-least-once waits for evidence before its first resend.
     pub(super) fn deadline(&self) -> Option<Duration> {
-        let halfway = self.expires_after.map(|lifetime| lifetime / 2);
-        self.resend_within.into_iter().chain(halfway).min()
+        Resends {
+            within: self.resend_within,
+            ..Resends::DEFAULT
+        }
+        .deadline(self.expires_after)
     }
 
     /// How long after an attempt the resolver acts on it, when the request was repeated so often before.

@@ -41,6 +41,9 @@ async fn the_nearest_deadline_alternates_with_the_newest_doubt() {
             provider: "sms",
             step,
             channels: vec![SelectedChannel {
+                resends: false,
+                resend_within: None,
+                has_spare: false,
                 name: "sms",
                 paused,
                 resolve_within: HOUR,
@@ -99,6 +102,9 @@ async fn the_newest_doubt_of_each_channel_at_a_provider_can_lead_a_ranking() {
     )
     .await;
     let channel = |name| SelectedChannel {
+        resends: false,
+        resend_within: None,
+        has_spare: false,
         name,
         paused: false,
         resolve_within: HOUR,

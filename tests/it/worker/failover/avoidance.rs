@@ -5,11 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use nuncio::domain::phase::Phase::Sent;
+use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::send::avoidance::ProviderEvent;
+use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
+use super::breaker::always;
 use super::refusals::{config, twilio};
+use super::resends::with_spare;
 use super::routes::{american, execute, ledger, message, send};
-use crate::harness::{World, wait_until};
+use super::routing::sent;
+use crate::harness::{Channel, Supports, World, wait_until};
 use crate::providers::fake::{Fake, Reply};
 
 const END_WAIT: &str = "update failing_provider set record = jsonb_set(record, '{avoidance,trials_from}', to_jsonb(now()))";
@@ -96,4 +102,21 @@ async fn two_failures_move_all_workers_and_only_messages_with_a_deadline_try_the
     wait_until("one failure is enough", async || record().await.avoidance).await;
     let tried = world.nuncio(&config, &["providers", "try", "p0"]).await;
     assert_eq!((tried.code, record().await.avoidance), (Some(0), None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_avoided_spare_that_passes_its_tests_takes_what_the_first_provider_does_not_process() {
+    let (world, spare, config) =
+        with_spare(Channel::new("sms", AtMostOnce, Supports::Nothing)).await;
+    world.sandbox.plan(always(Fault::Refuse503)).await;
+    let (ledger, publisher) = (ledger(&world), world.publisher(&config).await);
+    ledger.migrate().await.unwrap();
+    for event in [ProviderEvent::Failed(2), ProviderEvent::TestPassed] {
+        ledger.record_provider_event("spare", event).await.unwrap();
+    }
+    execute(&world, END_WAIT).await;
+    let _worker = world.start(&config).await;
+    publisher.send("sms", "k").await;
+    let row = &world.wait_until_terminal(1).await[0];
+    assert_eq!((row.phase, row.sends, sent(&spare).await), (Sent, 2, 1));
 }

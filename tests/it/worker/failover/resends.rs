@@ -27,7 +27,7 @@ fn with_deadline(supports: Supports) -> Channel {
     channel.setting("retry = { first = \"10m\", longest = \"10m\" }\nresend = { first = \"10m\", within = \"1s\" }")
 }
 
-async fn with_spare(channel: Channel) -> (World, Sandbox, Config) {
+pub(super) async fn with_spare(channel: Channel) -> (World, Sandbox, Config) {
     let (world, spare) = (
         World::new().await,
         Sandbox::serve(Settings::default()).await,
