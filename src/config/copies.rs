@@ -63,8 +63,7 @@ fn describe_counted_copies(channel: &Channel) -> Vec<String> {
     let mut lines = vec![format!(
         "worst case: {max} copies of a notification per recipient ({because})"
     )];
-    let halfway = channel.expires_after.map(|lifetime| lifetime / 2);
-    let deadline = channel.resends.within.into_iter().chain(halfway).min();
+    let deadline = channel.resends.deadline(channel.expires_after);
     let providers = channel.providers.iter();
     lines.extend(providers.filter_map(|provider| describe_fewer_copies(provider, deadline)));
     if let Some(deadline) = deadline.map(format_duration) {

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::SCAN_SHARE;
 use super::lookup::{Interrupted, LogSession, Priority};
 use crate::config::Channel;
-use crate::domain::controls::{AbsenceTrust, Control, ControlGroups, ControlResult};
+use crate::domain::controls::{Control, ControlGroups, ControlResult};
 use crate::domain::outcome::LookupResult;
 use crate::domain::resolve::Case;
 use crate::ledger::control::log_controls::{ControlCandidates, ControlQuery};
@@ -304,8 +304,6 @@ impl LogSession<'_> {
     /// Raises or ends the provider's finding, once per round.
     async fn report(&self, cache: &mut Cache, missing: Option<Uuid>) -> Result<(), Interrupted> {
         let (ledger, provider) = (&self.resolver.ledger, &*self.log.provider.name);
-        // The operator already knows that such a log is unreliable.
-        let missing = missing.filter(|_| self.log.provider.trust_absence != AbsenceTrust::Never);
         let report = Some((missing.is_some(), self.lease.controls.round_started()));
         if self.lease.dry_run || cache.reported == report {
             return Ok(());

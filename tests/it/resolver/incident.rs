@@ -169,7 +169,7 @@ async fn at_least_once_waits_for_a_lagging_log_that_it_never_trusts_and_then_cou
     account.send(&keys).await;
     account.run(&["11 min"], EMPTY).await;
     assert_eq!(account.copies(keys), [0, 1, 1]);
-    assert!(!account.blames_log().await);
+    assert!(account.blames_log().await);
     account.run(&["1 min"], COMPLETE).await;
     assert_eq!(account.copies(keys), [1; 3]);
     assert_eq!(

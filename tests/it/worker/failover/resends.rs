@@ -78,7 +78,7 @@ async fn report(world: &World, delivery: Delivery) -> Row {
 async fn at_the_deadline_the_spare_sends_what_neither_log_nor_replay_has_settled() {
     for (supports, fault, expected) in [
         (Supports::FuzzyLookup, Fault::Fail500, ("spare", 2, 1)),
-        (Supports::Replay, Fault::Fail500, ("spare", 2, 1)),
+        (Supports::Replay, Fault::Fail500, ("spare", 3, 1)),
         (Supports::Lookup, Fault::AcceptThen502, ("sms", 1, 0)),
     ] {
         let (world, spare, config) = with_spare(with_deadline(supports)).await;
