@@ -160,8 +160,6 @@ async fn prepare(
     };
     row.claim.resend.is_deduplicated =
         in_doubt && run_blocking(size, || is_deduplicated(lane, index, row));
-    // Only an operator can overrule such a refusal, by pausing the provider.
-    row.claim.resend.is_pinned &= in_doubt && !lane.breakers.is_paused(&providers[index]);
     let mut alternatives = lane.alternatives(row, index).await.into_iter();
     let (index, rendered) = run_blocking(size, || {
         let other =

@@ -161,7 +161,9 @@ impl Case {
             .is_some_and(|end| usual < end && end <= self.usual_resend(1));
         match self.possible_duplicates {
             0 => Some(first),
-            1 if first < usual && is_last_chance => Some(usual),
+            1 if self.doubt_age.saturating_sub(self.last_request_age) < usual && is_last_chance => {
+                Some(usual)
+            }
             _ => None,
         }
     }

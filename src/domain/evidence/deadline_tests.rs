@@ -114,7 +114,7 @@ fn without_a_spare_the_second_resend_is_no_earlier_than_without_a_deadline() {
 
 #[test]
 fn a_message_that_expires_before_its_second_resend_keeps_the_time_of_its_usual_first() {
-    for (seconds, expected) in [(3000, wait(600)), (3600, COUNTED)] {
+    for (seconds, expected) in [(3000, wait(600)), (3600, COUNTED), (3700, wait(3540))] {
         let case = Case {
             lifetime: Some(90 * MINUTE),
             possible_duplicates: 1,
