@@ -24,6 +24,10 @@ data:
     [broker]
     url = "env:NUNCIO_AMQP_URL"             # amqps://user:password@host1,host2,host3/vhost
 
+    [suppression]
+    key = "env:NUNCIO_SUPPRESSION_KEY"      # openssl rand -hex 32. Back it up: it can never be changed
+    key_optional = true                     # start without it, until the ledger has been sealed with it
+
     [http]
     listen = "0.0.0.0:8080"
 
@@ -37,6 +41,7 @@ data:
     # [intake.smtp]
     # listen = "0.0.0.0:2525"
     # tls = { certificate = "/etc/nuncio-smtp/tls.crt", key = "/etc/nuncio-smtp/tls.key" }
+    # require_tls = false                   # instead of `tls`, if a service mesh encrypts the traffic
 
     # Delivery receipts, through your ingress: docs/guides/receipts.md
     # [receipts]

@@ -9,7 +9,7 @@ use super::process::address;
 use super::types::Channel;
 use crate::domain::notification::Kind;
 use crate::section::Section;
-use crate::section::values::{string, unknown_name};
+use crate::section::values::{boolean, string, unknown_name};
 
 /// SMTP submission. It has at least one address.
 pub struct SmtpConfig {
@@ -20,6 +20,8 @@ pub struct SmtpConfig {
     /// The channel of clients that do not log in. It applies only to a loopback address.
     pub channel: Option<Arc<str>>,
     pub tls: Option<TlsFiles>,
+    /// If not, clients may log in without TLS on any address, as inside a service mesh.
+    pub require_tls: bool,
 }
 
 /// The paths of a certificate chain and its key, in PEM. Only `run` and `check` read them.
@@ -45,6 +47,7 @@ pub(super) fn read(
         let found = names.clone().find(|name| ***name == *named).cloned();
         found.ok_or_else(|| unknown_name("email channel", &named, names.map(|name| &**name)))
     });
+    let require_tls = section.optional("require_tls", boolean).unwrap_or(true);
     let has_tls = section.has("tls");
     let tls = section.section("tls").and_then(|mut tls| {
         let [certificate, key] = ["certificate", "key"].map(|name| tls.required(name, path));
@@ -63,9 +66,12 @@ pub(super) fn read(
         if !is_loopback && !has_tokens {
             section.error(name, NEEDS_TOKENS);
         }
-        if !has_tls && (!is_loopback || name == "listen_tls") {
-            let error = "needs TLS: add `tls = { certificate = \"PATH\", key = \"PATH\" }`";
+        let error = "needs TLS: add `tls = { certificate = \"PATH\", key = \"PATH\" }`";
+        if !has_tls && name == "listen_tls" {
             section.error(name, error);
+        } else if !has_tls && !is_loopback && require_tls {
+            let opt_out = "`require_tls = false` if the network encrypts the traffic";
+            section.error(name, format!("{error}, or {opt_out}"));
         }
     }
     if channel.is_some() && !has_loopback {
@@ -78,6 +84,7 @@ pub(super) fn read(
         listen_tls,
         channel,
         tls,
+        require_tls,
     }
 }
 

@@ -197,7 +197,9 @@ impl<'a> Session<'a> {
     }
 
     fn offers_login(&self) -> bool {
-        self.is_encrypted || self.is_loopback
+        let intake = self.server.config.intake.as_ref();
+        let smtp = intake.and_then(|intake| intake.smtp.as_ref());
+        self.is_encrypted || self.is_loopback || smtp.is_some_and(|smtp| !smtp.require_tls)
     }
 
     /// Forgets everything that was received in plain text (RFC 3207, 4.2).

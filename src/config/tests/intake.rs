@@ -90,6 +90,14 @@ fn unsafe_or_unusable_smtp_settings_are_errors() {
     for (settings, expected) in [
         (public, "smtp.listen: is reachable from other machines"),
         (public, "smtp.listen: needs TLS"),
+        (
+            "listen = \"0.0.0.0:587\", require_tls = false",
+            "smtp.listen: is reachable from other machines",
+        ),
+        (
+            "listen_tls = \"127.0.0.1:465\", require_tls = false",
+            "smtp.listen_tls: needs TLS",
+        ),
         (public, "smtp.channel: applies only to a loopback address"),
         (
             "listen_tls = \"127.0.0.1:465\"",

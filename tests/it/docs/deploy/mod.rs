@@ -101,11 +101,13 @@ async fn the_manifest_is_valid_for_kubernetes_and_nuncio() {
         let url = match name {
             "NUNCIO_DATABASE_URL" => "postgres://nuncio@db/nuncio?sslmode=verify-full",
             "NUNCIO_AMQP_URL" => "amqps://nuncio@broker/nuncio",
+            "NUNCIO_SUPPRESSION_KEY" => "0123456789abcdef0123456789abcdef",
             _ => "secret",
         };
         Some(url.to_owned())
     };
     let config = nuncio::config::load(&file, &secret).unwrap_or_else(|errors| panic!("{errors}"));
+    assert!(config.suppression_key.is_some());
     let grace = MANIFEST
         .split("terminationGracePeriodSeconds: ")
         .nth(1)

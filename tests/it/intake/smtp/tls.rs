@@ -58,6 +58,26 @@ async fn off_loopback_mail_needs_a_login_and_a_login_needs_tls() {
 }
 
 #[tokio::test]
+async fn opting_out_of_tls_still_needs_a_login() {
+    let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
+    let config = config(
+        &world,
+        &relay,
+        "listen = \"0.0.0.0:0\"\nrequire_tls = false",
+    );
+    let mut worker = world.start_with_roles(&config, "intake").await;
+    let port = worker.smtp_address(false).await.port();
+    let mut client = SmtpClient::connect((Ipv4Addr::LOCALHOST, port).into())
+        .await
+        .unwrap();
+    assert_eq!(client.begin(FROM, &[ANN]).await.unwrap().code, 530);
+    assert_eq!(client.log_in("mail", "wrong").await.unwrap().code, 535);
+    assert_eq!(client.log_in("mail", "secret").await.unwrap().code, 235);
+    let reply = client.send(FROM, &[ANN], &email("a", "Hi")).await.unwrap();
+    assert_eq!(reply.code, 250, "{reply:?}");
+}
+
+#[tokio::test]
 async fn a_renewed_certificate_is_served_once_its_key_matches() {
     let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
     let (old, new) = (CertificateAuthority::new(), CertificateAuthority::new());
