@@ -380,6 +380,29 @@ groups:
           summary: "Messages are in quarantine{{ if $labels.reason }}: {{ $labels.reason }}{{- end }}"
           runbook_url: runbook.md#task-messages-in-quarantine
 
+      - alert: NuncioBrokerBlocked
+        expr: max by (cluster, namespace, job, code, level) (nuncio_health_finding{code="broker_blocked"}) > 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "A memory or disk alarm blocks RabbitMQ's publishers"
+          runbook_url: runbook.md#task-the-broker-blocks-publishing
+
+      - alert: NuncioTopologyBroken
+        expr: max by (cluster, namespace, job, code, level) (nuncio_health_finding{code="topology_broken"}) > 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "A queue or exchange is missing or unusable"
+          runbook_url: runbook.md#task-a-queue-or-exchange-is-missing
+
+      - alert: NuncioTopologyRecreated
+        expr: max by (cluster, namespace, job, code, level) (nuncio_health_finding{code="topology_recreated"}) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "A worker recreated a deleted queue or exchange, whose messages are gone"
+          runbook_url: runbook.md#task-a-queue-or-exchange-is-missing
+
       - alert: NuncioDeadLetters
         expr: max by (cluster, namespace, job, channel) (nuncio_dead_letters) > 0
         for: 5m

@@ -34,6 +34,7 @@ impl RunningProcess {
     /// Separate tasks, so that heartbeats never wait for a count: if they stop, other processes conclude that this one
     /// has lost the ledger.
     pub(super) fn start_monitors(&self) {
+        self.start_incident_reports();
         self.spawn_periodic(self.clone(), |this| this.evaluate_health().boxed());
         self.spawn_periodic(self.clone(), |this| this.beat().boxed());
         self.spawn_periodic((self.clone(), None), |(this, no_orphans_at)| {
@@ -121,7 +122,8 @@ impl RunningProcess {
         let measured = async {
             // A configuration has at least one channel.
             let connection = connections.get(0, &channels[0].name).await?;
-            let queues = measure(&connection, channels).await;
+            let previous = self.queues.borrow().queues.clone();
+            let queues = measure(&connection, &self.config.broker, channels, &previous).await;
             release(connection).await;
             queues
         };
@@ -129,7 +131,7 @@ impl RunningProcess {
         if let Some(error) = &depths.error {
             tracing::warn!(%error, "cannot count dead letters");
         }
-        let dead = depths.queues.iter().map(|queue| &queue.dead);
+        let dead = depths.queues.iter().flat_map(|queue| &queue.dead);
         let dead = dead.map(|one| (metrics::channel(&one.channel), one.messages.into()));
         self.metrics.dead_letters.replace(dead);
         self.queues.send_replace(depths);

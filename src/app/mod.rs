@@ -1,6 +1,7 @@
 //! `nuncio run`: starts the configured roles (`start`, `workers`), supervises them (`supervisor`) and shuts
 //! them down gracefully (`drain`).
 
+mod broker_monitor;
 mod counters;
 mod drain;
 mod health;
@@ -24,7 +25,7 @@ use tokio_util::task::TaskTracker;
 
 use self::start::Listeners;
 use crate::broker::connection::BrokerError;
-use crate::broker::topology::ARGUMENT_MISMATCH_HELP;
+use crate::broker::topology::Topology;
 use crate::config::Config;
 use crate::http::probes::Health;
 use crate::http::server::BindError;
@@ -63,8 +64,8 @@ pub enum StartError {
     /// The database schema is incompatible.
     #[error(transparent)]
     Ledger(#[from] LedgerError),
-    /// A queue or exchange exists with different arguments.
-    #[error("{0}\n{ARGUMENT_MISMATCH_HELP}")]
+    /// A queue or exchange exists with different arguments, or exceeds a limit.
+    #[error("{0}")]
     Topology(BrokerError),
     /// None of the selected roles is configured.
     #[error(
@@ -98,6 +99,9 @@ struct RunningProcess {
     health: Arc<Health>,
     /// The latest queue depths. Empty without the `worker` role.
     queues: watch::Sender<QueueDepths>,
+    topology: Arc<Topology>,
+    /// The broker's resource alarm. Only a worker probes for it.
+    alarm: watch::Sender<Option<String>>,
     supervisor: Supervisor,
     /// Tasks other than the workers.
     background: TaskTracker,
@@ -144,6 +148,8 @@ pub async fn run(
         })?,
         client: Client::new()?,
         health,
+        topology: Arc::new(Topology::new(config.broker.clone())),
+        alarm: watch::Sender::default(),
         config: Arc::new(config),
         metrics,
         queues: watch::Sender::default(),

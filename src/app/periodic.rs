@@ -43,7 +43,7 @@ impl RunningProcess {
         });
     }
 
-    /// Applies changes of the providers' and the webhook's secret files.
+    /// Applies changes of the secret files of providers, the webhook and databases.
     pub(super) fn start_secret_reload(&self) {
         self.spawn_periodic(self.config.clone(), |config| {
             let config = config.clone();
@@ -52,6 +52,14 @@ impl RunningProcess {
                     config.providers.iter().for_each(Provider::reload_secrets);
                     let webhook = config.events.iter().flat_map(|events| &events.webhook);
                     webhook.for_each(WebhookConfig::reload_secrets);
+                    if let Some(file) = &config.database.url_file {
+                        file.reload("database");
+                    }
+                    for outbox in &config.outboxes {
+                        if let Some(file) = &outbox.url_file {
+                            file.reload(&format!("outbox.{}", outbox.name));
+                        }
+                    }
                 });
                 // The panic hook has logged a panic, and the previous secrets still apply.
                 let _ = reload.await;

@@ -225,7 +225,8 @@ impl RunningProcess {
     /// Events are enabled before the first claim and stopped after the drain, so that none is missed.
     async fn start_events(&self) {
         let (ledger, client) = (self.ledger.clone(), self.client.clone());
-        let events = EventDispatcher::new(&self.config, ledger, client, self.metrics.clone());
+        let (metrics, topology) = (self.metrics.clone(), self.topology.clone());
+        let events = EventDispatcher::new(&self.config, ledger, client, metrics, topology);
         events.enable().await;
         self.spawn_background(events.run(self.background_stop.clone()));
     }

@@ -13,8 +13,7 @@ use crate::broker::connection::BrokerError;
 use crate::broker::consumer::QueueConsumer;
 use crate::broker::disabled::track_channels;
 use crate::broker::pool::ConnectionPool;
-use crate::broker::topology::verify;
-use crate::config::Broker;
+use crate::broker::topology::{OnMismatch, Topology};
 use crate::intake::batch::Ingester;
 use crate::intake::log_throttle::LogThrottle;
 use crate::intake::submit::Submissions;
@@ -117,18 +116,20 @@ impl RunningProcess {
             return Ok(());
         }
         let broker = Arc::new(config.broker.clone());
-        let Some(available) = wait_for_topology(&broker, lanes, stop).await else {
+        let Some(available) = wait_for_topology(&self.topology, lanes, stop).await else {
             return Ok(());
         };
         let available = available.map_err(StartError::Topology)?;
         let connections = Arc::new(ConnectionPool::new(broker.clone(), lanes.len()));
         self.start_queue_monitor(connections.clone());
+        self.start_broker_monitor();
         let declared = Instant::now();
         let each = lanes.iter().zip(consumers).zip(available);
         for (index, ((lane, state), is_declared)) in each.enumerate() {
             let consumer = QueueConsumer {
                 lane: lane.clone(),
                 broker: broker.clone(),
+                topology: self.topology.clone(),
                 connections: connections.clone(),
                 index,
                 intake: self.ingester(false),
@@ -142,9 +143,10 @@ impl RunningProcess {
     }
 }
 
-/// Retries [`verify`] until the broker responds. Fails only on a mismatch. Returns `None` if shutdown began first.
+/// Declares the topology once the broker responds, and returns for each channel whether its queue is available. Fails
+/// only on a mismatch. Returns `None` if shutdown began first.
 async fn wait_for_topology(
-    broker: &Broker,
+    topology: &Topology,
     lanes: &[Arc<Lane>],
     stop: &CancellationToken,
 ) -> Option<Result<Vec<bool>, BrokerError>> {
@@ -157,6 +159,22 @@ async fn wait_for_topology(
         }
         !error.is_mismatch()
     };
-    let verified = retry(stop, || verify(broker, lanes).boxed_local(), should_retry);
+    let channels = Vec::from_iter(lanes.iter().map(|lane| lane.channel.clone()));
+    let declare = || async {
+        let results = topology.declare_all(&channels, OnMismatch::Stop).await?;
+        let available = results
+            .into_iter()
+            .zip(&channels)
+            .map(|(result, channel)| match result {
+                Err(error) if !error.is_mismatch() => {
+                    // Its consumer declares it again.
+                    tracing::warn!(channel = %channel.name, %error, "the queue is not available");
+                    Ok(false)
+                }
+                result => result.map(|()| true),
+            });
+        available.collect()
+    };
+    let verified = retry(stop, || declare().boxed_local(), should_retry);
     stop.run_until_cancelled(verified).await?
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use lapin::Connection;
+use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
 use thiserror::Error;
 
 use super::host::BrokerHost;
@@ -13,7 +14,7 @@ use crate::config::Broker;
 
 /// The timeout for connecting, declaring or subscribing. lapin would wait forever for a broker that accepts the
 /// connection and stays silent.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long a host may take before the next one is tried beside it. Far above a normal handshake, and short enough for
 /// commands that give the broker five seconds.
@@ -25,6 +26,12 @@ pub enum BrokerError {
     /// The broker refused, or the connection failed.
     #[error("the broker: {0}")]
     Broker(#[from] lapin::Error),
+    /// A refusal, with its object and remedy.
+    #[error("{message}")]
+    Refused {
+        code: AMQPSoftError,
+        message: String,
+    },
     /// A certificate file named in the URL is unusable.
     #[error("{0}")]
     Tls(#[from] TlsConfigError),
@@ -45,16 +52,42 @@ impl From<std::io::Error> for BrokerError {
 }
 
 impl BrokerError {
-    /// Whether a queue or exchange exists with different arguments, which a retry cannot fix. The broker's error names
-    /// the argument and both values.
+    /// Whether an object exists with different arguments or exceeds a limit, which a retry cannot fix.
     #[must_use]
     pub fn is_mismatch(&self) -> bool {
-        use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
-        let Self::Broker(error) = self else {
-            return false;
+        self.code() == Some(AMQPSoftError::PRECONDITIONFAILED)
+    }
+
+    /// Whether the queue or exchange does not exist. A queue whose node is down has the same code.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.to_string().contains("NOT_FOUND - no ")
+    }
+
+    /// The code of a refusal, which leaves the connection open.
+    pub(crate) fn code(&self) -> Option<AMQPSoftError> {
+        self.refusal().map(|(code, _)| code)
+    }
+
+    /// Adds the action and the remedy to a refusal.
+    pub(crate) fn explain(self, action: &str, remedy: &str) -> Self {
+        let Some((code, text)) = self.refusal() else {
+            return self;
         };
-        matches!(error.kind(), lapin::ErrorKind::ProtocolError(e)
-            if matches!(e.kind(), AMQPErrorKind::Soft(AMQPSoftError::PRECONDITIONFAILED)))
+        let message = format!("cannot {action}: {text}. {remedy}");
+        Self::Refused { code, message }
+    }
+
+    fn refusal(&self) -> Option<(AMQPSoftError, &str)> {
+        if let Self::Refused { code, message } = self {
+            return Some((code.clone(), message));
+        }
+        if let Self::Broker(error) = self
+            && let lapin::ErrorKind::ProtocolError(error) = error.kind()
+            && let AMQPErrorKind::Soft(code) = error.kind()
+        {
+            return Some((code.clone(), error.get_message().as_str()));
+        }
+        None
     }
 
     /// See [`is_unreadable`].
@@ -73,9 +106,21 @@ pub(crate) fn is_unreadable(error: &lapin::Error) -> bool {
 /// The hosts are tried in random order, which spreads connections over them. The next one is tried when an attempt
 /// fails or is slow, and the first to succeed is used.
 pub async fn connect(broker: &Broker, name: &str) -> Result<Connection, BrokerError> {
+    let (host, connection) = connect_to_any(broker, name).await?;
+    if broker.urls.len() > 1 {
+        tracing::info!(%host, connection = name, "connected to the broker");
+    }
+    Ok(connection)
+}
+
+/// Like [`connect`], but returns the host instead of logging it.
+pub(super) async fn connect_to_any(
+    broker: &Broker,
+    name: &str,
+) -> Result<(String, Connection), BrokerError> {
     let mut untried = BrokerHost::all(broker)?;
     if let [only] = &untried[..] {
-        return only.connect(name).await;
+        return Ok((only.address(), only.connect(name).await?));
     }
     fastrand::shuffle(&mut untried);
     let mut attempts = FuturesUnordered::new();
@@ -89,8 +134,7 @@ pub async fn connect(broker: &Broker, name: &str) -> Result<Connection, BrokerEr
                 for failure in failures {
                     tracing::warn!(error = %failure, "skipped a broker host");
                 }
-                tracing::info!(%host, connection = name, "connected to the broker");
-                return Ok(connection);
+                return Ok((host, connection));
             }
             Ok(Some((host, Err(error)))) => failures.push(format!("{host} ({error})")),
             Ok(None) => return Err(BrokerError::AllHostsFailed(failures)),

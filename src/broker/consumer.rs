@@ -12,6 +12,7 @@ use super::pool::ConnectionPool;
 use super::session::{ConsumeMode, ConsumerSession, SessionEnd};
 use super::status;
 use super::subscription::Subscription;
+use super::topology::Topology;
 use crate::config::Broker;
 use crate::domain::breaker::Availability;
 use crate::domain::rate::Rate;
@@ -40,6 +41,7 @@ const PREFETCH_BYTES: usize = 64 << 20;
 pub struct QueueConsumer {
     pub lane: Arc<Lane>,
     pub broker: Arc<Broker>,
+    pub topology: Arc<Topology>,
     pub connections: Arc<ConnectionPool>,
     /// This channel's index in the pool.
     pub index: usize,
@@ -217,7 +219,7 @@ impl QueueConsumer {
         };
         let prefetch = self.prefetch(mode);
         let opened =
-            Subscription::open(connection, &self.broker, channel, prefetch, is_declared).await;
+            Subscription::open(connection, &self.topology, channel, prefetch, is_declared).await;
         match &opened {
             // A dead connection can appear connected for minutes.
             Err(BrokerError::Timeout) => connections.invalidate(self.index).await,

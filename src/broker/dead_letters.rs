@@ -4,6 +4,7 @@
 //! AMQP has no peek, and RabbitMQ 4 deletes a dead letter that was returned 20 times. So one that stays is not returned
 //! but republished to the back of its queue, which resets that count. A full pass restores the order.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
@@ -11,7 +12,7 @@ use futures_util::{Stream, StreamExt};
 use lapin::message::Delivery;
 use lapin::options::{BasicAckOptions, BasicGetOptions};
 use lapin::types::FieldTable;
-use lapin::{BasicProperties, Channel as AmqpChannel, Event};
+use lapin::{BasicProperties, Channel as AmqpChannel, Connection, Event};
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
@@ -19,7 +20,7 @@ use super::connection::{BrokerError, connect, is_unreadable};
 use super::envelope;
 use super::pool::close_connection;
 use super::publisher::{PublishError, Publisher};
-use super::topology;
+use super::{alarm, topology};
 use crate::config::{Broker, Channel};
 use crate::intake::decode::MAX_BODY_BYTES;
 use crate::intake::raw::RawMessage;
@@ -88,6 +89,8 @@ pub struct RedriveResult {
     pub skipped: u64,
     /// Messages moved to the channel's queue.
     pub moved: u64,
+    /// The messages that were read, by the reason for which they were dead-lettered.
+    pub reasons: BTreeMap<&'static str, u64>,
     /// The error that ended the redrive early.
     pub failed: Option<RedriveError>,
 }
@@ -100,7 +103,7 @@ pub async fn dead_letter_depth(broker: &Broker, channel: &Channel) -> Result<u64
     Ok(count)
 }
 
-async fn depth(amqp: &AmqpChannel, channel: &Channel) -> lapin::Result<u64> {
+async fn depth(amqp: &AmqpChannel, channel: &Channel) -> Result<u64, BrokerError> {
     let ready = topology::find_queue(amqp, &topology::dead_queue(channel))
         .await?
         .message_count();
@@ -147,7 +150,7 @@ pub async fn redrive(
         ..RedriveResult::default()
     };
     if done.initial_depth > 0 {
-        done.failed = mover.probe(choice).await.err().map(Into::into);
+        done.failed = choice.probe(&writing, broker).await.err();
     }
     let limit = choice.limit.unwrap_or(u64::MAX);
     let mut wanted = match choice.filter {
@@ -168,6 +171,8 @@ pub async fn redrive(
                     let matches = choice.matches(&message);
                     let is_selected = matches && selected < limit && refusal.is_none();
                     taken += 1;
+                    let reason = death_reason(&message.properties).unwrap_or("unknown");
+                    *done.reasons.entry(reason).or_default() += 1;
                     selected += u64::from(is_selected);
                     done.skipped += u64::from(!matches);
                     in_flight.push(mover.republish(message, is_selected && !choice.dry_run));
@@ -218,6 +223,20 @@ pub async fn redrive(
 }
 
 impl RedriveOptions<'_> {
+    /// Detects a resource alarm or a missing permission before any message is consumed.
+    async fn probe(&self, connection: &Connection, broker: &Broker) -> Result<(), RedriveError> {
+        let dead = self.filter.map(|_| topology::dead_exchange(broker));
+        for exchange in dead
+            .iter()
+            .chain((!self.dry_run).then_some(&broker.exchange))
+        {
+            if let Some(alarm) = alarm::probe(connection, exchange).await? {
+                return Err(PublishError::Blocked(alarm).into());
+            }
+        }
+        Ok(())
+    }
+
     fn matches(&self, dead: &Delivery) -> bool {
         self.filter.is_none_or(|filter| {
             let limit = dead.data.len().max(MAX_BODY_BYTES);
@@ -283,17 +302,6 @@ enum Republished {
 }
 
 impl Mover<'_> {
-    /// Detects a resource alarm or a missing permission before any message is consumed.
-    async fn probe(&self, choice: &RedriveOptions<'_>) -> Result<(), PublishError> {
-        if choice.filter.is_some() {
-            self.dead.probe().await?;
-        }
-        if !choice.dry_run {
-            self.live.probe().await?;
-        }
-        Ok(())
-    }
-
     /// Acks the original only after the broker has confirmed the copy.
     async fn republish(&self, dead: Delivery, moves: bool) -> Result<Republished, RedriveError> {
         let keep = || {
@@ -321,6 +329,15 @@ impl Mover<'_> {
             .await?;
         Ok(result)
     }
+}
+
+/// Why the message was last dead-lettered. Producers can set the header too, so only RabbitMQ's values are returned.
+fn death_reason(properties: &BasicProperties) -> Option<&'static str> {
+    let deaths = properties.headers().as_ref()?.inner().get("x-death")?;
+    let latest = deaths.as_array()?.as_slice().first()?.as_field_table()?;
+    let reason = latest.inner().get("reason")?.as_long_string()?;
+    let mut known = ["delivery_limit", "expired", "maxlen", "rejected"].into_iter();
+    known.find(|known| known.as_bytes() == reason.as_bytes())
 }
 
 /// When the message was first dead-lettered, as Unix time.

@@ -7,6 +7,8 @@ use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::{BasicProperties, Channel as AmqpChannel, Confirmation, Connection, ConnectionStatus};
 use thiserror::Error;
 
+use super::alarm::UNKNOWN_ALARM;
+
 /// The delivery mode of messages that survive a broker restart.
 const PERSISTENT: u8 = 2;
 
@@ -22,16 +24,18 @@ pub enum PublishError {
     #[error("the broker: {0}")]
     Broker(#[from] lapin::Error),
     /// No queue is bound for this channel name.
-    #[error("there is no queue for channel {0:?}: start a worker with this channel first")]
+    #[error(
+        "there is no queue for channel {0:?}: start a worker with this channel first, or bind its queue"
+    )]
     Unroutable(String),
     /// No confirm arrived. The outcome is unknown.
     #[error("the broker did not confirm the message within {} s", CONFIRM_TIMEOUT.as_secs())]
     Timeout,
     /// A resource alarm blocks publishers. The message may still arrive later.
     #[error(
-        "the broker blocks publishing, because it is low on memory or disk space: check `rabbitmqctl status`, and retry when the alarm clears"
+        "the broker blocks publishing, because it is {0}: check `rabbitmqctl status`, and retry when the alarm clears"
     )]
-    Blocked,
+    Blocked(String),
     /// The queue refused it, for example because it is full.
     #[error("the queue of channel {0:?} refused the message; it may be full")]
     Refused(String),
@@ -112,14 +116,6 @@ impl Publisher {
         }
     }
 
-    /// Checks that publishing works, with an empty message that no channel's queue is bound for.
-    pub(crate) async fn probe(&self) -> Result<(), PublishError> {
-        match self.publish_with("", &[], BasicProperties::default()).await {
-            Err(PublishError::Unroutable(_)) => Ok(()),
-            result => result,
-        }
-    }
-
     /// Publishes (routing key, body, properties) in order, without `mandatory`, and waits for all confirms. Returns for
     /// each message whether it was acked.
     ///
@@ -167,7 +163,7 @@ impl Publisher {
         tokio::select! {
             biased;
             done = publish => Ok(done?),
-            () = self.wait_until_blocked() => Err(PublishError::Blocked),
+            () = self.wait_until_blocked() => Err(PublishError::Blocked(UNKNOWN_ALARM.to_owned())),
             () = tokio::time::sleep(CONFIRM_TIMEOUT) => Err(PublishError::Timeout),
         }
     }

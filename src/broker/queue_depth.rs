@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use lapin::Connection;
 use lapin::protocol::AMQPSoftError::NOTFOUND;
 
-use super::connection::{BrokerError, with_timeout};
-use super::topology::{find_queue, has_code};
+use super::connection::BrokerError;
+use super::topology::TopologyClient;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueDepth {
@@ -18,32 +17,30 @@ pub struct QueueDepth {
     pub consumers: u32,
 }
 
-/// Gets the depth of each (channel, queue) pair. A missing queue counts as empty.
-pub async fn depths(
-    connection: &Connection,
-    queues: impl Iterator<Item = (Arc<str>, String)>,
-) -> Result<Vec<QueueDepth>, BrokerError> {
-    let mut found = Vec::new();
-    let mut amqp = with_timeout(async { Ok(connection.create_channel().await?) }).await?;
-    for (channel, queue) in queues {
-        let counts = with_timeout(async {
-            match find_queue(&amqp, &queue).await {
-                Err(error) if has_code(&error, NOTFOUND) => {
-                    // The error has closed the AMQP channel.
-                    amqp = connection.create_channel().await?;
-                    Ok((0, 0))
-                }
-                found => Ok(found.map(|it| (it.message_count(), it.consumer_count()))?),
-            }
-        });
-        let (messages, consumers) = counts.await?;
-        found.push(QueueDepth {
-            messages,
-            consumers,
-            channel,
-            queue,
-        });
+impl QueueDepth {
+    pub(crate) fn empty(channel: &Arc<str>, queue: &str) -> Self {
+        Self {
+            channel: channel.clone(),
+            queue: queue.to_owned(),
+            messages: 0,
+            consumers: 0,
+        }
     }
-    with_timeout(async { Ok(amqp.close(200, "done".into()).await?) }).await?;
-    Ok(found)
+
+    /// `None` if the queue is missing, or its node is down.
+    pub(crate) async fn measure(
+        client: &mut TopologyClient<'_>,
+        channel: &Arc<str>,
+        queue: &str,
+    ) -> Result<Option<Self>, BrokerError> {
+        let found = match client.find_queue(queue).await {
+            Err(error) if error.code() == Some(NOTFOUND) => return Ok(None),
+            found => found?,
+        };
+        Ok(Some(Self {
+            messages: found.message_count(),
+            consumers: found.consumer_count(),
+            ..Self::empty(channel, queue)
+        }))
+    }
 }

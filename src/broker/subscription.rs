@@ -17,9 +17,9 @@ use tokio::time::Instant;
 use super::connection::{BrokerError, is_unreadable, with_timeout};
 use super::envelope;
 use super::pool::{CLOSE_TIMEOUT, release};
-use super::topology;
+use super::topology::{OnMismatch, Topology, explain_consume};
 use super::watermark::DeliveryProgress;
-use crate::config::{Broker, Channel};
+use crate::config::Channel;
 use crate::intake::raw::RawMessage;
 
 /// How long to wait for the error that ends a stream.
@@ -45,14 +45,20 @@ impl Subscription {
     /// Subscribes, after declaring the topology unless it `is_declared`.
     pub(crate) async fn open(
         connection: Arc<Connection>,
-        broker: &Broker,
+        topology: &Topology,
         channel: &Channel,
         prefetch: u16,
         is_declared: bool,
     ) -> Result<Self, BrokerError> {
         let amqp = with_timeout(async {
-            if !is_declared {
-                topology::declare(&connection, broker, channel).await?;
+            // A refusal becomes a finding. The queue may still be there to consume.
+            if !is_declared
+                && let Err(error) = topology
+                    .declare_channel(&connection, channel, OnMismatch::Continue)
+                    .await
+                && error.code().is_none()
+            {
+                return Err(error);
             }
             Ok(connection.create_channel().await?)
         });
@@ -80,7 +86,7 @@ impl Subscription {
                 // Otherwise the subscription may still start, with no reader.
                 let closed = amqp.close(200, "done".into());
                 let _ = tokio::time::timeout(CLOSE_TIMEOUT, closed).await;
-                Err(error)
+                Err(explain_consume(error, &channel.queue))
             }
         }
     }

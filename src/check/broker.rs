@@ -1,4 +1,4 @@
-//! Broker checks. Nothing is declared.
+//! Broker checks. Nothing is created, consumed or deleted.
 
 use std::time::Duration;
 
@@ -8,17 +8,14 @@ use lapin::{BasicProperties, Confirmation, Connection};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::CheckReport;
-use crate::broker::connection::{BrokerError, connect};
+use super::{CheckReport, topology};
+use crate::broker::alarm::probe;
+use crate::broker::connection::{BrokerError, OPEN_TIMEOUT, connect};
 use crate::broker::host::BrokerHost;
 use crate::broker::pool::close_connection;
-use crate::broker::publisher::{PublishError, Publisher};
-use crate::broker::topology::{ARGUMENT_MISMATCH_HELP, verify_queue};
+use crate::broker::publisher::PublishError;
 use crate::config::Config;
 use crate::intake::decode::MAX_BODY_BYTES;
-
-/// The timeout for all checks together. lapin has none.
-const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Far above the body limit, yet small enough to publish once.
 const OVERSIZED_BYTES: usize = 16 * MAX_BODY_BYTES;
@@ -35,28 +32,27 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) {
         Ok(connection) => connection,
         Err(error) => return report.record("the broker", Err(error.to_string())),
     };
-    let probe = async {
-        // Check the queues first: a broker that blocks a publisher stops reading from its connection.
-        let unusable = unusable_queues(config, &connection).await;
-        (unusable, publishing(&connection).await)
+    // The queues come first: a broker that blocks a publisher stops reading from its connection.
+    let alarm = match topology::test(config, &connection, report).await {
+        Ok(()) => probe(&connection, &config.broker.exchange).await,
+        Err(error) => Err(error),
     };
-    match timeout(TIMEOUT, probe).await {
-        Ok((unusable, publishing)) => {
-            let publishes = publishing.is_ok();
-            report.record("the broker", publishing);
-            for (what, error) in unusable {
-                report.record(what, Err(error));
-            }
-            if publishes {
-                let warning = size_warning(&connection, config.max_body_bytes()).await;
-                report.warnings.extend(warning);
-            }
-        }
-        Err(_) => {
-            let limit = TIMEOUT.as_secs();
-            let error = format!("it accepts connections, but did not respond within {limit} s");
-            report.record("the broker", Err(error));
-        }
+    let result = match alarm {
+        Ok(Some(alarm)) => Err(PublishError::Blocked(alarm).to_string()),
+        Err(BrokerError::Timeout) => Err(format!(
+            "it accepts connections, but did not respond within {} s",
+            OPEN_TIMEOUT.as_secs()
+        )),
+        Err(error) if error.code().is_none() => Err(error.to_string()),
+        // Workers need no permission to publish there.
+        Ok(None) | Err(_) => Ok(()),
+    };
+    let publishes = result.is_ok();
+    report.record("the broker", result);
+    if publishes {
+        test_events(config, &connection, report).await;
+        let warning = size_warning(&connection, config.max_body_bytes()).await;
+        report.warnings.extend(warning);
     }
     close_connection(&connection).await;
 }
@@ -78,33 +74,21 @@ async fn test_hosts(config: &Config, report: &mut CheckReport) {
     }
 }
 
-async fn unusable_queues(config: &Config, connection: &Connection) -> Vec<(String, String)> {
-    let mut unusable = Vec::new();
-    for channel in &config.channels {
-        let problem = match verify_queue(connection, &config.broker, channel).await {
-            Ok(()) => continue,
-            Err(error) if error.is_mismatch() => format!("{error}\n{ARGUMENT_MISMATCH_HELP}"),
-            Err(error) => error.to_string(),
-        };
-        unusable.push((format!("the queue of channel {}", channel.name), problem));
-    }
-    unusable
-}
-
-/// Checks that publishing is not blocked, which the broker only tells publishers. The message is unroutable.
-async fn publishing(connection: &Connection) -> Result<(), String> {
-    let unroutable = format!("nuncio check {}", Uuid::new_v4());
-    let published = async {
-        let publisher = Publisher::on_connection(connection, "").await?;
-        publisher.publish(&unroutable, b"", None).await
+async fn test_events(config: &Config, connection: &Connection, report: &mut CheckReport) {
+    let Some(events) = config.events.as_ref().filter(|events| events.publishes) else {
+        return;
     };
-    match published.await {
-        Err(error @ (PublishError::Blocked | PublishError::Timeout)) => Err(error.to_string()),
-        // Unroutable is the expected result. Workers do not need permission to publish here.
-        Ok(())
-        | Err(PublishError::Unroutable(_) | PublishError::Refused(_) | PublishError::Broker(_)) => {
-            Ok(())
+    let (what, exchange) = ("publishing events", &events.exchange);
+    match probe(connection, exchange).await {
+        Err(error) if error.to_string().contains("access to topic") => {
+            report.skip(what, "topic permissions depend on each event's routing key");
         }
+        Err(error) if !(error.is_missing() && config.broker.declare) => {
+            let remedy = "It must exist, and the user needs `write` on it.";
+            let error = error.explain(&format!("publish to the exchange {exchange}"), remedy);
+            report.record(what, Err(error.to_string()));
+        }
+        Ok(_) | Err(_) => {}
     }
 }
 

@@ -7,6 +7,7 @@ mod database;
 mod providers;
 mod submission;
 mod time_zones;
+mod topology;
 mod vendors;
 
 use serde::{Serialize, Serializer};

@@ -293,9 +293,11 @@ fn render_elsewhere(Elsewhere { queues, quarantine }: &Elsewhere) -> String {
             let (name, count) = (format::name(&queue.own.queue), format::number(count));
             places += &format!("- still in the queue {name} ({count} waiting)\n");
         }
-        if let count @ 1.. = queue.dead.messages {
-            let (name, count) = (format::name(&queue.dead.queue), format::number(count));
-            let channel = format::name(&queue.dead.channel);
+        if let Some(dead) = &queue.dead
+            && let count @ 1.. = dead.messages
+        {
+            let (name, count) = (format::name(&dead.queue), format::number(count));
+            let channel = format::name(&dead.channel);
             places += &format!(
                 "- in the dead-letter queue {name} ({count} waiting): nuncio redrive --channel {channel}\n"
             );
@@ -319,10 +321,13 @@ fn render_elsewhere(Elsewhere { queues, quarantine }: &Elsewhere) -> String {
             None if queues.is_without_broker() => {
                 "The quarantine is empty and no broker is configured: it has not arrived, or was pruned.\n"
             }
-            None => "The queues and the quarantine are empty: it has not arrived, or was pruned.\n",
-            Some(_) => "It has not arrived, or was pruned.\n",
+            None if queues.unmeasured().is_empty() => {
+                "The queues and the quarantine are empty: it has not arrived, or was pruned.\n"
+            }
+            Some(_) | None => "It has not arrived, or was pruned.\n",
         };
     }
+    text.extend(queues.describe_unmeasured());
     if let Some(error) = &queues.error {
         text += &format!("It may also be in a queue, but RabbitMQ could not be queried: {error}\n");
     }

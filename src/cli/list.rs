@@ -126,6 +126,7 @@ fn render(listing: &Listing, stuck: bool) -> String {
     if !rows.is_empty() {
         footer += "\nFor details: nuncio explain KEY --channel CHANNEL";
     }
+    out.extend(status.queues.describe_unmeasured().filter(|_| stuck));
     out.push(footer + "\n");
     out.join("\n")
 }
@@ -230,6 +231,7 @@ struct StuckJson<'a> {
     backlog: &'a [Backlog],
     orphaned: &'a [Orphans],
     dead_letters: Option<Vec<DeadLettersJson<'a>>>,
+    dead_letters_not_measured: Vec<&'a str>,
     restarting: Vec<CrashLoop<'a>>,
     health: &'a [HealthFinding],
     balance: &'a [Balance],
@@ -299,6 +301,7 @@ impl<'a> ListJson<'a> {
                 backlog: &status.backlogs,
                 orphaned: &status.orphans,
                 dead_letters,
+                dead_letters_not_measured: status.queues.unmeasured(),
                 restarting: crash_loops(&status.processes),
                 health: &listing.findings,
                 balance: &listing.balances,

@@ -78,14 +78,20 @@ pub(super) async fn run(
 fn render(report: &RedriveReport<'_>) -> String {
     let (from, to, there) = (&report.from, report.to, report.there);
     let (selected, others) = (report.selected, report.others);
+    let reasons = report.reasons.iter();
+    let reasons = Vec::from_iter(reasons.map(|(reason, count)| format!("{count} {reason}")));
+    let mut text = String::new();
+    if !reasons.is_empty() {
+        text += &format!("Dead-letter reasons: {}.\n", reasons.join(", "));
+    }
     if report.dry_run {
-        let text = format!("{there} in {from}; would move {selected} to {to}.\n");
+        text += &format!("{there} in {from}; would move {selected} to {to}.\n");
         return match (report.failed.as_deref()).or(report.stopped.then_some("interrupted")) {
             Some(why) => format!("{text}Not all were inspected: {why}\n"),
             None => text,
         };
     }
-    let mut text = format!("Moved {selected} of {there} from {from} to {to}.\n");
+    text += &format!("Moved {selected} of {there} from {from} to {to}.\n");
     if others > 0 {
         text += &format!("{others} do not match the filters and stay in {from}.\n");
     }

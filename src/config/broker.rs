@@ -52,6 +52,7 @@ pub(super) fn broker(file: &mut Section<'_, '_>) -> Option<Broker> {
         urls: Vec::new(),
         prefetch: PREFETCH,
         exchange: "nuncio".to_owned(),
+        declare: true,
     };
     let Some(mut section) = file.section("broker") else {
         if is_enabled {
@@ -69,11 +70,13 @@ pub(super) fn broker(file: &mut Section<'_, '_>) -> Option<Broker> {
     };
     let prefetch = section.optional("prefetch", integer(1..=u16::MAX));
     let exchange = section.optional("exchange", amqp_name);
+    let declare = section.optional("declare", boolean);
     section.finish();
     Some(Broker {
         urls: urls?,
         prefetch: prefetch.unwrap_or(broker.prefetch),
         exchange: exchange.unwrap_or(broker.exchange),
+        declare: declare.unwrap_or(broker.declare),
     })
 }
 

@@ -24,6 +24,7 @@ pub mod smtp;
 mod tests;
 mod types;
 mod url;
+mod url_file;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -38,6 +39,7 @@ pub use types::{
     ReceiptsConfig, ResolverConfig, Retention,
 };
 pub(crate) use url::connect_options;
+pub use url_file::UrlFile;
 
 use crate::provider::settings::{self, ProviderEntries};
 use crate::section::{self, ParseContext, RequiredSecrets, Section};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 
+use super::UrlFile;
 use super::process::postgres_url;
 use crate::section::Section;
 use crate::section::values::{duration, line, name};
@@ -22,6 +23,7 @@ pub struct Outbox {
     pub name: Arc<str>,
     /// Postgres URL of the application's database.
     pub url: SecretString,
+    pub url_file: Option<Arc<UrlFile>>,
     /// The schema of the table.
     pub schema: String,
     /// The poll interval.
@@ -33,6 +35,7 @@ pub(super) fn outboxes(file: &mut Section<'_, '_>) -> Vec<Outbox> {
         return Vec::new();
     };
     let outboxes = all.read_tables(name, |entry_name, mut section| {
+        let url_file = UrlFile::read(&section);
         let url = postgres_url(&mut section);
         let schema = section.optional("schema", line);
         let every = section.optional("every", duration);
@@ -40,6 +43,7 @@ pub(super) fn outboxes(file: &mut Section<'_, '_>) -> Vec<Outbox> {
         Some(Outbox {
             name: entry_name.into(),
             url: url?,
+            url_file,
             schema: schema.unwrap_or_else(|| SCHEMA.to_owned()),
             every: every.unwrap_or(EVERY),
         })

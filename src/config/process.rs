@@ -8,6 +8,7 @@ use secrecy::{ExposeSecret, SecretString};
 use toml_span::value::ValueInner;
 use url::Url;
 
+use super::UrlFile;
 use super::types::{Database, HttpConfig, LogConfig, LogFormat, ReceiptsConfig, ResolverConfig};
 use super::url::{insecure_transport, password_terminator, split_hosts};
 use crate::provider::settings::ProviderEntries;
@@ -38,11 +39,13 @@ pub(super) fn database(file: &mut Section<'_, '_>) -> Option<Database> {
     let Some(mut section) = file.section("database") else {
         return Some(Database {
             url: database_url(file, "database")?,
+            url_file: None,
             pool: POOL,
             pgbouncer: false,
             synchronous_replication: false,
         });
     };
+    let url_file = UrlFile::read(&section);
     let url = database_url(&mut section, "url");
     let pool = section.optional("pool", integer(1..=1000));
     let pgbouncer = section.optional("pgbouncer", boolean);
@@ -50,6 +53,7 @@ pub(super) fn database(file: &mut Section<'_, '_>) -> Option<Database> {
     section.finish();
     Some(Database {
         url: url?,
+        url_file,
         pool: pool.unwrap_or(POOL),
         pgbouncer: pgbouncer.unwrap_or_default(),
         synchronous_replication: synchronous.unwrap_or_default(),

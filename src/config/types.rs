@@ -8,6 +8,7 @@ use rlibphonenumber::Region;
 use secrecy::SecretString;
 use url::Url;
 
+use super::UrlFile;
 use super::console::ConsoleConfig;
 use super::events::EventsConfig;
 use super::intake::IntakeConfig;
@@ -72,6 +73,7 @@ impl Config {
 pub struct Database {
     /// Postgres URL.
     pub url: SecretString,
+    pub url_file: Option<Arc<UrlFile>>,
     /// Connections in the pool, 1 or more.
     pub pool: u32,
     /// Whether PgBouncer in transaction mode is in use, which rules out named prepared statements.
@@ -89,6 +91,8 @@ pub struct Broker {
     pub prefetch: u16,
     /// The exchange to which producers publish.
     pub exchange: String,
+    /// Whether nuncio declares its exchanges, queues and bindings.
+    pub declare: bool,
 }
 
 impl Broker {

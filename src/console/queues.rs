@@ -75,6 +75,7 @@ impl QueuePoller {
             Some(connection) => connection,
             None => cached.insert(connect(&self.broker, "nuncio console").await?),
         };
-        measure(connection, &self.channels).await
+        let previous = self.latest().queues;
+        measure(connection, &self.broker, &self.channels, &previous).await
     }
 }

@@ -13,7 +13,6 @@ use super::{EventDispatcher, EventSendError};
 use crate::broker::connection::{BrokerError, connect};
 use crate::broker::pool::close_connection;
 use crate::broker::publisher::Publisher;
-use crate::broker::topology::declare_topic;
 use crate::config;
 use crate::domain::event::Destination::{self, Exchange};
 use crate::domain::event::{CONTENT_TYPE, EncodedEvent};
@@ -94,8 +93,9 @@ impl EventSink for ExchangeSink<'_> {
 impl ExchangeSink<'_> {
     async fn open(&self) -> Result<(Connection, Publisher), EventSendError> {
         let connection = connect(&self.events.broker, "nuncio events").await?;
-        declare_topic(&connection, &self.settings.exchange).await?;
-        let publisher = Publisher::on_connection(&connection, &self.settings.exchange).await;
+        let (topology, exchange) = (&self.events.topology, &self.settings.exchange);
+        topology.declare_topic(&connection, exchange).await?;
+        let publisher = Publisher::on_connection(&connection, exchange).await;
         let publisher = publisher.map_err(BrokerError::from)?;
         Ok((connection, publisher))
     }

@@ -29,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::broker::connection::BrokerError;
 use crate::broker::publisher::PublishError;
+use crate::broker::topology::Topology;
 use crate::config::{self, Broker, Config};
 use crate::domain::event::{Destination, EncodedEvent};
 use crate::ledger::event::PendingEvent;
@@ -54,6 +55,7 @@ pub struct EventDispatcher {
     client: Client,
     metrics: Arc<Metrics>,
     broker: Broker,
+    topology: Arc<Topology>,
     settings: Option<config::EventsConfig>,
     /// The configured topics are recorded in the ledger.
     is_subscribed: AtomicBool,
@@ -62,12 +64,19 @@ pub struct EventDispatcher {
 impl EventDispatcher {
     /// Creates the role, whether or not `[events]` is configured.
     #[must_use]
-    pub fn new(config: &Config, ledger: Ledger, client: Client, metrics: Arc<Metrics>) -> Self {
+    pub fn new(
+        config: &Config,
+        ledger: Ledger,
+        client: Client,
+        metrics: Arc<Metrics>,
+        topology: Arc<Topology>,
+    ) -> Self {
         Self {
             ledger,
             client,
             metrics,
             broker: config.broker.clone(),
+            topology,
             settings: config.events.clone(),
             is_subscribed: AtomicBool::new(false),
         }

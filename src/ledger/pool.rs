@@ -41,7 +41,11 @@ pub(super) fn open(settings: &LedgerSettings, outages: Arc<Outages>) -> sqlx::Re
             let is_proven = timed_out_at.is_none_or(|at| connection.idle_for < at.elapsed());
             Box::pin(ready(Ok(is_proven)))
         });
-    Ok(pool.connect_lazy_with(schema::session::options(&settings.url, settings.pgbouncer)?))
+    let pool = pool.connect_lazy_with(schema::session::options(&settings.url, pgbouncer)?);
+    if let Some(file) = &settings.url_file {
+        file.attach(&pool);
+    }
+    Ok(pool)
 }
 
 /// What failures have shown about the database. Shared by all handles of a process.

@@ -6,13 +6,14 @@ use std::time::Duration;
 use secrecy::SecretString;
 
 use super::SegmentCounter;
-use crate::config::{Config, Outline};
+use crate::config::{Config, Outline, UrlFile};
 use crate::domain::consent::ConsentRules;
 
 /// The settings of a ledger handle. Only those from a [`Config`] are complete enough to claim and send.
 #[derive(Default)]
 pub struct LedgerSettings {
     pub url: SecretString,
+    pub url_file: Option<Arc<UrlFile>>,
     /// The maximum number of connections.
     pub pool: u32,
     /// Connections go through PgBouncer in transaction mode.
@@ -62,6 +63,7 @@ impl From<&Config> for LedgerSettings {
         let leases = config.channels.iter().map(|channel| channel.lease);
         Self {
             url: database.url.clone(),
+            url_file: database.url_file.clone(),
             pool: database.pool,
             pgbouncer: database.pgbouncer,
             synchronous_replication: database.synchronous_replication,

@@ -46,7 +46,7 @@ pub(crate) struct Listing {
     pub findings: Vec<HealthFinding>,
     /// Of the channels that match the filter, for a list of stuck notifications.
     pub balances: Vec<Balance>,
-    /// `None` if they belong on the list and the broker could not be queried.
+    /// `None` if they belong on the list and none was found, but not every queue could be measured.
     pub dead_letters: Option<Vec<QueueDepth>>,
 }
 
@@ -112,14 +112,16 @@ pub(crate) async fn read(
     });
     let dead = status.queues.dead_letters();
     let dead = dead.filter(|dead| with_dead_letters && is_selected(&dead.channel));
-    let is_known = !with_dead_letters || status.queues.error.is_none();
+    let dead: Vec<_> = dead.cloned().collect();
+    let is_measured = !dead.is_empty() || status.queues.unmeasured().is_empty();
+    let is_known = !with_dead_letters || status.queues.error.is_none() && is_measured;
     Ok(Listing {
         findings,
         balances,
         rows,
         more,
         is_recent,
-        dead_letters: is_known.then_some(dead.cloned().collect()),
+        dead_letters: is_known.then_some(dead),
         status,
     })
 }

@@ -1,5 +1,7 @@
 //! Moves dead letters back to their channel's queue.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
@@ -34,6 +36,8 @@ pub(crate) struct RedriveReport<'a> {
     /// Those that were moved, or would be without `dry_run`.
     #[serde(skip)]
     pub selected: u64,
+    /// Why those that were read had been dead-lettered. A dry run without a filter reads none.
+    pub reasons: BTreeMap<&'static str, u64>,
     pub stopped: bool,
     pub failed: Option<String>,
 }
@@ -78,6 +82,7 @@ pub(crate) async fn apply<'a>(
         selected: done.moved,
         stopped: stop.is_cancelled() && done.moved < limit.min(done.initial_depth - done.skipped),
         failed: done.failed.as_ref().map(ToString::to_string),
+        reasons: done.reasons,
     })
 }
 

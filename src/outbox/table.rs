@@ -89,6 +89,9 @@ impl OutboxTable {
             .max_connections(2)
             .acquire_timeout(ACQUIRE_TIMEOUT)
             .connect_lazy_with(options);
+        if let Some(file) = &config.url_file {
+            file.attach(&pool);
+        }
         Ok(Self {
             pool,
             name: format!("{}.outbox", quoted(&config.schema)),

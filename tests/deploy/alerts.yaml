@@ -374,6 +374,21 @@ tests:
           - { labels: '{alertname="NuncioPruneOverdue",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioQuarantined",severity="ticket"}', value: 1 }
 
+  - name: the broker has an alarm, and queues were deleted
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="broker_blocked",level="critical"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="topology_broken",level="critical",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="topology_recreated",level="warning"}', values: "1x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="NuncioBrokerBlocked",severity="page"}', value: 1 }
+          - { labels: '{alertname="NuncioTopologyBroken",severity="page"}', value: 1 }
+          - { labels: '{alertname="NuncioTopologyRecreated",severity="ticket"}', value: 1 }
+
   - name: the search path has two ledgers
     interval: 1m
     input_series:

@@ -179,6 +179,9 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         }
         FindingCode::Quarantined => ("View quarantine", "/quarantine".into()),
         FindingCode::BrokerUnreachable
+        | FindingCode::BrokerBlocked
+        | FindingCode::TopologyBroken
+        | FindingCode::TopologyRecreated
         | FindingCode::IntakeRefused
         | FindingCode::PruneOverdue
         | FindingCode::EventsLate

@@ -75,6 +75,12 @@ codes! {
         StatsStale = "stats_stale",
         /// RabbitMQ cannot be queried.
         BrokerUnreachable = "broker_unreachable",
+        /// A memory or disk alarm blocks RabbitMQ's publishers.
+        BrokerBlocked = "broker_blocked",
+        /// A queue or exchange is missing or unusable, and nuncio cannot declare it.
+        TopologyBroken = "topology_broken",
+        /// A running worker had to create a queue or exchange again.
+        TopologyRecreated = "topology_recreated",
         /// Messages wait, and no worker is running or consumes their queue.
         NoWorker = "no_worker",
         /// Notifications have been due for too long, or messages will wait too long in RabbitMQ.

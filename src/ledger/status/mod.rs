@@ -1,6 +1,7 @@
 //! Aggregates for the metrics, `nuncio list --stuck` and the console.
 
 pub mod backlog;
+pub mod broker_incidents;
 pub mod channel_stats;
 pub mod cohorts;
 pub(crate) mod database;

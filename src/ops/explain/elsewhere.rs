@@ -24,7 +24,7 @@ struct QueueJson<'a> {
     channel: &'a str,
     queue: &'a str,
     messages: u32,
-    dead_letters: u32,
+    dead_letters: Option<u32>,
 }
 
 impl Elsewhere {
@@ -45,7 +45,7 @@ impl Elsewhere {
             channel: &queue.own.channel,
             queue: &queue.own.queue,
             messages: queue.own.messages,
-            dead_letters: queue.dead.messages,
+            dead_letters: queue.dead.as_ref().map(|dead| dead.messages),
         });
         ElsewhereJson {
             queues: self.queues.error.is_none().then(|| queues.collect()),

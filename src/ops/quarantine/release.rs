@@ -235,7 +235,7 @@ impl<'a> Destination<'a> {
                     PublishError::Unroutable(_) | PublishError::Refused(_) => {
                         ReleaseFailure::Queue(error)
                     }
-                    PublishError::Broker(_) | PublishError::Timeout | PublishError::Blocked => {
+                    PublishError::Broker(_) | PublishError::Timeout | PublishError::Blocked(_) => {
                         ReleaseFailure::Fatal(error.to_string())
                     }
                 })

@@ -119,7 +119,10 @@ impl StatusSnapshot {
         if let Some(queues) = self.queues.get(channel) {
             let is_late = is_held || is_overdue(Some(IN_QUEUE));
             balance.add_waiting(queues.own.messages.into(), is_late);
-            balance.add_waiting(queues.dead.messages.into(), true);
+            match &queues.dead {
+                Some(dead) => balance.add_waiting(dead.messages.into(), true),
+                None => balance.waiting_is_partial = true,
+            }
         }
         balance
     }

@@ -91,7 +91,9 @@ impl Day {
         };
         status.queues.queues.push(ChannelQueues {
             own: queue.clone(),
-            dead: queue,
+            is_missing: false,
+            dead: Some(queue),
+            skip_dead_until: None,
             expires_after: None,
         });
         let names = ConfiguredNames {
@@ -145,7 +147,7 @@ impl Day {
                     now: NOW,
                 });
             }
-            4 => status.queues.queues[0].dead.messages = count as u32,
+            4 => status.queues.queues[0].dead.as_mut().unwrap().messages = count as u32,
             5 => status.quarantined.push(HeldMessages {
                 queue: "nuncio.sms".into(),
                 count: rows,

@@ -136,6 +136,10 @@ const fn runbook(code: FindingCode) -> &'static str {
         }
         FindingCode::CrashLoop => "runbook.md#task-a-worker-is-crash-looping",
         FindingCode::BrokerUnreachable => "runbook.md#task-the-broker-is-unreachable",
+        FindingCode::BrokerBlocked => "runbook.md#task-the-broker-blocks-publishing",
+        FindingCode::TopologyBroken | FindingCode::TopologyRecreated => {
+            "runbook.md#task-a-queue-or-exchange-is-missing"
+        }
         FindingCode::NoWorker => "runbook.md#task-a-worker-is-not-ready",
         FindingCode::Overdue => "runbook.md#task-a-backlog-drains-slowly",
         FindingCode::ResolverStalled => "runbook.md#task-the-resolver-is-stalled",

@@ -16,6 +16,7 @@ use crate::domain::quota::Quota;
 use crate::domain::reconciliation::Reconciliation;
 use crate::ledger::claim::quota::BudgetUsage;
 use crate::ledger::control::log_controls::MissingControl;
+use crate::ledger::status::broker_incidents::BrokerIncident;
 use crate::ledger::status::evidence::EvidenceStatus;
 use crate::ledger::status::expiry::ChannelExpiry;
 use crate::ledger::status::intake_refusals::ChannelRefusals;
@@ -47,6 +48,7 @@ pub(crate) struct HealthData {
     /// By provider, per second.
     pub learned_rates: Vec<(String, f64)>,
     pub dense_ranges: Vec<DenseRange>,
+    pub broker_incidents: Vec<(BrokerIncident, DateTime<Utc>)>,
     pub outboxes: Vec<OutboxStatus>,
     pub missing_controls: Vec<MissingControl>,
     /// Only the channels that have any.
@@ -73,6 +75,7 @@ impl HealthData {
             day_start,
             learned_rates: ledger.learned_rates(&names.providers).await?,
             dense_ranges: ledger.dense_ranges(&names.sms_channels).await?,
+            broker_incidents: ledger.broker_incidents(&names.channels).await?,
             outboxes: ledger.outbox_statuses(&names.outboxes).await?,
             missing_controls: ledger.missing_controls(&names.providers).await?,
             intake_refusals: ledger.intake_refusals(&names.channels).await?,

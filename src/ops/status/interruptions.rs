@@ -3,7 +3,6 @@
 use super::StatusSnapshot;
 use super::findings::HealthFinding;
 use super::outages::{describe_pause, describe_provider};
-use crate::broker::queue_depth::QueueDepth;
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode;
 use crate::domain::health::Level::{Critical, Warning};
@@ -30,8 +29,7 @@ impl StatusSnapshot {
             ];
             HealthFinding::new(FindingCode::CrashLoop, Critical, text)
         }));
-        all.extend(self.queues.error.as_deref().map(broker_unreachable));
-        all.extend(self.queues.dead_letters().map(dead_letters));
+        all.extend(self.broker_findings());
         all.extend(quarantined(
             &self.quarantined,
             self.quarantined_on.as_deref(),
@@ -124,30 +122,6 @@ impl StatusSnapshot {
             (_, None) => format!(", and {} in RabbitMQ", number(in_queue)),
         }
     }
-}
-
-fn broker_unreachable(error: &str) -> HealthFinding {
-    let text = [
-        "RabbitMQ is unreachable".to_owned(),
-        format!(
-            "Queues and dead letters cannot be counted: {error}. Workers that cannot reach it either receive no new messages."
-        ),
-        "nuncio check".to_owned(),
-    ];
-    HealthFinding::new(FindingCode::BrokerUnreachable, Critical, text)
-}
-
-fn dead_letters(dead: &QueueDepth) -> HealthFinding {
-    let (channel, queue) = (format::name(&dead.channel), format::name(&dead.queue));
-    let text = [
-        format!("{} dead-lettered on {channel}", number(dead.messages)),
-        format!(
-            "RabbitMQ moved them to {queue} before a worker could record them in the ledger. Find out what stopped the workers first."
-        ),
-        format!("nuncio redrive --channel {channel}"),
-    ];
-    HealthFinding::new(FindingCode::DeadLetters, Critical, text)
-        .on_channel(&dead.channel, dead.messages.into())
 }
 
 fn quarantined(held: &[HeldMessages], channel: Option<&str>) -> Option<HealthFinding> {

@@ -7,6 +7,7 @@ mod avoided;
 pub(crate) mod balance;
 #[cfg(test)]
 mod balance_tests;
+mod broker;
 mod capacity;
 pub(crate) mod database;
 mod evidence;

@@ -1,15 +1,15 @@
 //! Queue depths in RabbitMQ. The ledger does not know these messages.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lapin::Connection;
 
 use crate::broker::connection::{BrokerError, connect};
 use crate::broker::pool::close_connection;
-use crate::broker::queue_depth::{QueueDepth, depths};
-use crate::broker::topology::dead_queue;
-use crate::config::{Channel, Config, ConfigErrors};
+use crate::broker::queue_depth::QueueDepth;
+use crate::broker::topology::{REFUSAL_TTL, TopologyClient, dead_queue};
+use crate::config::{Broker, Channel, Config, ConfigErrors};
 use crate::output::format;
 use crate::section::values::format_duration;
 
@@ -23,7 +23,12 @@ pub type BrokerConfigLoader<'a> = &'a dyn Fn() -> Result<Config, ConfigErrors>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelQueues {
     pub own: QueueDepth,
-    pub dead: QueueDepth,
+    /// `own` is missing, and nuncio does not declare it.
+    pub is_missing: bool,
+    /// `None` if it could not be measured.
+    pub dead: Option<QueueDepth>,
+    /// Until then, an optional dead-letter queue is assumed to be still missing.
+    pub skip_dead_until: Option<Instant>,
     /// The default lifetime of its messages, from their creation.
     pub expires_after: Option<Duration>,
 }
@@ -71,9 +76,25 @@ impl QueueDepths {
         self.get(channel).map(|queue| queue.own.messages)
     }
 
+    /// The channels whose dead-letter queue could not be measured.
+    pub(crate) fn unmeasured(&self) -> Vec<&str> {
+        let unmeasured = self.queues.iter().filter(|queue| queue.dead.is_none());
+        unmeasured.map(|queue| &*queue.own.channel).collect()
+    }
+
+    /// A line that names them, if there are any.
+    pub(crate) fn describe_unmeasured(&self) -> Option<String> {
+        let channels = self.unmeasured().join(", ");
+        (!channels.is_empty()).then(|| {
+            format!(
+                "Dead letters are not measured on {channels}: no dead-letter queue was found.\n"
+            )
+        })
+    }
+
     /// The dead-letter queues that are not empty.
     pub(crate) fn dead_letters(&self) -> impl Iterator<Item = &QueueDepth> {
-        let dead = self.queues.iter().map(|queue| &queue.dead);
+        let dead = self.queues.iter().flat_map(|queue| &queue.dead);
         dead.filter(|dead| dead.messages > 0)
     }
 }
@@ -94,7 +115,7 @@ pub async fn fetch(
     }
     let queues = tokio::time::timeout(TIMEOUT, async {
         let connection = connect(&config.broker, "nuncio").await?;
-        let queues = measure(&connection, &selected).await;
+        let queues = measure(&connection, &config.broker, &selected, &[]).await;
         close_connection(&connection).await;
         queues
     });
@@ -102,21 +123,41 @@ pub async fn fetch(
     queues.map_err(|error| error.to_string())
 }
 
-/// Measures the queues of `channels` over an existing connection.
+/// Measures the queues of `channels` over an existing connection. `previous` is the last result for them, if any.
 pub(crate) async fn measure(
     connection: &Connection,
+    broker: &Broker,
     channels: &[Arc<Channel>],
+    previous: &[ChannelQueues],
 ) -> Result<Vec<ChannelQueues>, BrokerError> {
-    let mut names = Vec::new();
-    names.extend((channels.iter()).map(|one| (one.name.clone(), one.queue.clone())));
-    names.extend((channels.iter()).map(|one| (one.name.clone(), dead_queue(one))));
-    let mut own = depths(connection, names.into_iter()).await?;
-    let dead = own.split_off(channels.len());
-    let queues = own.into_iter().zip(dead).zip(channels);
-    let queues = queues.map(|((own, dead), channel)| ChannelQueues {
-        own,
-        dead,
-        expires_after: channel.expires_after,
-    });
-    Ok(queues.collect())
+    let (mut client, mut queues) = (TopologyClient::new(connection), Vec::new());
+    for (index, channel) in channels.iter().enumerate() {
+        let (name, dead_queue, now) = (&channel.name, dead_queue(channel), Instant::now());
+        let own = QueueDepth::measure(&mut client, name, &channel.queue).await?;
+        let skip_until = previous
+            .get(index)
+            .and_then(|last| last.skip_dead_until)
+            .filter(|until| now < *until);
+        let dead = match skip_until {
+            Some(_) => None,
+            None => match QueueDepth::measure(&mut client, name, &dead_queue).await {
+                // No worker has declared the channel's queues yet.
+                Ok(None) if own.is_none() && broker.declare => {
+                    Some(QueueDepth::empty(name, &dead_queue))
+                }
+                Err(error) if error.code().is_some() && !broker.declare => None,
+                dead => dead?,
+            },
+        };
+        queues.push(ChannelQueues {
+            is_missing: own.is_none() && !broker.declare,
+            own: own.unwrap_or_else(|| QueueDepth::empty(name, &channel.queue)),
+            skip_dead_until: skip_until
+                .or((dead.is_none() && !broker.declare).then(|| now + REFUSAL_TTL)),
+            dead,
+            expires_after: channel.expires_after,
+        });
+    }
+    client.close().await;
+    Ok(queues)
 }

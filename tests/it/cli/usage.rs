@@ -182,7 +182,8 @@ async fn check_lists_what_it_cannot_test_without_sending() {
     insta::assert_snapshot!(lines_with(&checked.stdout, "credentials for sms"), @"not tested: the credentials for sms, since only sending a message would verify them");
     let checked = world.nuncio(&config, &["check", "--json"]).await;
     let found: serde_json::Value = serde_json::from_str(&checked.stdout).expect("JSON");
-    assert_eq!(found["not_tested"][0]["what"], "the credentials for sms");
+    assert_eq!(found["not_tested"][0]["what"], "queue limits");
+    assert_eq!(found["not_tested"][1]["what"], "the credentials for sms");
     assert_eq!(found["ok"], true);
 }
 

@@ -3,7 +3,6 @@
 use lapin::options::{BasicAckOptions, BasicGetOptions, QueueBindOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel as AmqpChannel, Connection};
-use nuncio::broker::topology::declare_topic;
 use serde_json::Value;
 
 use crate::harness::{World, wait_until};
@@ -51,7 +50,14 @@ impl Listener {
         arguments: FieldTable,
     ) -> Self {
         let (connection, amqp) = world.broker.channel().await;
-        let declared = declare_topic(&connection, exchange).await;
+        let durable = lapin::options::ExchangeDeclareOptions {
+            durable: true,
+            ..Default::default()
+        };
+        let (topic, none) = (lapin::ExchangeKind::Topic, FieldTable::default());
+        let declared = amqp
+            .exchange_declare(exchange.into(), topic, durable, none)
+            .await;
         declared.expect("the exchange can be declared");
         let exclusive = QueueDeclareOptions {
             exclusive: true,

@@ -232,7 +232,7 @@ async fn queue_counts(channel: &AmqpChannel, queue: &str) -> lapin::Result<(u32,
     Ok((counts.message_count(), counts.consumer_count()))
 }
 
-async fn run(ctl: &[String], arguments: &[&str]) -> String {
+pub(super) async fn run(ctl: &[String], arguments: &[&str]) -> String {
     let done = tokio::process::Command::new(&ctl[0])
         .args(&ctl[1..])
         .args(arguments)

@@ -63,6 +63,13 @@ impl Server {
         .await;
     }
 
+    /// Stops trusting one user.
+    pub async fn require_password(&self, user: &str) {
+        let rules = format!("host all {user} all password\nhost all all all trust\n");
+        std::fs::write(self.data.join("pg_hba.conf"), rules).expect("writable");
+        self.run("pg_ctl", &["reload"]).await;
+    }
+
     /// Ends replication and begins a new timeline.
     pub async fn promote(&self) {
         self.run("pg_ctl", &["promote"]).await;

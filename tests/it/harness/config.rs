@@ -196,6 +196,8 @@ pub struct Config {
     pub grace: String,
     /// Maximum unacked messages per consumer.
     pub prefetch: u16,
+    /// `broker.declare`.
+    pub declare: bool,
     /// Extra lines at the top of the file.
     pub top: String,
     /// Extra sections at the end of the file.
@@ -217,6 +219,7 @@ impl Config {
             resolve_every: "200ms".into(),
             grace: "30s".into(),
             prefetch: 100,
+            declare: true,
             top: String::new(),
             end: String::new(),
             whole: None,
@@ -287,7 +290,7 @@ impl Config {
         let mut toml = format!(
             "shutdown_grace = \"{}\"\n{}\n\
              [database]\nurl = \"{}\"\npool = {}\n\
-             [broker]\nurl = \"{}\"\nprefetch = {}\nexchange = \"{}\"\n\
+             [broker]\nurl = \"{}\"\nprefetch = {}\nexchange = \"{}\"\n{}\
              [http]\nlisten = \"127.0.0.1:0\"\n\
              [resolver]\nevery = \"{}\"\n",
             self.grace,
@@ -297,6 +300,12 @@ impl Config {
             self.broker,
             self.prefetch,
             self.exchange(),
+            // Earlier releases do not know the key.
+            if self.declare {
+                ""
+            } else {
+                "declare = false\n"
+            },
             self.resolve_every
         );
         for channel in &self.channels {

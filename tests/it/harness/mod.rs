@@ -35,6 +35,7 @@ mod mailpit;
 mod output;
 mod pgbouncer;
 mod postfix;
+pub mod private_broker;
 mod process;
 mod proxy;
 mod publisher;

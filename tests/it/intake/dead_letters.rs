@@ -252,8 +252,9 @@ async fn an_unroutable_or_refused_message_stays_a_dead_letter() {
     let done = redrive(&world, &config, &[]).await;
     assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
     insta::assert_snapshot!(normalize(&done.stdout), @r#"
+    Dead-letter reasons: 3 rejected.
     Moved 0 of 3 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
-    The rest is still in WORLD.nuncio.sms.dead: there is no queue for channel "sms": start a worker with this channel first
+    The rest is still in WORLD.nuncio.sms.dead: there is no queue for channel "sms": start a worker with this channel first, or bind its queue
     "#);
     wait_for_dead_letters(&world, &config, 3).await;
 
@@ -281,6 +282,7 @@ async fn an_unroutable_or_refused_message_stays_a_dead_letter() {
     let done = redrive(&world, &config, &[]).await;
     assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
     insta::assert_snapshot!(normalize(&done.stdout), @r#"
+    Dead-letter reasons: 3 rejected.
     Moved 0 of 3 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
     The rest is still in WORLD.nuncio.sms.dead: the queue of channel "sms" refused the message; it may be full
     "#);
@@ -313,7 +315,10 @@ async fn a_redrive_stops_at_the_initial_depth_even_if_messages_return() {
     let limited = redrive(&world, &config, &["--limit", "2"]).await;
     assert_eq!(
         (limited.code, &*limited.stdout),
-        (Some(0), &*format!("Moved 2 of 5 from {dead} to {queue}.\n"))
+        (
+            Some(0),
+            &*format!("Dead-letter reasons: 2 rejected.\nMoved 2 of 5 from {dead} to {queue}.\n")
+        )
     );
     assert_eq!(depths(&world, &config).await, (2, 3));
     // A consumer that dead-letters every message immediately.
@@ -340,7 +345,7 @@ async fn a_redrive_stops_at_the_initial_depth_even_if_messages_return() {
     let done = redrive(&world, &config, &[]).await;
     assert_eq!(
         done.stdout,
-        format!("Moved 300 of 300 from {dead} to {queue}.\n")
+        format!("Dead-letter reasons: 300 rejected.\nMoved 300 of 300 from {dead} to {queue}.\n")
     );
     wait_for_dead_letters(&world, &config, 300).await;
     rejecter.abort();
@@ -362,7 +367,10 @@ async fn a_filtered_redrive_keeps_the_order_of_the_remaining_messages() {
     dead(&world, &config, &keys).await;
     let line = ["--key-prefix", "1/"];
     let dry = redrive(&world, &config, &[&line[..], &["--dry-run"]].concat()).await;
-    insta::assert_snapshot!(normalize(&dry.stdout), @"120 in WORLD.nuncio.sms.dead; would move 40 to WORLD.nuncio.sms.");
+    insta::assert_snapshot!(normalize(&dry.stdout), @r"
+    Dead-letter reasons: 120 rejected.
+    120 in WORLD.nuncio.sms.dead; would move 40 to WORLD.nuncio.sms.
+    ");
     wait_for_dead_letters(&world, &config, 120).await;
     let limited = redrive(
         &world,
@@ -383,6 +391,7 @@ async fn a_filtered_redrive_keeps_the_order_of_the_remaining_messages() {
     let done = redrive(&world, &config, &line).await;
     assert_eq!(done.code, Some(0), "{done:?}");
     insta::assert_snapshot!(normalize(&done.stdout), @r"
+    Dead-letter reasons: 117 rejected.
     Moved 37 of 117 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
     80 do not match the filters and stay in WORLD.nuncio.sms.dead.
     ");
@@ -409,6 +418,7 @@ async fn a_redrive_works_without_the_ledger_and_warns_that_it_is_not_audited() {
     let done = redrive(&world, &without, &[]).await;
     insta::assert_snapshot!(transcript(&done), @r#"
     exit 0
+    Dead-letter reasons: 1 rejected.
     Moved 1 of 1 from WORLD.nuncio.sms.dead to WORLD.nuncio.sms.
     nuncio: the redrive is not in the audit log: database error: error returned from database: database "nuncio_missing" does not exist
     "#);

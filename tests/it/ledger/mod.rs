@@ -13,6 +13,7 @@ mod indexes;
 mod isolation_levels;
 mod keep_content;
 mod outages;
+mod password;
 mod pgbouncer;
 mod plans;
 mod privileges;

@@ -48,6 +48,7 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
             ("sms$", "Moved 1 of 1"),
             ("list_policies", ""),
             ("set_policy", ""),
+            ("nuncio-dead", ""),
         ],
     ),
     (

@@ -8,7 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
 use url::Url;
 
-use super::blocked::read_frame;
+use super::passive::read_frame;
 use super::sms;
 use crate::harness::World;
 

@@ -2,9 +2,12 @@
 
 mod blocked;
 mod disabled;
+mod existing;
 pub mod hosts;
 mod message_size;
 mod passive;
+mod permissions;
+mod renewal;
 mod shared;
 mod tls;
 mod topology;
@@ -22,9 +25,10 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::Value;
 
+use crate::harness::wording::stdout_json;
 use crate::harness::{
-    AMPLE_CONCURRENCY, Channel, Config, Depth, Flow, Proxy, Supports, WAIT_TIMEOUT, Worker, World,
-    wait_until,
+    AMPLE_CONCURRENCY, Channel, Config, Depth, Exit, Flow, Proxy, Supports, WAIT_TIMEOUT, Worker,
+    World, wait_until,
 };
 
 /// A world with its own virtual host, so that disrupting it does not affect other tests.
@@ -95,6 +99,50 @@ pub async fn ctl(world: &World, arguments: &[&str]) -> String {
 fn sms(world: &World) -> Config {
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     world.config().channel(channel)
+}
+
+#[track_caller]
+fn assert_output(ended: &Exit, code: i32, parts: &[&str]) {
+    let output = format!("{}{}", ended.stdout, ended.stderr);
+    assert_eq!(ended.code, Some(code), "{output}");
+    for part in parts {
+        assert!(output.contains(part), "{part}: {output}");
+    }
+}
+
+/// Waits until `list --stuck` has exactly `count` findings with this code.
+async fn wait_for_findings(world: &World, config: &Config, code: &str, count: usize) -> Vec<Value> {
+    wait_until(&format!("there are {count} of {code}"), async || {
+        let listed = stdout_json(&world.nuncio(config, &["list", "--stuck", "--json"]).await);
+        let mut found = listed["health"].as_array().expect("a list").clone();
+        found.retain(|one| one["code"] == code);
+        (found.len() == count).then_some(found)
+    })
+    .await
+}
+
+async fn replace_exchange(world: &World, name: &str, kind: ExchangeKind) {
+    let (_connection, amqp) = world.broker.channel().await;
+    amqp.exchange_delete(name.into(), Default::default())
+        .await
+        .expect("deleted");
+    let durable = ExchangeDeclareOptions {
+        durable: true,
+        ..ExchangeDeclareOptions::default()
+    };
+    amqp.exchange_declare(name.into(), kind, durable, FieldTable::default())
+        .await
+        .expect("declared");
+}
+
+/// Adds a user without permissions. Returns its name, and a configuration that logs in with it.
+async fn add_restricted_user(world: &World, config: &Config) -> (String, Config) {
+    let (user, mut config) = (format!("{}reader", world.broker.prefix), config.clone());
+    rabbitmqctl(&["add_user", &user, "reader"]).await;
+    let url = config.broker_url();
+    url.set_username(&user).expect("a host");
+    url.set_password(Some("reader")).expect("a host");
+    (user, config)
 }
 
 async fn attached(worker: &mut Worker) -> Value {
@@ -245,6 +293,7 @@ async fn the_consumer_recovers_from_a_lost_channel_queue_or_connection() {
     wait_for_reconnects(&mut worker, 2).await;
     publisher.send("sms", "after the queue was deleted").await;
     world.wait_until_terminal(3).await;
+    wait_for_findings(world, &config, "topology_recreated", 1).await;
 
     rabbitmqctl(&[
         "close_all_connections",

@@ -6,7 +6,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use url::Url;
 
-use super::blocked::read_frame;
 use super::sms;
 use crate::harness::World;
 
@@ -62,4 +61,14 @@ fn spoil_declare(frame: &mut [u8]) {
     frame[NAME + 1..NAME + 5].copy_from_slice(b"amq.");
     let flags = (0..strings).fold(NAME, |at, _| at + 1 + usize::from(frame[at]));
     frame[flags] &= !1;
+}
+
+/// Reads one AMQP 0-9-1 frame: type, channel, size, payload and end marker.
+pub(super) async fn read_frame(from: &mut (impl AsyncReadExt + Unpin)) -> std::io::Result<Vec<u8>> {
+    let mut frame = vec![0; 7];
+    from.read_exact(&mut frame).await?;
+    let size = u32::from_be_bytes([frame[3], frame[4], frame[5], frame[6]]);
+    frame.resize(8 + size as usize, 0);
+    from.read_exact(&mut frame[7..]).await?;
+    Ok(frame)
 }

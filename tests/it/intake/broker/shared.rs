@@ -19,14 +19,14 @@ async fn channels_share_eight_connections_and_all_recover_after_a_disconnect() {
     }
     let mut worker = world.start(&config).await;
     // The connection that declared the queues closes shortly after startup.
-    wait_until("it has eight connections", async || {
+    wait_until("it has eight connections and the probe's", async || {
         let listed = rabbitmqctl(&["list_connections", "vhost"]).await;
         let ours = listed
             .lines()
             .filter(|line| *line == isolated.vhost)
             .count();
         eprintln!("{ours} connections");
-        (ours == 8).then_some(())
+        (ours == 9).then_some(())
     })
     .await;
 

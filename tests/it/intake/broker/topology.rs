@@ -5,7 +5,7 @@ use lapin::types::{AMQPValue, FieldTable};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use super::{IsolatedWorld, ctl, delete_user, rabbitmqctl, sms};
+use super::{IsolatedWorld, add_restricted_user, ctl, delete_user, sms};
 use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Config, Proxy, Supports, World};
 
@@ -90,17 +90,12 @@ async fn without_configure_permission_a_worker_waits_for_its_queue_to_exist() {
     let isolated = IsolatedWorld::new().await;
     let world = &isolated.world;
     let config = sms(world);
-    let user = format!("{}reader", world.broker.prefix);
-    rabbitmqctl(&["add_user", &user, "reader"]).await;
+    let (user, as_reader) = add_restricted_user(world, &config).await;
     ctl(world, &["set_permissions", &user, "^$", ".*", ".*"]).await;
-    let mut as_reader = config.clone();
-    let url = as_reader.broker_url();
-    url.set_username(&user).expect("a host");
-    url.set_password(Some("reader")).expect("a host");
     let mut worker = world.spawn(&as_reader, &[]);
-    let line = worker.wait_for_log("cannot declare what is missing").await;
-    assert!(line.contains("ACCESS_REFUSED"), "{line}");
     let line = worker.wait_for_log("the queue is not available").await;
+    assert!(line.contains("ACCESS_REFUSED"), "{line}");
+    let line = worker.wait_for_log("cannot read the queue").await;
     assert!(line.contains("NOT_FOUND"), "{line}");
     // An operator declares the queue.
     let publisher = world.publisher(&config).await;

@@ -1,0 +1,282 @@
+//! Exchanges and queues are declared if missing, verified if present, and never changed. With `broker.declare = false`,
+//! nothing is declared.
+
+mod client;
+mod object;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use lapin::Connection;
+use lapin::protocol::AMQPSoftError::ACCESSREFUSED;
+
+pub(crate) use self::client::{DeclareMode, TopologyClient, explain_consume, find_queue};
+pub use self::object::dead_queue;
+pub(crate) use self::object::{BrokerObject, dead_exchange};
+use super::connection::{BrokerError, connect_to_any};
+use super::pool::close_connection;
+use crate::config::{Broker, Channel};
+use crate::domain::health::FindingCode;
+use crate::ledger::status::broker_incidents::BrokerIncident;
+use crate::lock::Mutex;
+
+/// Each channel takes four round trips, and there may be a thousand channels.
+const MAX_CONCURRENT: usize = 16;
+
+/// How long a harmless refusal is remembered. The broker logs each one as an error.
+pub(crate) const REFUSAL_TTL: Duration = Duration::from_secs(300);
+
+/// Declares a channel's exchanges, queues and bindings once, for a command.
+pub async fn declare(
+    connection: &Connection,
+    broker: &Broker,
+    channel: &Channel,
+) -> Result<(), BrokerError> {
+    let topology = Topology::new(broker.clone());
+    topology
+        .declare_channel(connection, channel, OnMismatch::Stop)
+        .await
+}
+
+/// What a process has declared, so that it notices what disappears.
+pub struct Topology {
+    broker: Broker,
+    /// By the object's display name.
+    objects: Mutex<BTreeMap<String, ObjectState>>,
+    /// The exchange for events, once this process has used it.
+    topic: Mutex<Option<String>>,
+    recreated: Mutex<Vec<BrokerIncident>>,
+}
+
+#[derive(Clone, Default)]
+struct ObjectState {
+    has_existed: bool,
+    /// When the user last lacked the permission to declare it.
+    forbidden_at: Option<Instant>,
+    problem: Option<BrokerIncident>,
+}
+
+/// What follows a refusal that [a retry cannot fix](BrokerError::is_mismatch).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum OnMismatch {
+    /// At startup, where the configuration may name somebody else's objects.
+    Stop,
+    /// The remaining objects are still declared.
+    Continue,
+}
+
+impl OnMismatch {
+    fn stops_at(self, error: &BrokerError) -> bool {
+        self == Self::Stop && error.is_mismatch()
+    }
+}
+
+impl Topology {
+    #[must_use]
+    pub fn new(broker: Broker) -> Self {
+        Self {
+            broker,
+            objects: Mutex::default(),
+            topic: Mutex::default(),
+            recreated: Mutex::default(),
+        }
+    }
+
+    /// Declares everything, and returns each channel's result. It uses a connection of its own, since the broker may
+    /// close it over an unavailable queue.
+    pub async fn declare_all(
+        &self,
+        channels: &[Arc<Channel>],
+        on_mismatch: OnMismatch,
+    ) -> Result<Vec<Result<(), BrokerError>>, BrokerError> {
+        let connect = || connect_to_any(&self.broker, "nuncio topology");
+        let (_, mut connection) = connect().await?;
+        let mut exchanges = Vec::from(BrokerObject::exchanges(&self.broker));
+        if on_mismatch == OnMismatch::Continue {
+            exchanges.extend(self.topic.lock().as_deref().map(BrokerObject::topic));
+        }
+        if let Err(error) = self
+            .declare_on(&connection, &exchanges, None, on_mismatch)
+            .await
+            && (on_mismatch.stops_at(&error) || error.code().is_none())
+        {
+            return Err(error);
+        }
+        let chunks = channels.chunks(channels.len().div_ceil(MAX_CONCURRENT).max(1));
+        let results =
+            join_all(chunks.map(|chunk| self.declare_queues(&connection, chunk, on_mismatch)));
+        let mut results = Vec::from_iter(results.await.into_iter().flatten());
+        let is_interrupted = |error: &BrokerError| error.code().is_none();
+        let mut needs_connection = true;
+        for (channel, result) in channels.iter().zip(&mut results) {
+            // One failure may have closed the connection for the others.
+            if result.as_ref().is_err_and(is_interrupted) {
+                if needs_connection {
+                    close_connection(&connection).await;
+                    (_, connection) = connect().await?;
+                }
+                *result = self
+                    .declare_channel(&connection, channel, on_mismatch)
+                    .await;
+                needs_connection = result.as_ref().is_err_and(is_interrupted);
+            }
+        }
+        close_connection(&connection).await;
+        Ok(results)
+    }
+
+    /// Declares what one channel needs.
+    pub(crate) async fn declare_channel(
+        &self,
+        connection: &Connection,
+        channel: &Channel,
+        on_mismatch: OnMismatch,
+    ) -> Result<(), BrokerError> {
+        let mut objects = Vec::from(BrokerObject::exchanges(&self.broker));
+        objects.extend(BrokerObject::of_channel(&self.broker, channel));
+        self.declare_on(connection, &objects, Some(&channel.name), on_mismatch)
+            .await
+    }
+
+    /// Declares the exchange for events.
+    pub(crate) async fn declare_topic(
+        &self,
+        connection: &Connection,
+        name: &str,
+    ) -> Result<(), BrokerError> {
+        *self.topic.lock() = Some(name.to_owned());
+        let topic = [BrokerObject::topic(name)];
+        self.declare_on(connection, &topic, None, OnMismatch::Stop)
+            .await
+    }
+
+    /// The objects whose last declaration was refused.
+    pub fn problems(&self) -> Vec<BrokerIncident> {
+        let objects = self.objects.lock();
+        Vec::from_iter(objects.values().filter_map(|state| state.problem.clone()))
+    }
+
+    /// The objects that were recreated since the last call.
+    pub fn take_recreated(&self) -> Vec<BrokerIncident> {
+        std::mem::take(&mut self.recreated.lock())
+    }
+
+    async fn declare_queues(
+        &self,
+        connection: &Connection,
+        channels: &[Arc<Channel>],
+        on_mismatch: OnMismatch,
+    ) -> Vec<Result<(), BrokerError>> {
+        let (mut client, mut results) = (TopologyClient::new(connection), Vec::new());
+        for channel in channels {
+            let objects = BrokerObject::of_channel(&self.broker, channel);
+            results.push(match results.last() {
+                // On a dead connection, each would take another timeout.
+                Some(Err(BrokerError::Timeout)) => Err(BrokerError::Timeout),
+                _ => {
+                    self.declare_each(&mut client, &objects, Some(&channel.name), on_mismatch)
+                        .await
+                }
+            });
+        }
+        client.close().await;
+        results
+    }
+
+    async fn declare_on(
+        &self,
+        connection: &Connection,
+        objects: &[BrokerObject],
+        channel: Option<&str>,
+        on_mismatch: OnMismatch,
+    ) -> Result<(), BrokerError> {
+        let mut client = TopologyClient::new(connection);
+        let result = self
+            .declare_each(&mut client, objects, channel, on_mismatch)
+            .await;
+        client.close().await;
+        result
+    }
+
+    /// Records each refusal, and returns the first.
+    async fn declare_each(
+        &self,
+        client: &mut TopologyClient<'_>,
+        objects: &[BrokerObject],
+        channel: Option<&str>,
+        on_mismatch: OnMismatch,
+    ) -> Result<(), BrokerError> {
+        if !self.broker.declare {
+            return Ok(());
+        }
+        let mut first = Ok(());
+        for object in objects {
+            let channel = channel.filter(|_| !matches!(object, BrokerObject::Exchange { .. }));
+            let result = match self.declare_object(client, object, channel).await {
+                Err(error) if error.code().is_none() || on_mismatch.stops_at(&error) => {
+                    return Err(error);
+                }
+                result => result,
+            };
+            let mut states = self.objects.lock();
+            let state = states.entry(object.to_string()).or_default();
+            if let (Err(error), None) = (&result, &state.problem) {
+                tracing::warn!(channel, %error, "the broker refused a declaration");
+            }
+            let incident = |error| BrokerIncident::new(FindingCode::TopologyBroken, channel, error);
+            state.problem = result.as_ref().err().map(incident);
+            state.has_existed |= result.is_ok();
+            first = first.and(result);
+        }
+        first
+    }
+
+    /// Without the permission to declare the object, it only has to exist.
+    async fn declare_object(
+        &self,
+        client: &mut TopologyClient<'_>,
+        object: &BrokerObject,
+        channel: Option<&str>,
+    ) -> Result<(), BrokerError> {
+        let state_of = |name: &String| self.objects.lock().get(name).cloned().unwrap_or_default();
+        // An exchange of another type could route every channel's messages to this queue.
+        if object
+            .ends()
+            .iter()
+            .flatten()
+            .any(|end| state_of(end).problem.is_some())
+        {
+            return Ok(());
+        }
+        let state = state_of(&object.to_string());
+        let is_gone = state.has_existed && !client.exists(object).await?;
+        let is_known_queue = state.has_existed && matches!(object, BrokerObject::Queue { .. });
+        let is_forbidden = state
+            .forbidden_at
+            .is_some_and(|at| at.elapsed() < REFUSAL_TTL);
+        if !is_gone && (is_known_queue || is_forbidden) {
+            return Ok(());
+        }
+        match client.declare(object, DeclareMode::Active).await {
+            Ok(()) if is_gone => {
+                tracing::warn!(channel, %object, "recreated a deleted queue or exchange");
+                let incident = BrokerIncident::new(FindingCode::TopologyRecreated, channel, object);
+                self.recreated.lock().push(incident);
+            }
+            Err(error) if error.code() == Some(ACCESSREFUSED) && !is_gone => {
+                if !client.exists(object).await? {
+                    return Err(error);
+                }
+                if object.ends().is_some() && state.forbidden_at.is_none() {
+                    tracing::warn!(channel, %error, "cannot verify the queue bindings; no messages arrive without them");
+                }
+                let mut states = self.objects.lock();
+                states.entry(object.to_string()).or_default().forbidden_at = Some(Instant::now());
+            }
+            declared => declared?,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,92 @@
+//! Findings about RabbitMQ.
+
+use chrono::{DateTime, Utc};
+
+use super::StatusSnapshot;
+use super::findings::HealthFinding;
+use crate::broker::queue_depth::QueueDepth;
+use crate::domain::health::FindingCode;
+use crate::domain::health::Level::{Critical, Warning};
+use crate::ledger::status::broker_incidents::BrokerIncident;
+use crate::output::format::{self, number};
+use crate::output::rich_text::{RichText, text};
+
+impl StatusSnapshot {
+    pub(super) fn broker_findings(&self) -> Vec<HealthFinding> {
+        let mut all = Vec::from_iter(self.queues.error.as_deref().map(broker_unreachable));
+        all.extend(self.queues.dead_letters().map(dead_letters));
+        let missing = self.queues.queues.iter().filter(|queue| queue.is_missing);
+        all.extend(missing.map(|queue| missing_queue(&queue.own)));
+        let (incidents, now) = (
+            &self.health.broker_incidents,
+            self.health.now.unwrap_or_default(),
+        );
+        all.extend(incidents.iter().map(|(one, at)| incident(one, *at, now)));
+        all
+    }
+}
+
+fn incident(incident: &BrokerIncident, at: DateTime<Utc>, now: DateTime<Utc>) -> HealthFinding {
+    let (code, detail) = (incident.code, &incident.detail);
+    let (level, headline, details) = if code == FindingCode::BrokerBlocked {
+        let details = format!(
+            "It is {detail}. Producers wait or fail until the alarm clears. Workers keep consuming."
+        );
+        (
+            Critical,
+            "RabbitMQ blocks publishing".to_owned(),
+            details.into(),
+        )
+    } else if code == FindingCode::TopologyRecreated {
+        let details = text![
+            "It was missing until ",
+            RichText::since(at, now),
+            ". Messages that it held, or that were published to it meanwhile, are gone: publish them again with the same keys.",
+        ];
+        (Warning, format!("A worker recreated {detail}"), details)
+    } else {
+        let details = format!("Messages may be lost, because a worker {detail}");
+        (
+            Critical,
+            "A queue or exchange is missing or unusable".to_owned(),
+            details.into(),
+        )
+    };
+    HealthFinding {
+        channel: incident.channel.clone(),
+        ..HealthFinding::with_times(code, level, headline, details, "nuncio check".to_owned())
+    }
+}
+
+fn missing_queue(own: &QueueDepth) -> HealthFinding {
+    let text = [
+        format!("The queue {} is missing", format::name(&own.queue)),
+        "Messages for it may be lost. `broker.declare` is false, so create and bind it, or start its node.".to_owned(),
+        "nuncio check".to_owned(),
+    ];
+    HealthFinding::new(FindingCode::TopologyBroken, Critical, text).on_channel(&own.channel, 0)
+}
+
+fn broker_unreachable(error: &str) -> HealthFinding {
+    let text = [
+        "RabbitMQ is unreachable".to_owned(),
+        format!(
+            "Queues and dead letters cannot be counted: {error}. Workers that cannot reach it either receive no new messages."
+        ),
+        "nuncio check".to_owned(),
+    ];
+    HealthFinding::new(FindingCode::BrokerUnreachable, Critical, text)
+}
+
+fn dead_letters(dead: &QueueDepth) -> HealthFinding {
+    let (channel, queue) = (format::name(&dead.channel), format::name(&dead.queue));
+    let text = [
+        format!("{} dead-lettered on {channel}", number(dead.messages)),
+        format!(
+            "RabbitMQ moved them to {queue}, so they are not in the ledger. Its reasons are a length limit (maxlen), a TTL (expired), crashing workers (delivery_limit) and another consumer (rejected). A redrive reports which applied."
+        ),
+        format!("nuncio redrive --channel {channel}"),
+    ];
+    HealthFinding::new(FindingCode::DeadLetters, Critical, text)
+        .on_channel(&dead.channel, dead.messages.into())
+}
