@@ -2,7 +2,7 @@
 
 use nuncio::domain::capability::Lookup;
 use nuncio::domain::change::Change;
-use nuncio::domain::controls::AbsenceTrust;
+use nuncio::domain::controls::{AbsenceTrust, ControlResult};
 use nuncio::domain::gate::{self, Facts, Path};
 use nuncio::domain::outcome::{Doubt, LookupResult, NotSent, Outcome};
 use nuncio::domain::policy::Policy;
@@ -86,11 +86,13 @@ fn mutate_case(mutation: Mutation, case: &Case) -> Case {
     }
     if is_active(Mutation::FailedLookUpIsAbsent) && failed {
         case.evidence = Evidence::LookUp(LookupResult::Absent);
+        case.controls = ControlResult::Found;
     }
     if is_active(Mutation::AbsentByRecipientIsProof)
         && let Lookup::ByRecipient { settle, retention } = case.capability.look_up
     {
         case.capability.look_up = Lookup::ByReference { settle, retention };
+        case.controls = ControlResult::Found;
     }
     if is_active(Mutation::ReplayAfterTheWindow) {
         case.key_age = ticks(0);

@@ -146,6 +146,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
         "entry_pkey",
         "history_of_notification",
         "provider_message_id",
+        "refusal_pkey",
         "resent_message_id",
     ]);
     let by_both: BTreeSet<String> = set(&["entry_open", "entry_pkey", "suppression_pkey"]);
@@ -217,7 +218,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
         );
         assert_eq!(
             indexes(&mut session, &due, 1).await,
-            by_both,
+            &by_both | &set(&["pinned_resend_pkey", "refusal_pkey"]),
             "due rows, {mode}"
         );
     }
