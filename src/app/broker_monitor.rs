@@ -58,11 +58,15 @@ impl RunningProcess {
 
     async fn renew_topology(&self) -> Duration {
         let (channels, began) = (&self.config.channels, Instant::now());
-        if let Err(error) = self
+        let results = self
             .topology
             .declare_all(channels, OnMismatch::Continue)
-            .await
-        {
+            .await;
+        let mut errors = results
+            .unwrap_or_else(|error| vec![Err(error)])
+            .into_iter()
+            .filter_map(Result::err);
+        if let Some(error) = errors.next() {
             tracing::warn!(%error, "cannot renew the queues and exchanges");
         }
         RENEWAL_INTERVAL

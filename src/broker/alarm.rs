@@ -63,6 +63,11 @@ pub(crate) async fn probe(
     .await
 }
 
+/// Whether topic permissions have refused only the probe's routing key, which says nothing about real messages.
+pub(crate) fn is_key_refused(error: &BrokerError) -> bool {
+    error.to_string().contains("access to topic")
+}
+
 /// A worker's probe. It keeps one connection, since a blocked one can neither ack nor be closed.
 pub(crate) struct AlarmProbe {
     connection: Option<Connection>,

@@ -230,8 +230,10 @@ impl RedriveOptions<'_> {
             .iter()
             .chain((!self.dry_run).then_some(&broker.exchange))
         {
-            if let Some(alarm) = alarm::probe(connection, exchange).await? {
-                return Err(PublishError::Blocked(alarm).into());
+            match alarm::probe(connection, exchange).await {
+                Ok(Some(alarm)) => return Err(PublishError::Blocked(alarm).into()),
+                Err(error) if !alarm::is_key_refused(&error) => return Err(error.into()),
+                Ok(None) | Err(_) => {}
             }
         }
         Ok(())

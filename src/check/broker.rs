@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{CheckReport, topology};
-use crate::broker::alarm::probe;
+use crate::broker::alarm::{is_key_refused, probe};
 use crate::broker::connection::{BrokerError, OPEN_TIMEOUT, connect};
 use crate::broker::host::BrokerHost;
 use crate::broker::pool::close_connection;
@@ -80,7 +80,7 @@ async fn test_events(config: &Config, connection: &Connection, report: &mut Chec
     };
     let (what, exchange) = ("publishing events", &events.exchange);
     match probe(connection, exchange).await {
-        Err(error) if error.to_string().contains("access to topic") => {
+        Err(error) if is_key_refused(&error) => {
             report.skip(what, "topic permissions depend on each event's routing key");
         }
         Err(error) if !(error.is_missing() && config.broker.declare) => {

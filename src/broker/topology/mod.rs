@@ -22,10 +22,11 @@ use crate::domain::health::FindingCode;
 use crate::ledger::status::broker_incidents::BrokerIncident;
 use crate::lock::Mutex;
 
-/// Each channel takes four round trips, and there may be a thousand channels.
+/// Each channel takes several round trips, and there may be a thousand channels.
 const MAX_CONCURRENT: usize = 16;
 
-/// How long a harmless refusal is remembered. The broker logs each one as an error.
+/// How long a harmless refusal is remembered, since the broker logs each one as an error. A queue's arguments are
+/// trusted for as long.
 pub(crate) const REFUSAL_TTL: Duration = Duration::from_secs(300);
 
 /// Declares a channel's exchanges, queues and bindings once, for a command.
@@ -53,6 +54,10 @@ pub struct Topology {
 #[derive(Clone, Default)]
 struct ObjectState {
     has_existed: bool,
+    /// Its bindings were deleted with it.
+    was_recreated: bool,
+    /// When its arguments were last verified.
+    declared_at: Option<Instant>,
     /// When the user last lacked the permission to declare it.
     forbidden_at: Option<Instant>,
     problem: Option<BrokerIncident>,
@@ -148,8 +153,12 @@ impl Topology {
     ) -> Result<(), BrokerError> {
         *self.topic.lock() = Some(name.to_owned());
         let topic = [BrokerObject::topic(name)];
-        self.declare_on(connection, &topic, None, OnMismatch::Stop)
-            .await
+        // Only a worker's renewals keep a problem up to date: this process may never send events again.
+        let known = self.update(&topic[0], |state| state.problem.clone());
+        let declared = self
+            .declare_on(connection, &topic, None, OnMismatch::Stop)
+            .await;
+        declared.inspect_err(|_| self.update(&topic[0], |state| state.problem = known))
     }
 
     /// The objects whose last declaration was refused.
@@ -175,6 +184,7 @@ impl Topology {
             results.push(match results.last() {
                 // On a dead connection, each would take another timeout.
                 Some(Err(BrokerError::Timeout)) => Err(BrokerError::Timeout),
+                _ if self.renew_bindings(&mut client, &objects).await => Ok(()),
                 _ => {
                     self.declare_each(&mut client, &objects, Some(&channel.name), on_mismatch)
                         .await
@@ -183,6 +193,30 @@ impl Topology {
         }
         client.close().await;
         results
+    }
+
+    /// Returns whether the bindings were enough. Binding a missing queue fails, so queues that were verified recently need
+    /// no calls of their own.
+    async fn renew_bindings(
+        &self,
+        client: &mut TopologyClient<'_>,
+        objects: &[BrokerObject],
+    ) -> bool {
+        for object in objects {
+            let Some(ends) = object.ends() else { continue };
+            let is_verified = |name: &String| {
+                let states = self.objects.lock();
+                states
+                    .get(name)
+                    .is_some_and(|state| state.problem.is_none() && is_recent(state.declared_at))
+            };
+            if !(ends.iter().all(is_verified) && is_verified(&object.to_string()))
+                || client.declare(object, DeclareMode::Active).await.is_err()
+            {
+                return false;
+            }
+        }
+        true
     }
 
     async fn declare_on(
@@ -233,6 +267,10 @@ impl Topology {
         first
     }
 
+    fn update<T>(&self, object: &BrokerObject, change: impl FnOnce(&mut ObjectState) -> T) -> T {
+        change(self.objects.lock().entry(object.to_string()).or_default())
+    }
+
     /// Without the permission to declare the object, it only has to exist.
     async fn declare_object(
         &self,
@@ -252,31 +290,53 @@ impl Topology {
         }
         let state = state_of(&object.to_string());
         let is_gone = state.has_existed && !client.exists(object).await?;
-        let is_known_queue = state.has_existed && matches!(object, BrokerObject::Queue { .. });
-        let is_forbidden = state
-            .forbidden_at
-            .is_some_and(|at| at.elapsed() < REFUSAL_TTL);
-        if !is_gone && (is_known_queue || is_forbidden) {
+        let is_lost = is_gone
+            || object
+                .ends()
+                .iter()
+                .flatten()
+                .any(|end| state_of(end).was_recreated);
+        let is_known_queue =
+            is_recent(state.declared_at) && matches!(object, BrokerObject::Queue { .. });
+        if !is_lost && (is_known_queue || is_recent(state.forbidden_at)) {
             return Ok(());
         }
-        match client.declare(object, DeclareMode::Active).await {
+        let declared = client.declare(object, DeclareMode::Active).await;
+        self.update(object, |state| {
+            state.declared_at = declared.is_ok().then(Instant::now);
+            state.was_recreated |= is_gone && declared.is_ok();
+        });
+        match declared {
+            // No refusal, but it is certainly missing.
+            Err(error) if is_gone && error.code().is_none() => {
+                let incident = BrokerIncident::new(
+                    FindingCode::TopologyBroken,
+                    channel,
+                    format!("cannot recreate {object}: {error}"),
+                );
+                self.update(object, |state| state.problem = Some(incident));
+                return Err(error);
+            }
             Ok(()) if is_gone => {
                 tracing::warn!(channel, %object, "recreated a deleted queue or exchange");
                 let incident = BrokerIncident::new(FindingCode::TopologyRecreated, channel, object);
                 self.recreated.lock().push(incident);
             }
-            Err(error) if error.code() == Some(ACCESSREFUSED) && !is_gone => {
+            Err(error) if error.code() == Some(ACCESSREFUSED) && !is_lost => {
                 if !client.exists(object).await? {
                     return Err(error);
                 }
                 if object.ends().is_some() && state.forbidden_at.is_none() {
                     tracing::warn!(channel, %error, "cannot verify the queue bindings; no messages arrive without them");
                 }
-                let mut states = self.objects.lock();
-                states.entry(object.to_string()).or_default().forbidden_at = Some(Instant::now());
+                self.update(object, |state| state.forbidden_at = Some(Instant::now()));
             }
             declared => declared?,
         }
         Ok(())
     }
+}
+
+fn is_recent(at: Option<Instant>) -> bool {
+    at.is_some_and(|at| at.elapsed() < REFUSAL_TTL)
 }

@@ -140,3 +140,30 @@ async fn a_refused_declaration_is_critical_until_repaired_and_stops_no_consumer(
     worker.stop().await;
     delete_user(&user).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recreated_queue_that_may_not_be_bound_is_a_problem() {
+    let world = World::new().await;
+    let config = sms(&world);
+    drop(world.publisher(&config).await);
+    let (user, restricted) = add_restricted_user(&world, &config).await;
+    ctl(
+        &world,
+        &["set_permissions", &user, ".*", ".*", "(sms|dead)$"],
+    )
+    .await;
+    let loaded = nuncio::config::load(&world.file(&restricted), &|_| None)
+        .unwrap_or_else(|errors| panic!("{errors}"));
+    let topology = Topology::new(loaded.broker.clone());
+    let renew = async || {
+        topology
+            .declare_all(&loaded.channels, OnMismatch::Continue)
+            .await
+            .unwrap();
+        (topology.take_recreated().len(), topology.problems().len())
+    };
+    assert_eq!(renew().await, (0, 0));
+    world.broker.delete_queue(&config.queue("sms")).await;
+    assert_eq!(renew().await, (1, 1));
+    delete_user(&user).await;
+}
