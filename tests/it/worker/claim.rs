@@ -142,7 +142,7 @@ async fn a_redelivery_after_a_crash_between_claim_and_ack_is_dropped() {
     let ledger_proxy = Proxy::for_url(&world.database.url).await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Supports::Lookup));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Lookup).with_punctual_log());
     let publisher = world.publisher(&config).await;
     let proxied = config.clone().database_via(ledger_proxy.address);
     let mut worker = world.start(&proxied).await;

@@ -96,7 +96,11 @@ async fn crash_before_the_requests(are_recorded: bool) {
     provider_proxy.set_flow(Flow::Hold);
     let mut config = channels(&world, &NEVER_ARRIVED);
     for channel in &mut config.channels {
-        channel.provider = Some(provider_proxy.address);
+        // No later message shows that the log has caught up.
+        *channel = channel
+            .clone()
+            .provider_at(provider_proxy.address)
+            .with_punctual_log();
     }
     let mut worker = world.start_with_roles(&config, "worker").await;
     publish_one_each(&world, &config).await;

@@ -218,7 +218,7 @@ async fn an_unroutable_release_stays_held_with_its_body() {
     assert_eq!(done.code, Some(2), "{} {}", done.stdout, done.stderr);
     insta::assert_snapshot!(normalize(&done.stdout), @r#"
     Released 0 messages.
-    2 messages not released yet: there is no queue for channel "sms": start a worker with this channel first. Run this again.
+    2 messages not released yet: there is no queue for channel "sms": start a worker with this channel first, or bind its queue. Run this again.
     "#);
     let held = |id| (id, "held".to_owned(), 1, true);
     assert_eq!(states(&world).await, [held(1), held(2)]);
