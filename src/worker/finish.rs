@@ -104,7 +104,7 @@ pub(super) async fn finish(
 fn must_back_off(lane: &Lane, notification: &Notification, claim: &OwnClaim, index: usize) -> bool {
     if claim.in_doubt {
         let spare = failover(lane, notification, claim, index, NotSent::Unavailable).another;
-        return spare.is_none() && lane.has_healthy_provider();
+        return spare.is_none() && lane.has_responding_provider();
     }
     let mut providers = lane.channel.providers.iter();
     route::next(&lane.availabilities_for(notification), None, false).is_none()

@@ -6,7 +6,7 @@ use super::lane::Lane;
 use crate::domain::breaker::Availability;
 use crate::domain::notification::Notification;
 use crate::domain::route;
-use crate::domain::send::avoidance::trial_delay;
+use crate::domain::send::avoidance::{TRIAL_PENALTY, trial_delay};
 use crate::ledger::transition::due::DueRow;
 
 /// Where a channel's next claims go.
@@ -78,9 +78,9 @@ impl Lane {
         })
     }
 
-    /// The providers whose resends in doubt must wait: the unavailable ones, unless another is healthy.
+    /// The providers whose resends in doubt must wait: the unavailable ones, unless another responds.
     pub(super) fn unavailable_providers(&self) -> Vec<&str> {
-        if self.has_healthy_provider() {
+        if self.has_responding_provider() {
             return Vec::new();
         }
         let each = self.channel.providers.iter().zip(self.availabilities());
@@ -88,11 +88,15 @@ impl Lane {
         unavailable.map(|(provider, _)| &*provider.name).collect()
     }
 
-    pub(super) fn has_healthy_provider(&self) -> bool {
-        self.channel
-            .providers
-            .iter()
-            .any(|it| self.breakers.is_healthy(it, None))
+    pub(super) fn has_responding_provider(&self) -> bool {
+        (0..self.channel.providers.len()).any(|index| self.responds(index, None))
+    }
+
+    /// Whether a provider is healthy, or avoided but ready for trials.
+    fn responds(&self, index: usize, notification: Option<&Notification>) -> bool {
+        let provider = &self.channel.providers[index];
+        self.breakers.availability(provider).0 == Availability::Available
+            && self.breakers.penalty(provider, notification) <= TRIAL_PENALTY
     }
 
     /// Whether the provider with this index is available, and not avoided for this notification.
@@ -133,14 +137,17 @@ impl Lane {
     pub(super) async fn alternatives(&self, row: &DueRow, own: usize) -> Vec<usize> {
         let (providers, notification) = (&self.channel.providers, &row.notification);
         if row.claim.in_doubt {
-            let moves = row
-                .claim
-                .resend
-                .starts_at_spare(self.is_healthy(own, notification));
-            let spares = self.spares(row, own).into_iter();
-            return spares
-                .filter(|spare| moves && self.is_healthy(*spare, notification))
-                .collect();
+            let (resend, is_healthy) = (row.claim.resend, self.is_healthy(own, notification));
+            let moves = resend.starts_at_spare(is_healthy);
+            // If its own provider fails too, an avoided one that passes its tests is the last resort.
+            let is_stranded =
+                !is_healthy && resend.starts_at_spare(self.responds(own, Some(notification)));
+            let mut spares = self.spares(row, own);
+            spares.retain(|spare| {
+                (moves && self.is_healthy(*spare, notification))
+                    || (is_stranded && self.responds(*spare, Some(notification)))
+            });
+            return spares;
         }
         if providers.len() == 1 || row.is_routed {
             return Vec::new();

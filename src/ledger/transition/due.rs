@@ -67,7 +67,7 @@ pub struct FinalizedRow {
 #[derive(Clone, Debug)]
 pub struct DueQuery<'a> {
     pub channel: &'a Arc<str>,
-    /// Unavailable providers without a healthy spare. Rows in doubt with one of them are skipped.
+    /// Unavailable providers without a spare that responds. Rows in doubt with one of them are skipped.
     pub unavailable: &'a [&'a str],
     /// The suppression list that applies, if any.
     pub suppression: Option<Kind>,

@@ -40,9 +40,9 @@ fn provider(failing: &FailingProvider) -> Option<HealthFinding> {
         "single messages try it".to_owned()
     };
     let details = text![
-        "Its errors or timeouts left requests in doubt, so channels have preferred a healthy spare since ",
+        "Its errors or timeouts left requests in doubt, so channels have preferred any healthy spare since ",
         RichText::since(avoidance.since, now),
-        format!(". They return by themselves. Next: {next}."),
+        format!(". They return by themselves: {next}."),
     ];
     Some(finding(&failing.provider, "", details))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use nuncio::domain::phase::Phase::Sent;
-use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::domain::send::avoidance::ProviderEvent;
 use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
@@ -119,4 +119,34 @@ async fn an_avoided_spare_that_passes_its_tests_takes_what_the_first_provider_do
     publisher.send("sms", "k").await;
     let row = &world.wait_until_terminal(1).await[0];
     assert_eq!((row.phase, row.sends, sent(&spare).await), (Sent, 2, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_returns_from_a_broken_spare_to_an_avoided_provider_that_passes_its_tests() {
+    for fault in [Fault::Unauthorized, Fault::Fail500] {
+        let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing).max_sends(100);
+        let (world, spare, config) = with_spare(channel).await;
+        world.sandbox.script([("*", vec![Fault::Fail500])]).await;
+        spare.plan(always(fault)).await;
+        let mut worker = world.start_with_roles(&config, "worker").await;
+        world.publisher(&config).await.send("sms", "k").await;
+        let ledger = ledger(&world);
+        wait_until("the failure is shared", async || {
+            ledger.availability_snapshot().await.unwrap().failing.pop()
+        })
+        .await;
+        for event in [ProviderEvent::Failed(1), ProviderEvent::TestPassed] {
+            ledger.record_provider_event("sms", event).await.unwrap();
+        }
+        execute(&world, END_WAIT).await;
+        worker.wait_for_log("provider is avoided").await;
+        let _resolver = world.start_with_roles(&config, "resolver").await;
+        let row = &world.wait_until_terminal(1).await[0];
+        assert_eq!(
+            (row.phase, &*row.provider, row.generation),
+            (Sent, "sms", 3),
+            "{fault:?}"
+        );
+        assert_eq!(sent(&world.sandbox).await, 1);
+    }
 }
