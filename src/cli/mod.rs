@@ -56,7 +56,7 @@ pub mod jobs;
 
 use jobs::{prune, reconcile};
 
-/// Sends SMS and email from RabbitMQ, HTTP or an outbox, and records every attempt in Postgres.
+/// Sends SMS and email through your providers, and records every attempt in Postgres.
 #[derive(Parser)]
 #[command(version = env!("NUNCIO_VERSION"), propagate_version = true, max_term_width = 100)]
 #[command(after_help = exit::HELP)]
