@@ -33,7 +33,8 @@ pub(super) fn describe_assumptions(situation: &Situation) -> Vec<String> {
     let deadline = situation.deadline().map(format_duration).map(|deadline| {
         format!(
             "At-least-once resends after {deadline} in doubt, unless a replay is safe. A log is assumed to show \
-             a sent message by then. Each one that it shows later is doubled."
+             a sent message by then. Each one that it shows later is doubled. Delay has no price here: if the \
+             policies cost the same, keep at-least-once for urgent messages such as login codes."
         )
     });
     let expiry = match situation.expires_after.map(format_duration) {
