@@ -47,7 +47,7 @@ static INDEXES: [ConcurrentIndex; 6] = [
 ];
 
 /// Optional indexes that spare lists a scan of their time range. They cost each claim more than all others together,
-/// so they exist only if an operator builds them: see docs/operations/benchmark.md.
+/// so they exist only if an operator builds them: see docs/operations/scaling.md.
 pub(crate) const BY_RECIPIENT: &str = "entry_recipient";
 /// See [`BY_RECIPIENT`].
 pub(crate) const BY_STREAM: &str = "entry_stream";

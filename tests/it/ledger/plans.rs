@@ -380,7 +380,7 @@ async fn the_statistics_collector_bounds_a_step_without_sorting() {
 }
 
 /// Documents the optional indexes.
-const BENCHMARK: &str = "docs/operations/benchmark.md";
+const SCALING: &str = "docs/operations/scaling.md";
 
 /// The arguments of the `nuncio list` statement: defaults, with `overrides` by parameter number.
 fn list_arguments(overrides: &[(usize, &str)]) -> String {
@@ -461,8 +461,8 @@ async fn every_list_filter_uses_an_index() {
             "{filters:?}: {found:?}"
         );
     }
-    let (_, chosen) = crate::docs::references::page(BENCHMARK)
-        .split_once("## Indexes of your choice")
+    let (_, chosen) = crate::docs::references::page(SCALING)
+        .split_once("## Optional indexes")
         .and_then(|(_, section)| section.split_once("```sql"))
         .expect("the page lists optional indexes");
     let (chosen, _) = chosen.split_once("```").expect("the block ends");

@@ -145,9 +145,9 @@ fn the_metadata_filter_gives_the_same_rows_with_and_without_its_index() {
         for (pair, keys) in METADATA.iter().zip(&without_index) {
             assert_eq!(keys.split(' ').count(), 3, "{pair:?}: {keys}");
         }
-        let page = crate::docs::references::page("docs/operations/benchmark.md");
+        let page = crate::docs::references::page("docs/operations/scaling.md");
         let statement = page.lines().find(|line| line.contains("entry_metadata on"));
-        let statement = statement.expect("benchmark.md has the index statement");
+        let statement = statement.expect("scaling.md has the index statement");
         sqlx::raw_sql(sqlx::AssertSqlSafe(statement.to_owned()))
             .execute(&h.pool)
             .await

@@ -20,7 +20,7 @@ pub(super) fn directory(world: &World) -> PathBuf {
 }
 
 /// Runs a shell command in the world's directory, with only these variables and `PATH`.
-async fn shell(directory: &Path, command: &str, variables: &[(&str, String)]) -> Output {
+pub(super) async fn shell(directory: &Path, command: &str, variables: &[(&str, String)]) -> Output {
     let programs = Path::new(env!("CARGO_BIN_EXE_nuncio"))
         .parent()
         .expect("a directory");

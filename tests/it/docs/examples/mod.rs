@@ -3,6 +3,7 @@
 mod first_steps;
 mod ledgers;
 mod move_an_application;
+mod readme;
 
 use std::path::Path;
 
@@ -13,6 +14,13 @@ use crate::harness::tools;
 use crate::harness::{Channel, Supports, World};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples");
+
+/// The contents of the page's code blocks in one language.
+fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+    let blocks = page.split("```").skip(1).step_by(2);
+    let blocks = blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
+    blocks.collect()
+}
 
 #[tokio::test]
 async fn each_example_sends_one_text_however_often_it_runs() {

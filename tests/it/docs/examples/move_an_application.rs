@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use nuncio::domain::phase::Phase::{Sent, Suppressed};
 
+use super::blocks;
 use super::first_steps::{directory, run_step};
 use crate::docs::references::page;
 use crate::harness::{Mailpit, World, tools};
@@ -33,13 +34,6 @@ for (let attempt = 0; attempt < 2; attempt++) {
   await nodemailer.createTransport({ host: "127.0.0.1", port: PORT }).sendMail(message);
 }
 "#;
-
-/// The contents of the page's code blocks in one language.
-fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
-    let blocks = page.split("```").skip(1).step_by(2);
-    let blocks = blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
-    blocks.collect()
-}
 
 fn job(template: &str, page: &str, framework: &str, server: SocketAddr) -> String {
     let row = page
