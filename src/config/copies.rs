@@ -73,7 +73,7 @@ fn describe_counted_copies(channel: &Channel) -> Vec<String> {
             "unless a replay is safe"
         };
         lines.push(format!(
-            "after at most {deadline} in doubt, a counted copy is sent, {condition}"
+            "after about {deadline} in doubt, a counted copy is sent, {condition}"
         ));
     }
     lines

@@ -248,8 +248,9 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
         Verdict::Requeue { new_key: false } => RESENT_ON_ABSENCE.into(),
         Verdict::Requeue { new_key: true } => format!("{RESENT_ON_ABSENCE} under a new key"),
         Verdict::SendAgain { .. } if case.is_overdue() => format!(
-            "not settled within its deadline of {}, so {} sends it again: a possible duplicate",
+            "not settled within its deadline of {}{}, so {} sends it again: a possible duplicate",
             rounded_duration(case.deadline().unwrap_or_default()),
+            if case.deadline() == case.resends.within { "" } else { ", which follows from its expiry" },
             case.policy
         ),
         Verdict::SendAgain { .. } => format!(

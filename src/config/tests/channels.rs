@@ -203,7 +203,7 @@ fn a_log_that_settles_after_the_deadline_is_not_said_to_prevent_copies() {
         ));
         let text = describe_copies(&config.channels[0]).join("; ");
         assert!(
-            text.contains(&format!("at most {deadline} in doubt")),
+            text.contains(&format!("about {deadline} in doubt")),
             "{text}"
         );
         assert_eq!(text.contains("usually one"), log_helps, "{text}");

@@ -146,26 +146,24 @@ impl Case {
             }
     }
 
-    /// The `doubt_age` at which it is resent without evidence. Only the first resend is hastened, so that an outage does
-    /// not use up the others.
+    /// The `doubt_age` at which it is resent without evidence. `resend.within` hastens only the first resend, so that an
+    /// outage does not use up the others. Those wait at most half of the remaining lifetime.
     #[must_use]
     pub fn deadline(&self) -> Option<Duration> {
-        let first = self
-            .resends
-            .deadline(self.lifetime)
-            .filter(|_| self.may_be_doubled() && !self.in_gap)?;
-        // A message that expires before its second resend keeps the one that it would have had without a deadline.
-        let usual = self.usual_resend(0);
-        let is_last_chance = self
-            .lifetime
-            .is_some_and(|end| usual < end && end <= self.usual_resend(1));
-        match self.possible_duplicates {
-            0 => Some(first),
-            1 if self.doubt_age.saturating_sub(self.last_request_age) < usual && is_last_chance => {
-                Some(usual)
-            }
-            _ => None,
+        if !self.may_be_doubled() || self.in_gap {
+            return None;
         }
+        if self.possible_duplicates == 0 {
+            return self.resends.deadline(self.lifetime);
+        }
+        let end = self.lifetime?;
+        let last_request = self.doubt_age.saturating_sub(self.last_request_age);
+        // No earlier than without a deadline, if that is in time: the resends then outlast the same outages.
+        let usual = (0..=self.possible_duplicates)
+            .map(|before| self.usual_resend(before))
+            .take_while(|usual| *usual < end)
+            .last();
+        usual.max(Some(last_request.saturating_add(end) / 2))
     }
 
     /// The earliest `doubt_age` of a resend that follows this many others, if there is no deadline.

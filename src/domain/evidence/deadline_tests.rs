@@ -113,15 +113,35 @@ fn without_a_spare_the_second_resend_is_no_earlier_than_without_a_deadline() {
 }
 
 #[test]
-fn a_message_that_expires_before_its_second_resend_keeps_the_time_of_its_usual_first() {
-    for (seconds, expected) in [(3000, wait(600)), (3600, COUNTED), (3700, wait(3540))] {
+fn later_resends_wait_half_the_remaining_lifetime_or_until_a_usual_resend_that_is_in_time() {
+    // In minutes. Without a deadline, there is a resend every hour.
+    for (lifetime, copies, last_request, expected) in [
+        (10, 1, 2, Some(6)),
+        (10, 2, 6, Some(8)),
+        (10, 3, 8, None),
+        (90, 1, 2, Some(60)),
+        (90, 2, 60, Some(75)),
+        (130, 1, 2, Some(120)),
+    ] {
         let case = Case {
-            lifetime: Some(90 * MINUTE),
-            possible_duplicates: 1,
+            lifetime: Some(lifetime * MINUTE),
+            possible_duplicates: copies,
             last_request_age: MINUTE,
-            ..aged(seconds, Dedupe::None, Lookup::None, Evidence::None)
+            ..aged(
+                60 * (last_request + 1),
+                Dedupe::None,
+                Lookup::None,
+                Evidence::None,
+            )
         };
-        assert_eq!(decide(&case), expected);
+        assert_eq!(case.deadline(), expected.map(|minutes| minutes * MINUTE));
+        if let Some(left) = case.until_deadline() {
+            let overdue = Case {
+                since_read: left,
+                ..case
+            };
+            assert_eq!(decide(&overdue), COUNTED);
+        }
     }
 }
 

@@ -193,10 +193,11 @@ impl Ledger {
                         else delivery is not null end
                     and case
                         when delivery is not null then $5 = 'policy'
-                        when ($13::bool[])[c] and possible_duplicates = 0 and doubt_generation <> gap_generation()
+                        when ($13::bool[])[c] and doubt_generation <> gap_generation()
                             and doubt_cause <> 'unintelligible' and (expires_at <= now()) is not true
-                            and now() - doubt_since >= least(
-                                make_interval(secs => ($14::float8[])[c]), (expires_at - doubt_since) / 2)
+                            and now() >= case when possible_duplicates = 0 then doubt_since + least(
+                                    make_interval(secs => ($14::float8[])[c]), (expires_at - doubt_since) / 2)
+                                else last_request_at + (expires_at - last_request_at) / 2 end
                             and (($15::bool[])[c] or (replay_until > now()) is not true
                                 or doubt_cause = 'replayed_failure') then $5 = 'deadline'
                         when replay_until > now() and not ($2::bool[])[c] and (expires_at <= now()) is not true

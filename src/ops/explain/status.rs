@@ -281,6 +281,10 @@ pub(crate) fn actions(row: &Row, has_channel: bool) -> Vec<OperatorAction> {
             )]
         }
         Phase::Sending if !has_channel => vec![sent, close],
+        Phase::Sending if row.expired() => {
+            let expired = "It has expired, so it is not sent again. If it is still needed, publish it under a new key.";
+            vec![advice(expired), sent, close]
+        }
         Phase::Sending => {
             let wait = "You can wait: the resolver settles it, or parks it for you if it cannot.";
             vec![advice(wait), sent, close]

@@ -79,7 +79,11 @@ pub(crate) fn timeline(row: &Row, lines: &[HistoryEntry]) -> Vec<TimelineEntry> 
             1 => ledger(at, 1, "claimed for sending".to_owned()),
             n => ledger(
                 at,
-                row.attempt,
+                // The row's own number also counts the resolver's later takeovers.
+                lines
+                    .iter()
+                    .find(|line| line.at > at && line.attempt > 0)
+                    .map_or(row.attempt, |line| line.attempt),
                 format!("claimed for sending under send key {n}"),
             ),
         });

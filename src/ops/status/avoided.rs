@@ -42,7 +42,9 @@ fn provider(failing: &FailingProvider) -> Option<HealthFinding> {
     let details = text![
         "Its errors or timeouts left requests in doubt, so channels have preferred any healthy spare since ",
         RichText::since(avoidance.since, now),
-        format!(". They return by themselves: {next}."),
+        format!(
+            ". They return by themselves: {next}. Try it sooner only if you know that it has recovered."
+        ),
     ];
     Some(finding(&failing.provider, "", details))
 }
