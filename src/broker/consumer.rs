@@ -57,18 +57,8 @@ impl QueueConsumer {
     /// Consumes and reconnects until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         let name = &self.lane.channel.name;
-        for what in RESULTS {
-            // Initialized to zero, so that alerts see the first increase.
-            let _ = self
-                .lane
-                .metrics
-                .changed_times
-                .get_or_create(&result(name, what));
-        }
+        self.initialize_metrics();
         let mut reconnect = Reconnect::default();
-        // A message with non-UTF-8 properties closes the connection, and the broker counts a delivery for everything
-        // prefetched. The next `prefetch` messages are then read one by one, so that only the poison message reaches
-        // the delivery limit and is dead-lettered.
         let mut one_by_one = 0;
         let mut dedicated = false;
         let mut declared = self.declared;
@@ -78,17 +68,7 @@ impl QueueConsumer {
                     .await;
                 continue;
             }
-            let mode = match one_by_one {
-                _ if !self
-                    .lane
-                    .availabilities()
-                    .contains(&Availability::Available) =>
-                {
-                    ConsumeMode::Probe
-                }
-                0 => ConsumeMode::Batches,
-                left => ConsumeMode::OneByOne(left),
-            };
+            let mode = self.choose_mode(one_by_one);
             // A poison message must not close a shared connection, and attachments must not congest one.
             dedicated |= one_by_one > 0 || self.lane.channel.max_attachments.is_some();
             // After a long wait, declare again: a binding may have been removed.
@@ -110,17 +90,7 @@ impl QueueConsumer {
                     if acked > 0 || is_planned {
                         reconnect.reset();
                     }
-                    one_by_one = match end {
-                        SessionEnd::Quiet => 0,
-                        SessionEnd::Unreadable if one_by_one == 0 => {
-                            tracing::error!(channel = %name, "unparsable message in this queue or another on the same connection; reading one by one until the broker dead-letters it at its delivery limit");
-                            usize::from(self.prefetch(ConsumeMode::Batches))
-                        }
-                        SessionEnd::Unreadable
-                        | SessionEnd::Over
-                        | SessionEnd::LedgerUnavailable
-                        | SessionEnd::ProvidersChanged => one_by_one.saturating_sub(acked),
-                    };
+                    one_by_one = self.left_one_by_one(one_by_one, end, acked);
                     if is_planned {
                         continue;
                     }
@@ -136,6 +106,44 @@ impl QueueConsumer {
             if !reconnect.pause(&stop).await {
                 break;
             }
+        }
+    }
+
+    /// Counters start at zero, so that alerts see the first increase.
+    fn initialize_metrics(&self) {
+        for what in RESULTS {
+            let label = result(&self.lane.channel.name, what);
+            let _ = self.lane.metrics.changed_times.get_or_create(&label);
+        }
+    }
+
+    fn choose_mode(&self, one_by_one: usize) -> ConsumeMode {
+        let providers = self.lane.availabilities();
+        if !providers.contains(&Availability::Available) {
+            ConsumeMode::Probe
+        } else if one_by_one > 0 {
+            ConsumeMode::OneByOne(one_by_one)
+        } else {
+            ConsumeMode::Batches
+        }
+    }
+
+    /// How many messages must still be read one by one after a session.
+    ///
+    /// A message with non-UTF-8 properties closes the connection, and the broker counts a delivery for everything
+    /// prefetched. The next `prefetch` messages are then read one by one, so that only the poison message reaches
+    /// the delivery limit and is dead-lettered.
+    fn left_one_by_one(&self, one_by_one: usize, end: SessionEnd, acked: usize) -> usize {
+        match end {
+            SessionEnd::Quiet => 0,
+            SessionEnd::Unreadable if one_by_one == 0 => {
+                tracing::error!(channel = %self.lane.channel.name, "unparsable message in this queue or another on the same connection; reading one by one until the broker dead-letters it at its delivery limit");
+                usize::from(self.prefetch(ConsumeMode::Batches))
+            }
+            SessionEnd::Unreadable
+            | SessionEnd::Over
+            | SessionEnd::LedgerUnavailable
+            | SessionEnd::ProvidersChanged => one_by_one.saturating_sub(acked),
         }
     }
 

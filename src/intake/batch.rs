@@ -182,22 +182,10 @@ impl Ingester {
                 Placement::Send(provider) => (provider, slots.as_mut()),
                 Placement::Queue(provider) => (provider, None),
             };
-            let mut surplus = Vec::new();
-            if let Some(slots) = &mut slots {
-                slots.unreserved = lane.unreserved.for_new(provider, group.len());
-                if let Some(permits) = &slots.unreserved {
-                    surplus = group.split_off(permits.num_permits());
-                }
-                // An upload that waited for the uplink after its claim would use up its lease.
-                surplus.extend(group.extract_if(.., |(_, message)| {
-                    let bytes = message.request.body.len();
-                    match lane.limiters[provider].upload(bytes, lane.channel.priority, None) {
-                        Some(upload) if !upload.is_admitted() => return true,
-                        upload => slots.uploads.extend(upload),
-                    }
-                    false
-                }));
-            }
+            let surplus = match &mut slots {
+                Some(slots) => take_surplus(lane, provider, &mut group, slots),
+                None => Vec::new(),
+            };
             results.extend(claim_and_dispatch(&writer, provider, group, slots).await?);
             if !surplus.is_empty() {
                 results.extend(claim_and_dispatch(&writer, provider, surplus, None).await?);
@@ -207,13 +195,7 @@ impl Ingester {
         if !with_copies.is_empty() {
             // Copies are only queued, so the poller may have the slots.
             drop(slots);
-            let key = writer.list_key(batch.len()).await?;
-            // Only now, because the claims above may have waited out an outage.
-            let is_withdrawn =
-                |index: usize| batch[index].ticket.as_ref().is_some_and(|it| !it.take());
-            let late = with_copies.extract_if(.., |(index, _)| is_withdrawn(*index));
-            results.extend(late.map(|(index, _)| (index, Err(withdrawn()))));
-            results.extend(copies::store(&writer, with_copies, &key).await?);
+            results.extend(store_copies(&writer, batch, with_copies).await?);
         }
         if awaits_trial || lane.channel.max_attachments.is_some() {
             lane.due.notify_one();
@@ -221,6 +203,46 @@ impl Ingester {
         results.sort_by_key(|(index, _)| *index);
         Some(results.into_iter().map(|(_, result)| result).collect())
     }
+}
+
+/// Reserves the provider's capacity for a group, and removes the messages that must be queued instead.
+fn take_surplus(
+    lane: &Lane,
+    provider: usize,
+    group: &mut Vec<(usize, PreparedMessage)>,
+    slots: &mut Slots,
+) -> Vec<(usize, PreparedMessage)> {
+    slots.unreserved = lane.unreserved.for_new(provider, group.len());
+    let mut surplus = match &slots.unreserved {
+        Some(permits) => group.split_off(permits.num_permits()),
+        None => Vec::new(),
+    };
+    // An upload that waited for the uplink after its claim would use up its lease.
+    surplus.extend(group.extract_if(.., |(_, message)| {
+        let bytes = message.request.body.len();
+        match lane.limiters[provider].upload(bytes, lane.channel.priority, None) {
+            Some(upload) if !upload.is_admitted() => return true,
+            upload => slots.uploads.extend(upload),
+        }
+        false
+    }));
+    surplus
+}
+
+/// Queues the copies of each message, unless its caller has withdrawn it while earlier claims waited out an outage.
+async fn store_copies(
+    writer: &Writer<'_>,
+    batch: &[RawMessage],
+    mut messages: Vec<(usize, copies::PreparedCopies)>,
+) -> Option<Vec<(usize, IngestResult)>> {
+    let key = writer.list_key(batch.len()).await?;
+    let is_withdrawn = |index: usize| batch[index].ticket.as_ref().is_some_and(|it| !it.take());
+    let mut results: Vec<_> = messages
+        .extract_if(.., |(index, _)| is_withdrawn(*index))
+        .map(|(index, _)| (index, Err(withdrawn())))
+        .collect();
+    results.extend(copies::store(writer, messages, &key).await?);
+    Some(results)
 }
 
 /// Claims messages for one provider, each given with its index in the batch. With `slots`, dispatches the claims.
