@@ -87,7 +87,7 @@ pub struct Ledger {
     commit_level: CommitLevel,
     key_ring: Arc<KeyRing>,
     consent: Arc<ConsentRules>,
-    done_records: Arc<FinishedBatches>,
+    finished_batches: Arc<FinishedBatches>,
     gate_queues: Arc<Mutex<GateQueues>>,
     detector: Arc<RestoreDetector>,
     /// See [`Ledger::pin`].
@@ -109,7 +109,7 @@ impl Ledger {
             commit_level: CommitLevel::required(settings.synchronous_replication),
             key_ring: Arc::new(KeyRing::new(settings.suppression_key)),
             consent: Arc::new(settings.consent),
-            done_records: Arc::default(),
+            finished_batches: Arc::default(),
             gate_queues: Arc::default(),
             detector: Arc::new(RestoreDetector::new(settings.synchronous_replication)),
             pinned: None,

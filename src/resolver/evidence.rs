@@ -266,7 +266,7 @@ fn case(
             .map(|left| left.saturating_add(row.doubt_age)),
         has_spare: false,
         provider_is_failing: false,
-        replay_exhausted: row.repeated_in_vain,
+        replay_exhausted: row.replay_exhausted,
         empty_reads: row.empty_reads,
         checks: row.checks,
         request_timeout: provider.map_or(Duration::ZERO, |p| p.request_timeout),

@@ -129,7 +129,7 @@ pub struct Resolver {
     reconciler: Reconciler,
     logs: HashMap<Arc<str>, ProviderLog>,
     /// Unclassified responses up to this number have been reclassified.
-    read_again: AtomicI64,
+    reclassified_until: AtomicI64,
     /// Receipts that another process left half applied have been applied.
     finished_receipts: AtomicBool,
     /// The ledger has the log scopes of this process's replays.
@@ -190,7 +190,7 @@ impl Resolver {
                 every,
                 Instant::now(),
             )),
-            read_again: AtomicI64::new(0),
+            reclassified_until: AtomicI64::new(0),
             finished_receipts: AtomicBool::new(false),
             recorded_scopes: AtomicBool::new(false),
         }

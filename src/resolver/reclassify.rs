@@ -24,7 +24,7 @@ impl Resolver {
     /// comes with a new process.
     pub(super) async fn reclassify(&self) -> Result<usize, LedgerError> {
         let mut settled = 0;
-        let mut after = self.read_again.load(Ordering::Relaxed);
+        let mut after = self.reclassified_until.load(Ordering::Relaxed);
         let mut is_done = true;
         loop {
             let kept = self.ledger.list_unclassified(after, PAGE).await?;
@@ -36,7 +36,7 @@ impl Resolver {
             after = last;
             is_done &= for_later == 0 && kept.iter().all(|stored| stored.is_old);
             if is_done {
-                self.read_again.store(after, Ordering::Relaxed);
+                self.reclassified_until.store(after, Ordering::Relaxed);
             }
         }
     }

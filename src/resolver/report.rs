@@ -20,7 +20,8 @@ pub struct ResolverReport {
     /// Claims whose lease has just expired; their workers have a grace period.
     pub just_ended: u64,
     /// Notifications settled because their responses now match a rule.
-    pub read_again: usize,
+    #[serde(rename = "read_again")]
+    pub reclassified: usize,
     /// Notifications settled as sent because a listing of the log has them.
     pub settled_by_listing: u64,
     /// Decisions by channel and name.
@@ -124,11 +125,11 @@ impl ResolverReport {
 
 impl fmt::Display for ResolverReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.read_again > 0 {
+        if self.reclassified > 0 {
             writeln!(
                 f,
                 "{} settled, since their responses now match a rule.",
-                self.read_again
+                self.reclassified
             )?;
         }
         if self.settled_by_listing > 0 {
@@ -150,7 +151,7 @@ impl fmt::Display for ResolverReport {
             return self.write_remaining(f);
         }
         if self.taken == 0 {
-            let more = match self.just_ended + self.settled_by_listing + self.read_again as u64 {
+            let more = match self.just_ended + self.settled_by_listing + self.reclassified as u64 {
                 0 => "",
                 _ => " else",
             };

@@ -139,7 +139,7 @@ impl Scheduler {
     async fn scan(&self) -> Result<u64, LedgerError> {
         let resolver = &self.resolver;
         resolver.finish_receipts().await?;
-        let read_again = resolver.reclassify().await.unwrap_or_else(|error| {
+        let reclassified = resolver.reclassify().await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot reclassify stored responses; retrying in the next pass");
             0
         });
@@ -149,7 +149,7 @@ impl Scheduler {
             .await?;
         resolver.ledger.prune_lookup_failures().await?;
         let mut report = self.report.lock();
-        report.read_again += read_again;
+        report.reclassified += reclassified;
         report.just_ended = just_ended;
         Ok(just_ended)
     }

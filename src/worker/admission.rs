@@ -138,7 +138,7 @@ impl Gate<'_> {
             let is_locked_out = limiter.is_locked_out();
             if is_locked_out || self.stop.is_cancelled() || Instant::now() >= deadline {
                 return Err(Outcome::NotSent {
-                    cause: NotSent::LeaseTooShort,
+                    cause: NotSent::NoCapacity,
                     retry_after: is_locked_out.then_some(Duration::ZERO),
                     text: match upload.is_none_or(Upload::is_admitted) {
                         true => "the provider's rate limit had no capacity for it".to_owned(),

@@ -55,7 +55,8 @@ impl From<LoadError> for Outcome {
     fn from(error: LoadError) -> Self {
         let cause = match error {
             LoadError::Missing => NotSent::Undecodable,
-            LoadError::Busy | LoadError::Ledger(_) => NotSent::LeaseTooShort,
+            LoadError::Busy => NotSent::NoCapacity,
+            LoadError::Ledger(_) => NotSent::LedgerError,
         };
         Self::not_sent(cause, error.to_string())
     }

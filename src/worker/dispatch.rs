@@ -97,7 +97,7 @@ async fn record_and_send(lane: &Lane, ledger: &Ledger, changed: Vec<(RequestReco
             }
             Err(error) => {
                 let why = format!("cannot record the request in the ledger: {error}");
-                let tried = Outcome::not_sent(NotSent::LeaseTooShort, why).into();
+                let tried = Outcome::not_sent(NotSent::LedgerError, why).into();
                 let (notification, slot) = (&job.notification, job.slot.permit);
                 finish(
                     lane,

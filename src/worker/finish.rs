@@ -233,7 +233,7 @@ fn as_move(
             if by_provider_id {
                 sent
             } else {
-                sent.known_by_our_key()
+                sent.with_send_key_reference()
             }
         }
         Outcome::NotSent { cause, .. } => Move::of_claim(claim, decided)?

@@ -261,7 +261,7 @@ impl Gate<'_> {
 /// Releases the claim, so that the request is tried again.
 fn unchecked(cause: &str) -> Blocked {
     Blocked {
-        cause: NotSent::LeaseTooShort,
+        cause: NotSent::LedgerError,
         detail: format!("cannot check in the ledger whether it may be sent: {cause}"),
         retry_after: None,
     }

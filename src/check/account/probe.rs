@@ -175,8 +175,7 @@ impl Probe<'_> {
                 }
                 Ok(Ok(request)) => request,
                 Ok(Err(blocked)) => return blocked.into(),
-                // The cause under which the gate reports an unreachable ledger.
-                Err(error) => return Outcome::not_sent(NotSent::LeaseTooShort, error.to_string()),
+                Err(error) => return Outcome::not_sent(NotSent::LedgerError, error.to_string()),
             };
             let result = attempt(self.client, provider, request, self.metrics).await;
             let outcome = result.outcome.redacted(&self.message.notification);

@@ -97,6 +97,8 @@ const fn classify_guard(guard: NotSent, has_lossy_limits: bool) -> FinalClass {
         | N::Undecodable
         | N::TooOld
         | N::LeaseTooShort
+        | N::LedgerError
+        | N::NoCapacity
         | N::ShuttingDown => FinalClass::Lost,
     }
 }

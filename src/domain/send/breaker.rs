@@ -107,6 +107,8 @@ pub fn health_signal(outcome: &Outcome) -> HealthSignal {
             | NotSent::Undecodable
             | NotSent::TooOld
             | NotSent::LeaseTooShort
+            | NotSent::LedgerError
+            | NotSent::NoCapacity
             | NotSent::ShuttingDown => HealthSignal::NoSignal,
         },
         Outcome::Unknown { cause, .. } => match cause {

@@ -150,6 +150,10 @@ codes! {
         TooOld = "too_old",
         /// The lease would have ended before the request could: no request was made.
         LeaseTooShort = "lease_too_short",
+        /// A statement that must precede the request failed: no request was made.
+        LedgerError = "lease_too_short",
+        /// The rate limit, the uplink or the memory for attachments stayed exhausted: no request was made.
+        NoCapacity = "lease_too_short",
         /// The worker began to shut down before the request.
         ShuttingDown = "shutting_down",
     }
@@ -387,7 +391,10 @@ fn describe_not_sent(cause: NotSent) -> &'static str {
         | NotSent::Superseded
         | NotSent::Undecodable => "not sent",
         NotSent::TooOld => "not sent, too old",
-        NotSent::LeaseTooShort | NotSent::ShuttingDown => "not sent, no request was made",
+        NotSent::LeaseTooShort
+        | NotSent::LedgerError
+        | NotSent::NoCapacity
+        | NotSent::ShuttingDown => "not sent, no request was made",
     }
 }
 

@@ -67,7 +67,13 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
         if cause.blocks_all_claims() {
             // It stays due, since nothing is claimed while the cause lasts.
             Some(Duration::ZERO)
-        } else if matches!(cause, NotSent::OutsideWindow | NotSent::LeaseTooShort) {
+        } else if matches!(
+            cause,
+            NotSent::OutsideWindow
+                | NotSent::LeaseTooShort
+                | NotSent::LedgerError
+                | NotSent::NoCapacity
+        ) {
             // No request was made, so the wait is exact: until a window opens, or none if another worker can send it.
             retry_after.or(pause(None))
         } else {

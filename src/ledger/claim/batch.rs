@@ -94,7 +94,7 @@ impl Ledger {
             return;
         };
         let done = {
-            let mut done = self.done_records.0.lock();
+            let mut done = self.finished_batches.0.lock();
             let is_time = done.len() >= DELETE_BATCH_SIZE || (all && !done.is_empty());
             if !is_time {
                 return;
@@ -131,7 +131,7 @@ impl Ledger {
         let each = || accepted.iter().map(|(_, accepted)| accepted);
         let ids: Vec<Uuid> = each().map(|one| one.id).collect();
         let provider_ids: Vec<Option<&str>> = each().map(|m| m.provider_id.as_deref()).collect();
-        let findable = each().filter(|one| !one.known_by_our_key);
+        let findable = each().filter(|one| !one.has_send_key_reference);
         let (named, names): (Vec<Uuid>, Vec<&str>) = findable
             .filter_map(|one| Some((one.id, one.provider_id.as_deref()?)))
             .unzip();

@@ -225,7 +225,7 @@ impl Ledger {
         if let Some(known) = known {
             return Ok(known);
         }
-        self.done_records.forget();
+        self.finished_batches.forget();
         let (witness, lease) = (self.detector.witness(), self.longest_lease);
         self.run(async |connection| detect_gap(connection, &witness, lease).await)
             .await?;

@@ -78,7 +78,7 @@ impl Ledger {
         }
         let done = moves.iter().filter(|m| applied.contains(&m.id));
         done.filter_map(|m| m.record.as_deref())
-            .for_each(|record| self.done_records.record_outcome(record));
+            .for_each(|record| self.finished_batches.record_outcome(record));
         Ok(applied)
     }
 
@@ -104,7 +104,7 @@ impl Ledger {
                         keeps_doubt bool, cause text, proof text,
                         provider text, provider_id text, last_text text, reason text, error_code text,
                         uncounted bool, requested bool, new_key bool, checked bool, empty_read bool,
-                        possible_duplicate bool, unless_expired bool, known_by_our_key bool,
+                        possible_duplicate bool, unless_expired bool, has_send_key_reference bool,
                         without_form bool, resets_window bool, actor text, event text, detail text)
                 ), moved as (
                     update entry n set
@@ -155,7 +155,7 @@ impl Ledger {
                 ), named as (
                     insert into provider_message (provider_id, notification_id, at)
                     select provider_id, id, now() from done
-                    where provider_id is not null and known_by_our_key is not true
+                    where provider_id is not null and has_send_key_reference is not true
                 ), explained as (
                     insert into error_detail (notification_id, attempt, status, at, reason, code)
                     select id, attempt, becomes, now(), reason, error_code from done where reason is not null

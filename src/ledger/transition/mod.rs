@@ -51,7 +51,7 @@ pub struct Move {
     change: Change,
     pub(super) provider_id: Option<String>,
     provider: Option<Arc<str>>,
-    pub(super) known_by_our_key: bool,
+    pub(super) has_send_key_reference: bool,
     without_form: bool,
     /// The claim batch, if this move settles a first claim.
     pub(super) record: Option<Arc<ClaimBatch>>,
@@ -88,7 +88,7 @@ impl Move {
             change,
             provider_id: None,
             provider: None,
-            known_by_our_key: false,
+            has_send_key_reference: false,
             without_form: false,
             record: None,
             plain_acceptance: false,
@@ -165,8 +165,8 @@ impl Move {
 
     /// The provider's receipts and log carry our send key, so its id is not indexed.
     #[must_use]
-    pub fn known_by_our_key(mut self) -> Self {
-        self.known_by_our_key = true;
+    pub fn with_send_key_reference(mut self) -> Self {
+        self.has_send_key_reference = true;
         self
     }
 
@@ -332,7 +332,7 @@ impl Move {
             empty_read: change.empty_read,
             possible_duplicate: change.possible_duplicate,
             unless_expired: self.unless_expired,
-            known_by_our_key: self.known_by_our_key,
+            has_send_key_reference: self.has_send_key_reference,
             without_form: self.without_form,
             actor: note.map(|note| &*note.actor),
             event: note.map(|note| note.event),
@@ -389,7 +389,7 @@ pub(super) struct MoveRow<'m> {
     #[serde(skip_serializing_if = "is_false")]
     unless_expired: bool,
     #[serde(skip_serializing_if = "is_false")]
-    known_by_our_key: bool,
+    has_send_key_reference: bool,
     #[serde(skip_serializing_if = "is_false")]
     without_form: bool,
     #[serde(skip_serializing_if = "Option::is_none")]

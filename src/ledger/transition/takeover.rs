@@ -46,7 +46,7 @@ pub struct StaleRow {
     /// How often it was resent while in doubt.
     pub possible_duplicates: u32,
     /// Its request was replayed, and another replay would get the same unclassified response.
-    pub repeated_in_vain: bool,
+    pub replay_exhausted: bool,
     /// Inconclusive resolver passes so far.
     pub checks: u32,
     /// Lookups by recipient that found nothing after the settle time.
@@ -294,7 +294,7 @@ async fn take(
             n.possible_duplicates,
             exists (select from unread_answer a where a.notification_id = n.id and a.repeated
                     and a.sends = n.sends)
-                as "repeated_in_vain!",
+                as "replay_exhausted!",
             n.empty_reads, n.delivery as "delivery: Delivery",
             n.request_hash as "request_hash!", n.doubt_cause as "cause!",
             n.doubt_generation < n.generation as "older_key_in_doubt!",
@@ -360,7 +360,7 @@ async fn take(
             scope: row.scope,
             behind: row.behind,
             possible_duplicates: count(row.possible_duplicates),
-            repeated_in_vain: row.repeated_in_vain,
+            replay_exhausted: row.replay_exhausted,
             checks: count(row.checks),
             empty_reads: count(row.empty_reads),
             first_request_at: row.first_request_at,

@@ -29,7 +29,7 @@ fn accepted(id: Uuid, token: Uuid) -> Move {
 fn sent(claim: OwnClaim) -> Move {
     let provider_id = Some(format!("provider's {}", claim.id));
     let sent = Move::accepted(claim, provider_id).expect("a legal transition");
-    sent.known_by_our_key()
+    sent.with_send_key_reference()
 }
 
 async fn batch_count(world: &World) -> i64 {

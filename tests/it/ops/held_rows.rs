@@ -204,5 +204,5 @@ async fn accepted(h: &Harness, key: &str, provider_id: &str, on_retry: bool) {
             .map(|sent| sent.proof(Source::Response, provider_id)),
         false => Move::accepted(first(token, id), provider_id),
     };
-    h.apply(sent.unwrap().known_by_our_key()).await;
+    h.apply(sent.unwrap().with_send_key_reference()).await;
 }
