@@ -21,18 +21,16 @@ pub fn max_copies(channel: &Channel) -> u32 {
 /// Describes the worst case, each provider that usually does better, and each log that could make it worse.
 #[must_use]
 pub fn describe_copies(channel: &Channel) -> Vec<String> {
-    let providers = channel.providers.iter();
-    let mut lines = describe_counted_copies(channel);
-    for provider in providers {
-        let Some(risk) = describe_log_risk(provider, channel.max_sends) else {
-            continue;
-        };
-        if provider.trust_absence != AbsenceTrust::Never {
-            lines[0] = lines[0].replacen("worst case:", "worst case with an accurate log:", 1);
+    let mut heading = "worst case";
+    let mut risks = Vec::new();
+    for provider in &channel.providers {
+        let risk = describe_log_risk(provider, channel.max_sends);
+        if risk.is_some() && provider.trust_absence != AbsenceTrust::Never {
+            heading = "worst case with an accurate log";
         }
-        lines.push(risk);
+        risks.extend(risk);
     }
-    lines
+    [describe_counted_copies(channel, heading), risks].concat()
 }
 
 /// What a wrong "not found" can cause.
@@ -50,10 +48,12 @@ fn describe_log_risk(provider: &Provider, max_sends: u32) -> Option<String> {
     applies.then(|| format!("{name} has trust_absence = \"{trust}\": {risk}"))
 }
 
-fn describe_counted_copies(channel: &Channel) -> Vec<String> {
+fn describe_counted_copies(channel: &Channel, heading: &str) -> Vec<String> {
     let max = max_copies(channel);
     if max == 1 {
-        return vec!["worst case: one copy of a notification per recipient".to_owned()];
+        return vec![format!(
+            "{heading}: one copy of a notification per recipient"
+        )];
     }
     let because = if max > channel.resends.max {
         format!("the first, and {} sent while in doubt", max - 1)
@@ -61,7 +61,7 @@ fn describe_counted_copies(channel: &Channel) -> Vec<String> {
         "limited by max_sends".to_owned()
     };
     let mut lines = vec![format!(
-        "worst case: {max} copies of a notification per recipient ({because})"
+        "{heading}: {max} copies of a notification per recipient ({because})"
     )];
     let deadline = channel.resends.deadline(channel.expires_after);
     let providers = channel.providers.iter();

@@ -16,6 +16,7 @@ pub mod recipient;
 pub mod sanitize;
 pub mod send;
 pub mod stats;
+pub mod stored_text;
 
 pub use self::evidence::{
     capability, controls, export_summary, gap, log_record, matching, receipt, reconciliation,

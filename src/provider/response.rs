@@ -10,6 +10,7 @@ use super::retry_after::retry_after;
 use crate::domain::attribution::names_recipient;
 use crate::domain::outcome::{Blame, Doubt, NotSent, Outcome, UnclassifiedResponse};
 use crate::domain::sanitize::{sanitize, sanitize_lines};
+use crate::domain::stored_text;
 
 /// In characters. Real ids are shorter; this bounds what a hostile response can store.
 const MAX_ID_CHARS: usize = 200;
@@ -225,11 +226,7 @@ impl Response {
             "" => sanitize(&self.body, MAX_TEXT_CHARS),
             detail => sanitize(detail, MAX_TEXT_CHARS),
         };
-        let code = format!("{} {}", self.protocol, self.status);
-        match &*message {
-            "" => code,
-            message => format!("{code}: {message}"),
-        }
+        stored_text::response(self.protocol, self.status, &message)
     }
 }
 

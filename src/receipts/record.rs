@@ -12,6 +12,7 @@ use crate::domain::identity::{generation_of, notification_of};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::{Delivery, ReceiptEffect, ReceiptScope};
 use crate::domain::settle::Source;
+use crate::domain::stored_text;
 use crate::ledger::receipt::{DeliveryUpdate, IncomingReceipt, ReceiptHistoryEntry, ReceiptTarget};
 use crate::ledger::suppression::{ReceiptSuppression, SuppressionReason};
 use crate::ledger::transition::Move;
@@ -173,7 +174,13 @@ impl ReceiptRecorder {
                     at: incoming.receipt.at,
                 }
             }));
-            let detail = describe::history_text(incoming, subject.phase, effect, other);
+            let detail = stored_text::receipt(
+                &incoming.provider,
+                &incoming.receipt,
+                subject.phase,
+                effect,
+                other,
+            );
             if describe::needs_history_entry(incoming, effect, other) {
                 entries.push(ReceiptHistoryEntry {
                     id,

@@ -11,7 +11,7 @@ use crate::domain::outcome::{
 use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::policy::Policy;
 use crate::domain::resolve::{Case, Evidence, Verdict};
-use crate::ledger::reconcile::pages::RESENT_ON_ABSENCE;
+use crate::domain::stored_text::{self, RESENT_ON_ABSENCE};
 use crate::ledger::transition::Move;
 use crate::ledger::transition::takeover::StaleRow;
 use crate::section::values::format_duration as exact_duration;
@@ -180,9 +180,8 @@ pub(super) fn describe_evidence(row: &StaleRow, case: &Case) -> String {
         }
         Evidence::LookUp(LookupResult::Absent) => {
             let controls = describe_controls(case);
-            format!(
-                "asked {provider} for {key}: 0 messages, {age} after the last attempt{settle}{controls}"
-            )
+            let circumstances = format!("{age} after the last attempt{settle}{controls}");
+            stored_text::empty_lookup(provider, key, &circumstances)
         }
         Evidence::LookUp(LookupResult::Failed { text, .. }) => {
             format!("asked {provider} for {key} without a usable response: {text}")

@@ -15,6 +15,7 @@ use std::time::Duration;
 use super::outcome::{NotSent, Outcome};
 use super::phase::Phase;
 use super::regions::RegionFault;
+use crate::domain::stored_text::{self, WINDOW_CLOSED};
 
 /// How a notification comes to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,9 +45,6 @@ pub struct Guard {
 
 /// Why `only_to` blocks a notification.
 pub const NOT_IN_ONLY_TO: &str = "`only_to` of this channel does not name the recipient";
-
-/// Why `send_window` delays a notification.
-pub const WINDOW_CLOSED: &str = "`send_window` is closed";
 
 /// The first guard that blocks decides, so those that end a notification precede those that delay it.
 pub const GUARDS: &[Guard] = &[
@@ -103,14 +101,7 @@ pub const GUARDS: &[Guard] = &[
         ends_as: Some(Phase::Suppressed),
         blocks: |facts| {
             let key = facts.same_text_sent?;
-            let was = if facts.same_text_in_doubt {
-                "may have been"
-            } else {
-                "was"
-            };
-            Some(format!(
-                "the recipient {was} sent the same text under the key {key:?} (`same_text_within`)"
-            ))
+            Some(stored_text::same_text(key, facts.same_text_in_doubt))
         },
     },
     Guard {

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use super::outcome::{Blame, NotSent, Outcome};
+use crate::domain::stored_text;
 
 /// Different recipients with an equal refusal, and no acceptance in between, that make a run. Up to one fewer fail
 /// before an unknown account fault is recognized. A shorter run would often be chance.
@@ -17,9 +18,6 @@ pub const WINDOW: Duration = Duration::from_secs(15 * 60);
 
 /// The longest pause after a run. The provider may well accept other messages, which wait this long.
 pub const MAX_RUN_PAUSE: Duration = Duration::from_secs(4);
-
-/// The stored detail of a provider that a run made unavailable. It is a code that processes match: do not reword it.
-pub const RUN_DETAIL: &str = "repeated refusals";
 
 /// Words of a response that count for its signature. Diagnostics that differ per request come later.
 const SIGNATURE_WORDS: usize = 10;
@@ -149,7 +147,7 @@ impl Attribution {
                 opted_out: false,
                 // The response blamed the sender or the account, so its code says nothing about the recipient.
                 blames: Blame::Unknown,
-                error_code: super::error_code::in_response_text(&text),
+                error_code: stored_text::response_code(&text),
                 text: format!("{text} (the provider accepts other messages)"),
             },
             // A bound one returns to the resolver, as after any refusal.

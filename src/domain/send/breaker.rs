@@ -21,13 +21,6 @@ const PAUSES: Schedule = Schedule {
     max_retry_after: Duration::ZERO,
 };
 
-/// The stored detail of a provider that accepted messages but refused the account in receipts. Released workers match
-/// it.
-pub const RECEIPT_DETAIL: &str = "told in receipts";
-
-/// The stored detail of a provider that was available when an operator paused it. Released workers match it.
-pub const PAUSED_DETAIL: &str = "paused";
-
 /// The pause before probing a provider whose receipts refuse the account. Each probe may lose a message.
 pub const RECEIPT_TRIP_PAUSE: Duration = Duration::from_secs(5 * 60);
 

@@ -23,42 +23,9 @@ pub fn clean(code: &str) -> Option<String> {
         .then(|| code.to_owned())
 }
 
-/// The code in a response's text, such as `HTTP 400: 21606 Invalid sender`, or else its status, such as `http_400`. For
-/// a refusal that was first attributed to the account, and so has only its text.
-#[must_use]
-pub fn in_response_text(text: &str) -> Option<String> {
-    let mut words = text.split([' ', ':']).filter(|word| !word.is_empty());
-    let (protocol, status) = (words.next()?, words.next()?.parse::<u16>().ok()?);
-    let is_numeric = |word: &&str| word.split('.').all(|part| part.parse::<u32>().is_ok());
-    let code = words.next().filter(is_numeric).and_then(clean);
-    code.or_else(|| clean(&format!("{}_{status}", protocol.to_lowercase())))
-}
-
-/// The status with which a response's text begins, such as `HTTP 401` or `SMTP 535`.
-#[must_use]
-pub fn response_status(text: &str) -> Option<&str> {
-    let status = text.split(':').next()?;
-    let (protocol, code) = status.split_once(' ')?;
-    (matches!(protocol, "HTTP" | "SMTP") && code.parse::<u16>().is_ok()).then_some(status)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_response_text_yields_its_numeric_code_or_its_status() {
-        for (text, code) in [
-            ("HTTP 400: 21606 Invalid sender", Some("21606")),
-            ("SMTP 550: 5.7.1 Denied", Some("5.7.1")),
-            ("HTTP 401: bad key 17", Some("http_401")),
-            ("HTTP 403: 491711110009 is barred", Some("http_403")),
-            ("HTTP 403", Some("http_403")),
-            ("no token", None),
-        ] {
-            assert_eq!(in_response_text(text).as_deref(), code, "{text}");
-        }
-    }
 
     #[test]
     fn codes_are_kept_and_personal_data_is_not() {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::domain::capability::Dedupe;
 use crate::domain::notification::Notification;
 use crate::domain::sanitize::redact_message;
+use crate::domain::stored_text;
 
 /// The outcome of one send attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -342,13 +343,7 @@ pub fn label(outcome: &Outcome) -> &'static str {
 /// The provider's message, and a description of the outcome for the history.
 #[must_use]
 pub fn describe(outcome: &Outcome) -> (&str, String) {
-    let join = |description: &str, text: &str| {
-        if text.is_empty() {
-            description.to_owned()
-        } else {
-            format!("{description}: {text}")
-        }
-    };
+    let join = stored_text::with_provider_text;
     match outcome {
         Outcome::Accepted { already: true, .. } => ("", "the provider has it already".into()),
         Outcome::Accepted { .. } => ("", "accepted".into()),

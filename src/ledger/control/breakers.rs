@@ -8,9 +8,10 @@ use uuid::Uuid;
 use super::blocks::{self, BlockedRange};
 use super::pauses::{Pause, PauseTarget};
 use super::routes::{AvoidedRoute, FailingProvider};
-use crate::domain::breaker::{RECEIPT_DETAIL, RECEIPT_TRIP_PAUSE, TripCause};
+use crate::domain::breaker::{RECEIPT_TRIP_PAUSE, TripCause};
 use crate::domain::mailbox;
 use crate::domain::route::CountryRoute;
+use crate::domain::stored_text::RECEIPT_DETAIL;
 use crate::ledger::claim::content::read_content;
 use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 

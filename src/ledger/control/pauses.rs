@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 
-use crate::domain::breaker::PAUSED_DETAIL;
 use crate::domain::outcome::codes;
+use crate::domain::stored_text::PAUSED_DETAIL;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 codes! {

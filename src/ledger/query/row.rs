@@ -8,6 +8,7 @@ use crate::domain::identity;
 use crate::domain::outcome::{Doubt, NotSent};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
+use crate::domain::stored_text;
 use crate::ledger::claim::submission::NO_RECIPIENT;
 
 /// A notification's current state, without content. The recipient must be masked before it is printed.
@@ -167,7 +168,7 @@ impl Row {
         let text = self.last_text.as_deref().unwrap_or_default();
         self.phase == Phase::Suppressed
             && (self.reason.as_deref() == Some(NotSent::SameText.as_str())
-                || text.contains(" sent the same text"))
+                || stored_text::is_same_text(text))
     }
 
     /// `expires_at` has passed.

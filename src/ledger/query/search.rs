@@ -11,8 +11,8 @@ use super::stuck::MAX_DETAIL_MATCHES;
 use super::time_ranges::{TimeRange, TimeRangeCursor};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
+use crate::domain::stored_text::ERASED_DETAIL;
 use crate::ledger::claim::content::metadata_probes;
-use crate::ledger::retention::erase::ERASED_DETAIL;
 use crate::ledger::schema::indexes::{BY_KEY, BY_METADATA, BY_RECEIPT, BY_RECIPIENT, BY_STREAM};
 use crate::ledger::{Ledger, LedgerError};
 

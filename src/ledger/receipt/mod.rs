@@ -8,10 +8,10 @@ use std::sync::Arc;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use super::retention::erase::ERASED_DETAIL;
 use super::{Ledger, LedgerError, count};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::{Delivery, Receipt};
+use crate::domain::stored_text::ERASED_DETAIL;
 
 /// A receipt and its provider.
 #[derive(Clone, Debug)]

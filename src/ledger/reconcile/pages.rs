@@ -9,6 +9,7 @@ use super::runs::RunClaim;
 use crate::domain::matching::{DueTimes, Period};
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
+use crate::domain::stored_text::RESENT_ON_ABSENCE;
 use crate::ledger::claim::content::{read_content, read_segments};
 use crate::ledger::{Ledger, LedgerError, count};
 
@@ -20,9 +21,6 @@ const WITHIN_RECIPIENT: i64 = 0xffff_ffff;
 
 /// One more than the highest position.
 pub const END_POSITION: i64 = 1 << 52;
-
-/// Marks a resend after "not found" in the history, which is its only record. Stored histories have this text.
-pub const RESENT_ON_ABSENCE: &str = "proved not sent, sent again";
 
 /// Notifications, and all records that could belong to them.
 #[derive(Clone, Debug, Default)]

@@ -7,13 +7,10 @@ use uuid::Uuid;
 use super::tombstone::Tombstone;
 use crate::domain::notification::Kind;
 use crate::domain::sanitize::redact;
+use crate::domain::stored_text::ERASED_DETAIL;
 use crate::ledger::claim::content::read_content;
 use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::{Ledger, LedgerError};
-
-/// Replaces history details: providers echo recipients and content, and operators write names into reasons. A stored
-/// code that must never change: released programs write it, and the search by delivery status matches it.
-pub(crate) const ERASED_DETAIL: &str = "erased";
 
 /// Quarantined messages in one statement.
 const PAGE: i64 = 200;

@@ -14,12 +14,12 @@ use super::status::OVERDUE_AFTER;
 use super::status::outages::{Outages, describe_pause_with_command, describe_provider};
 use super::suppress::{SUPPRESSED, blocks};
 use crate::config::ConfiguredNames;
-use crate::domain::gate::WINDOW_CLOSED;
 use crate::domain::mailbox;
 use crate::domain::notification::{Content, Kind};
 use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
 use crate::domain::sanitize::{redact_message, sanitize};
+use crate::domain::stored_text;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::{HistoryEntry, Row};
@@ -299,7 +299,10 @@ async fn budget_delay(
 
 /// Whether the send gate has postponed the row because the window was closed.
 fn waits_for_window(row: &Row) -> bool {
-    let was_blocked = (row.last_text.as_ref()).is_some_and(|text| text.contains(WINDOW_CLOSED));
+    let was_blocked = row
+        .last_text
+        .as_deref()
+        .is_some_and(stored_text::is_window_closed);
     was_blocked && row.phase == Phase::Queued && row.due_at.is_some_and(|due| due > row.now)
 }
 

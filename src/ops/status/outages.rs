@@ -4,10 +4,10 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use crate::config::ConfiguredNames;
-use crate::domain::attribution::RUN_DETAIL;
-use crate::domain::breaker::{PAUSED_DETAIL, TripCause};
+use crate::domain::breaker::TripCause;
 use crate::domain::outcome::NotSent;
 use crate::domain::sanitize::sanitize;
+use crate::domain::stored_text::{PAUSED_DETAIL, RUN_DETAIL};
 use crate::ledger::control::breakers::UnavailableProvider;
 use crate::ledger::control::pauses::{Pause, PauseTarget};
 use crate::ledger::control::routes::{AvoidedRoute, FailingProvider};

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use super::FAILURE_LOG_INTERVAL;
 use crate::domain::attribution::MAX_RUN_PAUSE;
 use crate::domain::breaker::{
-    Availability, FAILURE_THRESHOLD, HealthSignal, RECEIPT_DETAIL, RECEIPT_WAIT, TripCause,
-    health_signal, pause,
+    Availability, FAILURE_THRESHOLD, HealthSignal, RECEIPT_WAIT, TripCause, health_signal, pause,
 };
 use crate::domain::outcome::{NotSent, Outcome};
 use crate::domain::schedule::Schedule;
+use crate::domain::stored_text::RECEIPT_DETAIL;
 use crate::ledger::control::breakers::UnavailableProvider;
 
 /// The permission to make one request.

@@ -23,6 +23,7 @@ mod reschedule;
 mod retention;
 mod search_path;
 mod sequences;
+mod stored_text;
 mod tls;
 
 use std::sync::Arc;
