@@ -93,12 +93,16 @@ fn other_counts(report: &Reconciliation) -> String {
     let lines = [
         ("In ledger and log", counts.matched),
         ("Delivery states without a receipt", counts.deliveries),
+        ("Recipients newly suppressed", counts.suppressions),
         ("STOP and START texts", counts.keywords),
         (
             "STOP and START texts to other numbers",
             counts.skipped_keywords,
         ),
-        ("Extra copies, counted or not", counts.extra_copies),
+        (
+            "Duplicates, including deliberate resends",
+            counts.extra_copies,
+        ),
         ("Earlier sends and other attempts", counts.other_attempts),
         ("Still in doubt", counts.in_doubt),
         (

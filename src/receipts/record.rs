@@ -139,6 +139,14 @@ impl ReceiptRecorder {
     /// # Errors
     /// On a database error, the batch may be partly written and the provider has to retry.
     pub async fn record(&self, batch: &[IncomingReceipt]) -> Result<Vec<bool>, LedgerError> {
+        Ok(self.record_and_count(batch).await?.0)
+    }
+
+    /// Like [`Self::record`], and also returns the number of new suppressions.
+    pub(crate) async fn record_and_count(
+        &self,
+        batch: &[IncomingReceipt],
+    ) -> Result<(Vec<bool>, u64), LedgerError> {
         let ids = self.match_rows(batch).await?;
         let subjects = self.ledger.record_deliveries(&updates(batch, &ids)).await?;
         let matched = batch.iter().zip(&ids);
@@ -194,8 +202,9 @@ impl ReceiptRecorder {
                 moves.entry(id).or_insert_with(|| sent(id, subject, detail));
             }
         }
+        let mut suppressed = 0;
         if !suppressions.is_empty() {
-            self.ledger.suppress_recipients(&suppressions).await?;
+            suppressed = self.ledger.suppress_recipients(&suppressions).await?;
         }
         let moves: Vec<Move> = moves.into_values().flatten().collect();
         if !moves.is_empty() {
@@ -205,7 +214,7 @@ impl ReceiptRecorder {
         if !entries.is_empty() {
             self.ledger.add_receipt_history(&entries).await?;
         }
-        Ok(found)
+        Ok((found, suppressed))
     }
 
     /// Finds each receipt's row by our reference, or else by the provider's id.

@@ -1,5 +1,7 @@
 //! What became of each line of a provider's export.
 
+use std::collections::HashSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::matching::Period;
@@ -27,6 +29,9 @@ pub struct ExportSummary {
     /// In a relay's log, the times of the earliest and the latest line of any program.
     #[serde(skip)]
     pub log_period: Option<Period>,
+    /// In a relay's log, the addresses with a delivery after their last hard bounce.
+    #[serde(skip)]
+    pub recovered: HashSet<String>,
 }
 
 impl ExportSummary {

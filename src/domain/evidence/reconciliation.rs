@@ -73,6 +73,8 @@ pub struct ReconciliationCounts {
     pub settled: u64,
     /// Delivery states that no receipt had brought.
     pub deliveries: u64,
+    /// Suppressions that those added. Always 0 in a dry run.
+    pub suppressions: u64,
     /// Inbound texts that opt out or in, whether or not they were known.
     pub keywords: u64,
     /// Such texts that were not applied, because their number is not known to be ours.

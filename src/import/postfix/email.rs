@@ -29,6 +29,8 @@ pub struct RelayRecord {
     /// Its `text` is the Message-ID. It is `rejected` unless the log proves its acceptance, and then has a `delivery`
     /// only if it can no longer go out.
     pub record: LogRecord,
+    /// When the next server accepted it.
+    pub delivered_at: Option<DateTime<Utc>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -54,6 +56,7 @@ pub(super) struct Target {
     to: String,
     /// The address before aliases and rewriting.
     recipient: String,
+    at: DateTime<Utc>,
     delivery: Delivery,
     code: Option<String>,
     next_id: Option<String>,
@@ -89,7 +92,9 @@ impl Email {
                 self.give_up();
             }
             Event::Deleted => self.give_up(),
-            Event::Removed => {}
+            // The queue manager removes no email that has an address left to try.
+            Event::DeletedOrRemoved if self.is_accepted => self.give_up(),
+            Event::DeletedOrRemoved | Event::Removed => {}
         }
     }
 
@@ -102,6 +107,7 @@ impl Email {
         let target = Target {
             to: normalize_recipient(attempt.to),
             recipient: normalize_recipient(attempt.recipient),
+            at,
             delivery: attempt.delivery,
             code: code.and_then(error_code::clean),
             next_id: attempt.next_id.map(Into::into),
@@ -169,7 +175,7 @@ impl Email {
 
     fn key(&self) -> Option<uuid::Uuid> {
         let (key, _) = self.message_id.as_ref()?.split_once('@')?;
-        send_key(key.strip_prefix('<')?)
+        send_key(key.strip_prefix('<')?).filter(|key| key.get_variant() == uuid::Variant::RFC4122)
     }
 
     fn add_records(mut self, records: &mut Vec<RelayRecord>) {
@@ -188,12 +194,11 @@ impl Email {
         };
         let line = self.line;
         if self.targets.is_empty() {
-            records.extend(
-                record
-                    .text
-                    .is_some()
-                    .then_some(RelayRecord { line, record }),
-            );
+            records.extend(record.text.is_some().then_some(RelayRecord {
+                line,
+                record,
+                delivered_at: None,
+            }));
             return;
         }
         self.targets.sort_by(|a, b| a.recipient.cmp(&b.recipient));
@@ -214,7 +219,15 @@ impl Email {
                 error_code: code.clone().or_else(deferred),
                 ..record.clone()
             };
-            records.push(RelayRecord { line, record });
+            let delivered = targets
+                .iter()
+                .filter(|it| it.delivery == Delivery::Delivered);
+            let delivered_at = delivered.map(|it| it.at).max();
+            records.push(RelayRecord {
+                line,
+                record,
+                delivered_at,
+            });
         }
     }
 }

@@ -17,6 +17,9 @@ const MAX_ADDRESS: usize = 320;
 /// The longest Message-ID, in bytes: more than a header line.
 const MAX_MESSAGE_ID: usize = 1000;
 
+/// The daemon of a line that names none.
+const UNNAMED: &str = "";
+
 pub(super) enum LineKind<'a> {
     Event(&'a str, Event<'a>),
     /// It is damaged, or reports that lines were lost.
@@ -43,6 +46,8 @@ pub(super) enum Event<'a> {
     /// An administrator has deleted it.
     Deleted,
     Removed,
+    /// One of those two, in a log without the daemons' names.
+    DeletedOrRemoved,
 }
 
 /// A delivery attempt for one address.
@@ -65,32 +70,64 @@ pub(super) fn classify<'a>(line: &SyslogLine<'a>) -> LineKind<'a> {
     if reports_loss(line) {
         return LineKind::Unreadable;
     }
-    // `syslog_name` can be anything, but the daemon's name always follows it.
-    let daemon = line.program.rsplit_once('/').map(|(_, daemon)| daemon);
-    let about = line.text.split_once(": ").filter(|(id, _)| is_queue_id(id));
-    let Some((daemon, (id, text))) = daemon.zip(about) else {
-        return LineKind::Unrelated;
-    };
+    let (id, text) = line.text.split_once(": ").unwrap_or_default();
     let (verb, rest) = text.split_once(['=', ':']).unwrap_or((text, ""));
+    // `syslog_name` can be anything, and the daemon's name follows it. rsyslog's RFC 5424 template drops that.
+    let daemon = line.program.rsplit_once('/').map(|(_, daemon)| daemon);
+    let daemon = daemon.or(line.is_postfix().then_some(UNNAMED));
+    let Some(daemon) = daemon.filter(|_| is_queue_id(id)) else {
+        // An email must not look absent because its program or queue id is unusual.
+        let is_email = verb == "message-id" && (line.is_postfix() || is_queue_id(id));
+        return if is_email {
+            LineKind::Unreadable
+        } else {
+            LineKind::Unrelated
+        };
+    };
     let event = match (daemon, verb) {
-        ("smtpd" | "qmqpd", "client") | ("pickup", "uid") => Some(Event::Opened {
-            requeued_from: word_after(rest, "> orig_id="),
-        }),
-        ("cleanup", "message-id") => Some(Event::MessageId(truncate(rest, MAX_MESSAGE_ID))),
+        ("smtpd" | "qmqpd" | UNNAMED, "client") | ("pickup" | UNNAMED, "uid") => {
+            Some(Event::Opened {
+                requeued_from: word_after(rest, "> orig_id="),
+            })
+        }
+        ("cleanup" | UNNAMED, "message-id") => {
+            Some(Event::MessageId(truncate(rest, MAX_MESSAGE_ID)))
+        }
+        (_, "message-id") => None,
         // The other recipients may still get it.
-        ("smtpd", "reject" | "milter-reject") if rest.starts_with(" RCPT") => {
+        ("smtpd" | UNNAMED, "reject" | "milter-reject") if rest.starts_with(" RCPT") => {
             return LineKind::Unrelated;
         }
-        ("smtpd" | "cleanup", "reject" | "milter-reject" | "discard" | "milter-discard") => {
-            Some(Event::Rejected)
-        }
-        ("qmgr" | "oqmgr", "from") => queue_manager_event(rest),
+        (
+            "smtpd" | "cleanup" | UNNAMED,
+            "reject" | "milter-reject" | "discard" | "milter-discard",
+        ) => Some(Event::Rejected),
+        ("qmgr" | "oqmgr" | UNNAMED, "from") => queue_manager_event(rest),
         ("postsuper", "removed") => Some(Event::Deleted),
+        (UNNAMED, "removed") => Some(Event::DeletedOrRemoved),
         (_, "removed") => Some(Event::Removed),
         (_, "to") => return attempt(daemon, id, rest).unwrap_or(LineKind::Unreadable),
         _ => return LineKind::Unrelated,
     };
     event.map_or(LineKind::Unreadable, |event| LineKind::Event(id, event))
+}
+
+/// Whether text that could not be parsed may be part of a line about an email.
+pub(super) fn resembles_postfix(text: &str) -> bool {
+    let fields = [
+        ": client=",
+        "message-id=",
+        "from=<",
+        "to=<",
+        "nrcpt=",
+        ", dsn=",
+    ];
+    // `postfix/postlog: starting …` goes to a container's standard error, without time or process id.
+    let is_tag = |word: &str| {
+        word.starts_with("postfix")
+            && (word.ends_with("]:") || (word.contains('/') && !word.ends_with(':')))
+    };
+    fields.iter().any(|it| text.contains(it)) || text.split(' ').any(is_tag)
 }
 
 /// Whether the logger says that it has dropped lines.
@@ -126,7 +163,9 @@ fn attempt<'a>(daemon: &str, id: &'a str, text: &'a str) -> Option<LineKind<'a>>
     let (relay, code) = (field(fields, "relay")?, field(fields, "dsn")?);
     let seconds: u32 = field(fields, "delay")?.split('.').next()?.parse().ok()?;
     let delivery = match status {
-        "sent" if daemon == "discard" => Delivery::Undelivered,
+        "sent" if daemon == "discard" || (daemon == UNNAMED && relay == "none") => {
+            Delivery::Undelivered
+        }
         "sent" => Delivery::Delivered,
         "deferred" | "SOFTBOUNCE" => Delivery::Forwarded,
         "bounced" if is_hard_bounce(code, reason) => Delivery::Bounced,
@@ -143,7 +182,10 @@ fn attempt<'a>(daemon: &str, id: &'a str, text: &'a str) -> Option<LineKind<'a>>
         delivery,
         code,
         next_id: next_id.filter(|_| delivery == Delivery::Delivered),
-        is_local: daemon == "pipe" || relay.contains("[127.") || relay.contains("[::1]"),
+        is_local: daemon == "pipe"
+            || (daemon == UNNAMED && !relay.contains('['))
+            || relay.contains("[127.")
+            || relay.contains("[::1]"),
     };
     Some(LineKind::Event(id, Event::Attempt(attempt)))
 }

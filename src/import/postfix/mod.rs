@@ -1,32 +1,35 @@
 //! Reads the log of a Postfix relay as log records: one for each email and original recipient.
 //!
-//! `syslog` splits and dates a line, `event` interprets it, `queue` collects the lines of each queue id, and `email`
-//! joins the queue ids of one email. `owner` finds the notification of a record that has no send key.
+//! `form` recognizes a file, `syslog` splits and dates a line, `event` interprets it, `queue` collects the lines of each
+//! queue id, and `email` joins the queue ids of one email. `owner` finds the notification of a record that has no send key.
 
 mod email;
 mod event;
+mod form;
+#[cfg(test)]
+mod form_tests;
 mod owner;
 mod queue;
 mod syslog;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
-use std::io;
+use std::collections::{HashMap, VecDeque};
+use std::io::{self, BufRead};
 
 use chrono::{DateTime, Utc};
+use encoding_rs::Encoding;
 
 pub use self::email::RelayRecord;
-use self::event::LineKind;
+use self::event::{Event, LineKind, resembles_postfix};
+use self::form::{FileStart, LogForm, inspect};
 pub(crate) use self::owner::{MESSAGE_ID_FIELD, Owner, RelayMatcher, RelayedEmail};
 use self::queue::Queue;
-use self::syslog::{Clock, SyslogLine};
-use super::proof::Zone;
+use self::syslog::Clock;
+use super::proof::{Zone, normalize_recipient};
 use super::sheet::lines::Lines;
+use crate::domain::evidence::receipt::Delivery;
 use crate::domain::export_summary::ExportSummary;
-
-/// The lines of a file that show whether it is a system log.
-const SAMPLE_LINES: usize = 20;
 
 /// Lines per page.
 const PAGE_LINES: usize = 10_000;
@@ -34,22 +37,19 @@ const PAGE_LINES: usize = 10_000;
 /// A log that is being read, from one or more files.
 pub(crate) struct PostfixLog<'a> {
     /// The oldest first.
-    files: VecDeque<Lines<'a>>,
+    files: VecDeque<(LogForm, Lines<'a>)>,
     clock: Clock,
     queue: Queue,
+    /// The time of each named container's first line of Postfix.
+    container_starts: HashMap<String, DateTime<Utc>>,
+    /// The times of the last hard bounce and the last delivery, for each address that has bounced.
+    bounces: HashMap<String, [Option<DateTime<Utc>>; 2]>,
     /// Lines are numbered through all files.
     number: u64,
     /// Counts the pages so far.
     pub(crate) summary: ExportSummary,
     has_postfix_lines: bool,
     is_finished: bool,
-}
-
-/// What the first lines of a file show.
-enum FileStart {
-    Empty,
-    SystemLog(DateTime<Utc>),
-    Other,
 }
 
 /// The files that an operator has named.
@@ -64,16 +64,27 @@ pub(crate) enum Detected<'a> {
 ///
 /// # Errors
 /// If a file is unreadable, or one of several is not a system log.
-pub(crate) fn detect(
-    files: Vec<Lines<'_>>,
+pub(crate) fn detect<'a>(
+    files: Vec<Box<dyn BufRead + 'a>>,
+    encoding: Option<&'static Encoding>,
     zone: Option<Zone>,
     now: DateTime<Utc>,
-) -> io::Result<Detected<'_>> {
+) -> io::Result<Detected<'a>> {
     let (mut clock, mut logs, is_single) = (Clock::new(zone, now), Vec::new(), files.len() == 1);
-    for (mut file, position) in files.into_iter().zip(1..) {
-        match inspect(&mut file, &mut clock)? {
-            FileStart::SystemLog(start) => logs.push((start, file)),
-            FileStart::Empty | FileStart::Other if is_single => return Ok(Detected::Other(file)),
+    for (file, position) in files.into_iter().zip(1..) {
+        let locate = |error| {
+            if is_single {
+                error
+            } else {
+                io::Error::other(format!("file {position}: {error}"))
+            }
+        };
+        let mut file = Lines::allowing_json(file, encoding).map_err(locate)?;
+        match inspect(&mut file, &mut clock).map_err(locate)? {
+            FileStart::SystemLog(start, form) => logs.push((start, (form, file))),
+            FileStart::Empty | FileStart::Other if is_single => {
+                return file.refuse_json().map(Detected::Other);
+            }
             // As after a rotation.
             FileStart::Empty => {}
             FileStart::Other => {
@@ -84,11 +95,12 @@ pub(crate) fn detect(
         }
     }
     logs.sort_by_key(|(start, _)| *start);
-    clock.rewind();
     Ok(Detected::Postfix(Box::new(PostfixLog {
         files: logs.into_iter().map(|(_, file)| file).collect(),
         clock,
         queue: Queue::default(),
+        bounces: HashMap::new(),
+        container_starts: HashMap::new(),
         number: 0,
         summary: ExportSummary::default(),
         has_postfix_lines: false,
@@ -101,8 +113,8 @@ pub(crate) fn detect(
 /// # Errors
 /// If it is not a Postfix log.
 pub fn read_all(log: &[u8], now: DateTime<Utc>) -> io::Result<(Vec<RelayRecord>, ExportSummary)> {
-    let file = Lines::new(Box::new(log), None)?;
-    let Detected::Postfix(mut log) = detect(vec![file], Some(Zone::UTC), now)? else {
+    let Detected::Postfix(mut log) = detect(vec![Box::new(log)], None, Some(Zone::UTC), now)?
+    else {
         return Err(io::Error::other("is not a system log"));
     };
     let mut records = Vec::new();
@@ -110,26 +122,6 @@ pub fn read_all(log: &[u8], now: DateTime<Utc>) -> io::Result<(Vec<RelayRecord>,
         records.extend(page);
     }
     Ok((records, log.summary))
-}
-
-/// Most of the first lines must be log lines, since a text in an export may quote one.
-fn inspect(file: &mut Lines<'_>, clock: &mut Clock) -> io::Result<FileStart> {
-    let lines = std::iter::from_fn(|| file.next().transpose());
-    let sample = lines.take(SAMPLE_LINES).collect::<io::Result<Vec<_>>>()?;
-    // journalctl adds lines such as "-- Boot … --", and indents continuation lines.
-    let texts = sample.iter().map(|line| &*line.text);
-    let texts = texts.filter(|it| !it.is_empty() && !it.starts_with("-- ") && !it.starts_with(' '));
-    clock.rewind();
-    let times: Vec<_> = texts
-        .map(|text| clock.read(SyslogLine::parse(text)?.stamp))
-        .collect();
-    let start = match times.iter().flatten().collect::<Vec<_>>() {
-        dated if dated.len() * 2 > times.len() => FileStart::SystemLog(*dated[0]),
-        _ if times.is_empty() && sample.len() < SAMPLE_LINES => FileStart::Empty,
-        _ => FileStart::Other,
-    };
-    file.push_back(sample.into_iter());
-    Ok(start)
 }
 
 impl PostfixLog<'_> {
@@ -155,52 +147,112 @@ impl PostfixLog<'_> {
         if self.is_finished {
             return Ok(None);
         }
+        let records = self.read_page()?;
+        for RelayRecord {
+            record,
+            delivered_at,
+            ..
+        } in &records
+        {
+            if let Some([_, last]) = record.to.as_ref().and_then(|to| self.bounces.get_mut(to)) {
+                *last = (*delivered_at).max(*last);
+            }
+        }
+        if self.is_finished {
+            let recovered = self
+                .bounces
+                .drain()
+                .filter(|(_, [bounce, delivery])| delivery > bounce);
+            self.summary.recovered = recovered.map(|(to, _)| to).collect();
+        }
+        Ok(Some(records))
+    }
+
+    fn read_page(&mut self) -> io::Result<Vec<RelayRecord>> {
         for _ in 0..PAGE_LINES {
-            let Some(file) = self.files.front_mut() else {
-                return self.finish().map(Some);
+            let Some(&mut (form, ref mut file)) = self.files.front_mut() else {
+                return self.finish();
             };
             match file.next()? {
-                Some(line) => self.read_line(&line.text),
+                Some(line) => self.read_line(form, &line.text),
                 None => drop(self.files.pop_front()),
             }
         }
-        Ok(Some(self.queue.take_settled()))
+        Ok(self.queue.take_settled())
     }
 
     fn finish(&mut self) -> io::Result<Vec<RelayRecord>> {
         self.is_finished = true;
-        match self.has_postfix_lines {
-            true => Ok(self.queue.take_all()),
-            false => Err(io::Error::other(
-                "has no lines of Postfix. Use the relay's mail log, or `journalctl --facility mail`",
-            )),
+        if let Some((first, _)) = &mut self.summary.log_period {
+            // A restarted container has lost its earlier lines.
+            *first = self
+                .container_starts
+                .values()
+                .copied()
+                .fold(*first, Ord::max);
         }
+        if self.has_postfix_lines {
+            return Ok(self.queue.take_all());
+        }
+        Err(io::Error::other(match self.summary.unreadable {
+            0 => {
+                "has no lines of Postfix. Use the relay's mail log, or `journalctl --facility mail`"
+            }
+            _ => form::UNKNOWN_FORM,
+        }))
     }
 
-    fn read_line(&mut self, text: &str) {
+    fn read_line(&mut self, form: LogForm, text: &str) {
         self.number += 1;
         if text.trim().is_empty() {
             return;
         }
-        let dated = SyslogLine::parse(text).and_then(|it| Some((it, self.clock.read(it.stamp)?)));
+        let text = form.decode(text);
+        let dated = form
+            .parse(&text)
+            .and_then(|it| Some((it, self.clock.read(it.stamp)?)));
         let Some((line, at)) = dated else {
-            match text.contains("postfix") && !text.starts_with(' ') {
-                true => self.summary.count_unreadable(self.number),
-                false => self.summary.skipped.unrelated += 1,
+            if resembles_postfix(&text) {
+                self.summary.count_unreadable(self.number);
+            } else {
+                self.summary.skipped.unrelated += 1;
             }
             return;
         };
-        let (first, last) = self.summary.log_period.unwrap_or((at, at));
-        self.summary.log_period = Some((first.min(at), last.max(at)));
-        self.has_postfix_lines |= line.program.starts_with("postfix");
-        match event::classify(&line) {
+        let kind = event::classify(&line);
+        let is_postfix = line.is_postfix() || matches!(kind, LineKind::Event(..));
+        self.has_postfix_lines |= is_postfix;
+        // Another container may have kept more of its log than the relay.
+        if is_postfix || line.container.is_empty() {
+            let (first, last) = self.summary.log_period.unwrap_or((at, at));
+            self.summary.log_period = Some((first.min(at), last.max(at)));
+        }
+        if is_postfix && !line.container.is_empty() {
+            self.container_starts
+                .entry(line.container.to_owned())
+                .or_insert(at);
+        }
+        match kind {
             LineKind::Event(id, event) => {
-                self.has_postfix_lines = true;
+                if let Event::Attempt(attempt) = &event
+                    && attempt.delivery == Delivery::Bounced
+                {
+                    let [last, _] = self
+                        .bounces
+                        .entry(normalize_recipient(attempt.to))
+                        .or_default();
+                    *last = Some(at).max(*last);
+                }
                 self.summary.read += 1;
-                self.queue.apply((line.host, id), event, self.number, at);
+                let host = [line.container, line.host].join(" ");
+                self.queue.apply((&host, id), event, self.number, at);
             }
-            LineKind::Unreadable => self.summary.count_unreadable(self.number),
-            LineKind::Unrelated => self.summary.skipped.unrelated += 1,
+            LineKind::Unrelated if !form::is_nested(line.text) => {
+                self.summary.skipped.unrelated += 1
+            }
+            LineKind::Unrelated | LineKind::Unreadable => {
+                self.summary.count_unreadable(self.number)
+            }
         }
     }
 }

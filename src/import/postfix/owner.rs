@@ -58,9 +58,18 @@ impl<'a> RelayMatcher<'a> {
         }
     }
 
-    pub(crate) fn owner(&self, email: RelayedEmail<'_>) -> Owner {
+    pub(crate) fn owner(&self, mut email: RelayedEmail<'_>) -> Owner {
+        // Its line may be cut off, so it may be that of any notification of its time.
+        let partial_id = email
+            .message_id
+            .take_if(|id| id.starts_with('<') && !id.contains('>'));
+        let all: Vec<Candidate<'a>>;
         let candidates = match email.to {
             Some(to) => self.by_recipient.get(to),
+            None if partial_id.is_some() => {
+                all = self.by_recipient.values().flatten().copied().collect();
+                Some(&all)
+            }
             None => email.message_id.and_then(|id| self.by_message_id.get(id)),
         };
         let could_be = |(row, message_id): &&Candidate<'_>| {

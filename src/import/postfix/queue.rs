@@ -56,7 +56,10 @@ impl Queue {
             let next = known.find(|next| next.id == next_id);
             email.message_id = next.and_then(|next| next.message_id.clone());
         }
-        let is_last = matches!(event, Event::Removed | Event::Deleted);
+        let is_last = matches!(
+            event,
+            Event::Removed | Event::Deleted | Event::DeletedOrRemoved
+        );
         email.apply(event, at);
         if is_last {
             self.finished.push(email);

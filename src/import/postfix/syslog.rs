@@ -4,7 +4,7 @@ use chrono::{
     DateTime, Datelike as _, Local, MappedLocalTime, NaiveDateTime, TimeDelta, TimeZone as _, Utc,
 };
 
-use crate::import::proof::Zone;
+use crate::import::proof::{Zone, parse_time};
 
 /// How far a local time may be ahead of UTC, with room for a wrong clock.
 const MAX_AHEAD: TimeDelta = TimeDelta::days(1);
@@ -12,10 +12,16 @@ const MAX_AHEAD: TimeDelta = TimeDelta::days(1);
 /// How far a line may be dated before the previous one, unless the clocks were set back.
 const MAX_DISORDER: TimeDelta = TimeDelta::minutes(1);
 
+const LEVELS: [&str; 10] = [
+    "debug", "info", "notice", "warn", "warning", "err", "error", "crit", "alert", "emerg",
+];
+
 /// `Dec 29 08:58:06 relay postfix/qmgr[20003]: F17499A45D8: removed`
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SyslogLine<'a> {
     pub(super) stamp: &'a str,
+    /// Empty unless the file names one, as is `host`.
+    pub(super) container: &'a str,
     pub(super) host: &'a str,
     /// Without the process id.
     pub(super) program: &'a str,
@@ -23,27 +29,79 @@ pub(super) struct SyslogLine<'a> {
 }
 
 impl<'a> SyslogLine<'a> {
+    /// Reads `[<PRIORITY>]TIME [HOST] [LEVEL] PROGRAM: TEXT`, or RFC 5424.
     pub(super) fn parse(line: &'a str) -> Option<Self> {
-        // A crash, or a rotation by truncation, leaves NULs.
-        let line = line.trim_start_matches('\0');
-        let is_iso = line.starts_with(|c: char| c.is_ascii_digit());
+        let mut line = line.trim_end();
+        if line.starts_with('<') {
+            (_, line) = line.split_once('>')?;
+            if let Some(rest) = line.strip_prefix("1 ") {
+                return Self::parse_rfc5424(rest);
+            }
+        }
         let mut rest = line;
-        for _ in 0..if is_iso { 1 } else { 3 } {
-            rest = rest.split_once(' ')?.1.trim_start_matches(' ');
+        let further_words = match take_word(&mut rest)? {
+            "Mon" | "Tue" | "Wed" | "Thu" | "Fri" | "Sat" | "Sun" => 3,
+            word if word.ends_with(':') => return None,
+            word if word.starts_with(|c: char| c.is_ascii_digit()) => 0,
+            word => word.parse::<chrono::Month>().map(|_| 2).ok()?,
+        };
+        for _ in 0..further_words {
+            take_word(&mut rest)?;
         }
         let stamp = line[..line.len() - rest.len()].trim_end();
-        let (host, rest) = rest.split_once(' ')?;
-        let (tag, text) = rest.split_once(' ').unwrap_or((rest, ""));
+        let (mut host, mut tag) = ("", take_word(&mut rest)?);
+        let is_time = tag.contains(':') && tag.contains('-');
+        if !tag.ends_with(':') && !is_level(tag) && !is_time {
+            (host, tag) = (tag, take_word(&mut rest)?);
+        }
+        while is_level(tag.rsplit('.').next()?) {
+            tag = take_word(&mut rest)?;
+        }
+        let program = tag.strip_suffix(':')?.split('[').next()?;
         Some(Self {
             stamp,
+            container: "",
             host,
-            program: tag.strip_suffix(':')?.split('[').next()?,
-            text,
+            program,
+            text: rest,
         })
+    }
+
+    /// `TIME HOST PROGRAM PROCESS TYPE DATA TEXT`
+    fn parse_rfc5424(mut rest: &'a str) -> Option<Self> {
+        let [stamp, host, program, _, _] = [(); 5].map(|()| take_word(&mut rest));
+        let after_data = || Some(rest.strip_prefix('[')?.split_once("] ")?.1);
+        let text = rest.strip_prefix('-').or_else(after_data)?;
+        Some(Self {
+            stamp: stamp?,
+            container: "",
+            host: host?,
+            program: program?,
+            text: text.trim_start_matches([' ', '\u{feff}']),
+        })
+    }
+
+    /// False under a `syslog_name` that does not begin as usual.
+    pub(super) fn is_postfix(&self) -> bool {
+        self.program.starts_with("postfix")
     }
 }
 
+fn take_word<'a>(text: &mut &'a str) -> Option<&'a str> {
+    let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
+    *text = rest.trim_start_matches(' ');
+    Some(word).filter(|word| !word.is_empty())
+}
+
+fn is_level(word: &str) -> bool {
+    let word = word
+        .trim_matches(['<', '>', '[', ']'])
+        .trim_start_matches("mail.");
+    LEVELS.iter().any(|it| it.eq_ignore_ascii_case(word))
+}
+
 /// Reads the timestamps of consecutive lines.
+#[derive(Clone)]
 pub(super) struct Clock {
     zone: Option<Zone>,
     now: DateTime<Utc>,
@@ -62,22 +120,19 @@ impl Clock {
         }
     }
 
-    /// The next line does not follow the previous one.
-    pub(super) fn rewind(&mut self) {
-        self.previous = None;
-    }
-
     pub(super) fn read(&mut self, stamp: &str) -> Option<DateTime<Utc>> {
         if let Some((_, at)) = self.previous.as_ref().filter(|(text, _)| text == stamp) {
             return Some(*at);
         }
-        let at = match stamp.contains(' ') {
-            true => self.read_traditional(stamp)?,
+        let at = match stamp.split_whitespace().count() {
+            3 => self.read_traditional(stamp)?,
             // Older versions of journalctl omit the colon in the offset.
-            false => DateTime::parse_from_rfc3339(stamp)
+            1 if stamp.contains('T') => DateTime::parse_from_rfc3339(stamp)
                 .or_else(|_| DateTime::parse_from_str(stamp, "%Y-%m-%dT%H:%M:%S%.f%z"))
                 .ok()?
                 .to_utc(),
+            // journalctl's `short-full` and `short-unix`.
+            _ => parse_time(stamp, self.zone)?,
         };
         self.previous = Some((stamp.to_owned(), at));
         Some(at)

@@ -6,8 +6,8 @@ use std::io::Write as _;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+use super::syslog::SyslogLine;
 use super::*;
-use crate::domain::receipt::Delivery;
 use crate::import::proof::zone;
 
 const SENT: &str =
@@ -38,8 +38,10 @@ fn arrival(stamp: &str, id: &str, message_id: &str) -> String {
 }
 
 fn open<'a>(files: &[&'a [u8]]) -> io::Result<Box<PostfixLog<'a>>> {
-    let files = files.iter().map(|file| Lines::new(Box::new(*file), None));
-    match detect(files.collect::<io::Result<_>>()?, Some(Zone::UTC), now())? {
+    let files = files
+        .iter()
+        .map(|file| Box::new(*file) as Box<dyn BufRead + 'a>);
+    match detect(files.collect(), None, Some(Zone::UTC), now())? {
         Detected::Postfix(log) => Ok(log),
         Detected::Other(_) => Err(io::Error::other("another format")),
     }
@@ -72,6 +74,7 @@ fn timestamps_are_read_in_every_format_across_new_year_and_a_change_of_clocks() 
             Some("2026-12-24T04:10:00.5Z"),
         ),
         ("2026-12-24T05:10:00+0100", Some("2026-12-24T04:10:00Z")),
+        ("Thu 2026-12-24 05:10:00 CET", Some("2026-12-24T04:10:00Z")),
         ("2026-12-24T05:10:00", None),
         ("Feb 29 12:00:00", None),
         ("Dez 24 12:00:00", None),
@@ -106,6 +109,8 @@ fn other_files_are_not_taken_for_a_postfix_log() {
     for (files, expected) in [
         (&[export.as_bytes()][..], "another format"),
         (&[log.as_bytes(), export.as_bytes()], "file 2 is not"),
+        (&[log.as_bytes(), b"BZh91"], "file 2: is compressed"),
+        (&[b"[{}]"], "is JSON"),
         (&[cron.as_bytes()], "has no lines of Postfix"),
     ] {
         let error = results(files).expect_err("refused").to_string();
@@ -171,4 +176,42 @@ fn a_backlog_beyond_the_limit_is_reported_early_and_loses_no_email() {
     let sizes: Vec<usize> = pages.map(|page| page.len()).collect();
     assert_eq!(sizes.iter().sum::<usize>(), emails);
     assert!(sizes.last() <= Some(&30_000), "{sizes:?}");
+}
+
+#[test]
+fn an_address_has_recovered_only_if_a_delivery_follows_its_last_bounce() {
+    let gone = "to=<Ann@example.org>, relay=mx[192.0.2.1]:25, delay=7200, dsn=5.1.1, status=bounced (unknown user)";
+    let to_bob = SENT.replace("ann", "bob");
+    for (attempts, expected) in [
+        (&[gone, SENT][..], true),
+        // The email that bounced had arrived first.
+        (&[SENT, gone], false),
+        (&[gone, SENT, gone], false),
+        (&[gone, DEFERRED, &to_bob], false),
+    ] {
+        let line = |(text, n): (&&str, u8)| {
+            lines(
+                &format!("Dec 31 12:0{n}:00"),
+                &format!("AAAAA{n}"),
+                &[("smtp", text)],
+            )
+        };
+        let log: String = attempts.iter().zip(0..).map(line).collect();
+        let (_, summary) = read_all(log.as_bytes(), now()).expect("a log");
+        assert_eq!(
+            summary.recovered.contains("ann@example.org"),
+            expected,
+            "{log}"
+        );
+    }
+}
+
+#[test]
+fn a_message_id_without_the_variant_bits_is_no_send_key() {
+    for (variant, expected) in [('8', true), ('b', true), ('7', false), ('c', false)] {
+        let id = format!("1445da01-3fe1-86b4-{variant}a97-707d52970001");
+        let log = arrival("Dec 31 12:00:00", "4F3A2B", &id);
+        let (records, _) = read_all(log.as_bytes(), now()).expect("a log");
+        assert_eq!(records[0].record.reference.is_some(), expected, "{id}");
+    }
 }

@@ -22,7 +22,7 @@ mod unnamed;
 mod verdicts;
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead};
+use std::io::BufRead;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use encoding_rs::Encoding;
@@ -37,7 +37,7 @@ pub(crate) use self::statuses::{ExportStatus, StatusDefinitions, parse_status_de
 pub(crate) use self::stream::{ExportFormat, RecordStream};
 pub(crate) use self::table::send_key;
 use self::table::{ExportTable, UNKNOWN_FORMAT};
-pub(crate) use self::times::{DateOrder, Zone, zone};
+pub(crate) use self::times::{DateOrder, Zone, parse_time, zone};
 use self::times::{TimeParts, order_of, parse_time_parts};
 pub(crate) use self::verdicts::{
     ExportVerdict, ExportVerdicts, LedgerContext, RequestedNotification, request_period, verdicts,
@@ -122,10 +122,8 @@ fn detect<'a>(
     files: Vec<Box<dyn BufRead + 'a>>,
     hints: &ProofOptions,
 ) -> Result<Detected<'a>, String> {
-    let files = files.into_iter().map(|it| Lines::new(it, hints.encoding));
-    let files: io::Result<Vec<Lines<'a>>> = files.collect();
-    let detected = files.and_then(|files| postfix::detect(files, hints.zone, Utc::now()));
-    detected.map_err(|error| error.to_string())
+    postfix::detect(files, hints.encoding, hints.zone, Utc::now())
+        .map_err(|error| error.to_string())
 }
 
 impl ProofFile {

@@ -52,12 +52,14 @@ impl ProofFile {
         hints: &ProofOptions,
         rows: &[Row],
     ) -> Result<Self, String> {
-        let ids: HashSet<Uuid> = rows.iter().map(|row| row.id).collect();
-        let recipients = rows.iter().map(|row| normalize_recipient(&row.recipient));
-        let recipients: HashSet<String> = recipients.collect();
+        let ids = rows
+            .iter()
+            .map(|row| (row.id, normalize_recipient(&row.recipient)));
+        let ids: HashMap<Uuid, String> = ids.collect();
+        let recipients: HashSet<&String> = ids.values().collect();
         let (mut relay, mut lines) = (RelayLog::default(), Vec::new());
         while let Some(page) = log.next_page().map_err(|error| error.to_string())? {
-            for RelayRecord { line, record } in page {
+            for RelayRecord { line, record, .. } in page {
                 let (id, to) = (record.provider_id.unwrap_or_default(), record.to);
                 relay.emails += 1;
                 let key = record.reference;
@@ -66,7 +68,7 @@ impl ProofFile {
                     relay.hasher.hash_one((&*id, to.as_deref())),
                     message_id.map(|id| relay.hash_message_id(id)),
                 );
-                let is_relevant = key.is_some_and(|key| ids.contains(&notification_of(key)))
+                let is_relevant = key.is_some_and(|key| ids.contains_key(&notification_of(key)))
                     || to.as_ref().is_none_or(|to| recipients.contains(to));
                 if !is_relevant {
                     relay.other_keys.extend(key.map(|key| (line, key)));
@@ -86,6 +88,15 @@ impl ProofFile {
                 });
             }
         }
+        // A forwarded email keeps its Message-ID, and is no copy.
+        let is_original = |line: &ExportLine| {
+            line.key.and_then(|key| ids.get(&notification_of(key))) == line.to.as_ref()
+        };
+        let originals = lines.iter().filter(|it| it.to.is_some() && is_original(it));
+        let keys: HashSet<Uuid> = originals.filter_map(|it| it.key).collect();
+        lines.retain(|it| {
+            it.to.is_none() || is_original(it) || it.key.is_none_or(|key| !keys.contains(&key))
+        });
         lines.sort_by_key(|line| line.number);
         (relay.period, relay.is_zone_assumed) = (log.summary.log_period, log.is_zone_assumed());
         Ok(Self {

@@ -32,7 +32,7 @@ const CERTAIN_ID_DIGITS: usize = 6;
 const MIN_VALUES: usize = 3;
 
 pub(super) const UNKNOWN_FORMAT: &str = "has an unknown format. nuncio reads exports as CSV or xlsx, and Postfix logs \
-    from syslog or `journalctl -o short-iso`. Convert it to CSV with a column each for id, recipient, time and status";
+    from syslog, journalctl or a container. Convert it to CSV with a column each for id, recipient, time and status";
 
 pub(super) struct ExportTable {
     /// The lines above the header.

@@ -13,14 +13,24 @@ use super::xlsx;
 const MAX_LINE: usize = 1 << 20;
 
 /// Signatures of unsupported formats, each with its error.
-const UNSUPPORTED: [(&[u8], &str); 4] = [
+const UNSUPPORTED: [(&[u8], &str); 8] = [
     (
         b"\xd0\xcf\x11\xe0",
         "is an xls or password-protected workbook: save the sheet as CSV or plain xlsx",
     ),
     (b"%PDF", "is a PDF: export it as CSV"),
-    (b"{", "is JSON: export it as CSV"),
-    (b"[", "is JSON: export it as CSV"),
+    (b"BZh9", "is compressed with bzip2: unpack it first"),
+    (b"\xfd7zXZ", "is compressed with xz: unpack it first"),
+    (
+        b"\x28\xb5\x2f\xfd",
+        "is compressed with zstd: unpack it first",
+    ),
+    (
+        b"\x04\x22\x4d\x18",
+        "is compressed with lz4: unpack it first",
+    ),
+    (b"7z\xbc\xaf", "is compressed with 7-Zip: unpack it first"),
+    (b"LPKSHHRH", "is a binary journal: use `journalctl --file`"),
 ];
 
 /// The signature of gzip, as in `.csv.gz`.
@@ -46,6 +56,7 @@ pub(crate) struct Lines<'a> {
     ahead: VecDeque<TextLine>,
     read: u64,
     after_return: bool,
+    begins_like_json: bool,
     /// A line was not UTF-8, and was read as Windows-1252, a superset of Latin-1.
     pub(crate) is_legacy: bool,
 }
@@ -53,6 +64,21 @@ pub(crate) struct Lines<'a> {
 impl<'a> Lines<'a> {
     /// A byte order mark overrides `encoding`.
     pub(crate) fn new(
+        file: Box<dyn BufRead + 'a>,
+        encoding: Option<&'static Encoding>,
+    ) -> io::Result<Self> {
+        Self::allowing_json(file, encoding)?.refuse_json()
+    }
+
+    pub(crate) fn refuse_json(self) -> io::Result<Self> {
+        if self.begins_like_json {
+            return Err(io::Error::other("is JSON: export it as CSV"));
+        }
+        Ok(self)
+    }
+
+    /// For a file that may be a container's log.
+    pub(crate) fn allowing_json(
         mut file: Box<dyn BufRead + 'a>,
         mut encoding: Option<&'static Encoding>,
     ) -> io::Result<Self> {
@@ -70,6 +96,7 @@ impl<'a> Lines<'a> {
         {
             return Err(io::Error::other(*what));
         }
+        let begins_like_json = matches!(begins, [b'{' | b'[', ..]);
         let unmarked = match begins {
             [0, low, ..] if *low != 0 => Some(UTF_16BE),
             [low, 0, ..] if *low != 0 => Some(UTF_16LE),
@@ -84,6 +111,7 @@ impl<'a> Lines<'a> {
             ahead: VecDeque::new(),
             read: 0,
             after_return: false,
+            begins_like_json,
             is_legacy: false,
         })
     }
@@ -192,6 +220,9 @@ mod tests {
         for (bytes, expected) in [
             (&b"PK\x03\x04\x14"[..], "save the sheet as CSV"),
             (b"[{\"email\": \"a@b.org\"}]", "JSON"),
+            (b"BZh91AY&SY", "bzip2"),
+            (b"\xfd7zXZ\0", "xz"),
+            (b"\x28\xb5\x2f\xfd\x24", "zstd"),
         ] {
             let error = Lines::new(Box::new(bytes), None).err().expect("refused");
             assert!(error.to_string().contains(expected), "{error}");

@@ -26,7 +26,7 @@ pub(super) fn to_text(file: impl Read) -> io::Result<String> {
     convert(file, MAX_SIZE).map_err(|error| {
         let cause = format::text(&error.to_string(), "");
         io::Error::other(format!(
-            "cannot be read as an xlsx workbook ({cause}): save the sheet as CSV"
+            "cannot be read as an xlsx workbook ({cause}): save the sheet as CSV, or unpack it if it is a zip archive"
         ))
     })
 }

@@ -43,11 +43,11 @@ impl Ledger {
     /// Receipts can be late or redelivered, so a recipient who was removed or opted in after the receipt's time is not
     /// added again. A receipt without a time has that of the delivery state that it sets. An unsubscribe has no such
     /// state and can happen again, so it counts from its arrival.
-    /// Safe to retry after an error.
+    /// Returns how many are new. Safe to retry after an error.
     pub async fn suppress_recipients(
         &self,
         reports: &[ReceiptSuppression<'_>],
-    ) -> Result<(), LedgerError> {
+    ) -> Result<u64, LedgerError> {
         let key = self.key_for_entries().await?;
         let ids: Vec<Uuid> = reports.iter().map(|one| one.notification).collect();
         let query = sqlx::query!(
@@ -86,15 +86,16 @@ impl Ledger {
                 first_report: row.delivery_at.filter(|_| is_delivery_state),
             });
         }
+        let mut added = 0;
         for ((list, reason, told_by), entries) in groups {
             let cause = SuppressionCause {
                 reason,
                 told_by,
                 detail: IN_A_RECEIPT,
             };
-            self.add_entries(list, cause, &entries).await?;
+            added += self.add_entries(list, cause, &entries).await?;
         }
-        Ok(())
+        Ok(added)
     }
 
     /// Adds a recipient, unless they were removed or opted in since. Safe to retry after an error.

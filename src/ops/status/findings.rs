@@ -386,7 +386,10 @@ fn reconciliation(
     };
     let since = run.map(|run| run.since);
     let period = since.map_or_else(|| "24h".to_owned(), |since| age(since, now));
-    let command = format!("nuncio reconcile --full --since {period} --provider {provider}");
+    let mut command = format!("nuncio reconcile --full --since {period} --provider {provider}");
+    if run.is_some_and(|run| run.from_file) {
+        command += " --file FILE";
+    }
     let text = [headline, format!("{last_run}. {details}"), command];
     HealthFinding {
         provider: Some(provider.to_owned()),

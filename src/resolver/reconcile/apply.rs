@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::assign::{Basis, Link, assign};
 use super::judge::{Judgement, Presence, judge};
-use super::relay::ignore_added_recipients;
+use super::relay::correct_records;
 use super::scope::Scope;
 use super::segments::merge_segments;
 use super::tally::Tally;
@@ -42,7 +42,7 @@ impl Run<'_> {
     ) -> Result<(), LedgerError> {
         page.records = merge_segments(page.records);
         if scope.is_relay_log {
-            ignore_added_recipients(&mut page);
+            correct_records(&mut page, scope);
         }
         self.load_texts(&mut page, scope).await?;
         let assignment = assign(scope, &page);
@@ -71,7 +71,7 @@ impl Run<'_> {
         }
         if self.purpose != Purpose::DryRun {
             for batch in judgements.chunks_mut(WRITE_BATCH) {
-                self.write(batch, recorder).await?;
+                tally.counts.suppressions += self.write(batch, recorder).await?;
             }
         }
         for judgement in &judgements {
@@ -112,12 +112,13 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Settles rows and records delivery states. Removes from the judgements what did not take effect.
+    /// Settles rows and records delivery states. Removes from the judgements what did not take effect. Returns the
+    /// number of new suppressions.
     async fn write(
         &self,
         batch: &mut [Judgement<'_>],
         recorder: &ReceiptRecorder,
-    ) -> Result<(), LedgerError> {
+    ) -> Result<u64, LedgerError> {
         let (ledger, provider) = (&self.reconciler.ledger, &self.provider.name);
         let moves = batch
             .iter()
@@ -130,7 +131,7 @@ impl Run<'_> {
             .filter(|it| it.proof.is_some() || it.receipt.is_some());
         let ids: Vec<Uuid> = writes.map(|it| it.row.id).collect();
         if ids.is_empty() {
-            return Ok(());
+            return Ok(0);
         }
         let resent = ledger.resent_generations(&ids).await?;
         let mut receipts = Vec::new();
@@ -154,10 +155,11 @@ impl Run<'_> {
                 self.reconciler.metrics.verdicts.get_or_create(&label).inc();
             }
         }
-        if !receipts.is_empty() {
-            recorder.record(&receipts).await?;
+        if receipts.is_empty() {
+            return Ok(0);
         }
-        Ok(())
+        let (_, suppressed) = recorder.record_and_count(&receipts).await?;
+        Ok(suppressed)
     }
 
     fn to_sent(&self, row: &ComparedRow, proof: Link<'_>) -> Option<Move> {

@@ -122,6 +122,11 @@ impl Checkpoint {
             retained_from: retained_from(provider, now).filter(|_| self.export.is_none()),
             from_file: self.export.is_some(),
             is_relay_log: self.export.is_some_and(|it| it.is_relay_log),
+            recovered: self
+                .summary
+                .iter()
+                .flat_map(|it| it.recovered.clone())
+                .collect(),
             knows_refusals: (self.summary.as_ref()).is_some_and(|it| !it.has_unclassified_failures),
             has_references: listing.is_some_and(|it| it.properties().has_reference),
             unreadable: self.unreadable,

@@ -6,21 +6,60 @@ use std::collections::{HashMap, HashSet};
 use uuid::Uuid;
 
 use super::assign::Assignment;
-use crate::domain::identity::notification_of;
+use super::scope::Scope;
+use crate::domain::message::identity::{generation_of, notification_of};
+use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::domain::reconciliation::LimitationReason;
 use crate::import::postfix::{Owner, RelayMatcher, RelayedEmail};
 use crate::ledger::reconcile::pages::{StagedPage, StagedRecord};
 
-/// Ignores the result for an address that the relay has added to a notification's email, such as `always_bcc`.
-pub(super) fn ignore_added_recipients(page: &mut StagedPage) {
-    let recipients: HashMap<Uuid, &str> =
-        page.rows.iter().map(|it| (it.id, &*it.recipient)).collect();
-    for record in &mut page.records {
-        let own = (record.reference).and_then(|key| recipients.get(&notification_of(key)));
-        if let Some((own, to)) = own.zip(record.recipient.as_ref())
-            && !own.eq_ignore_ascii_case(to)
+/// The highest generation of a send key without a row. One in a million of Nodemailer's random Message-IDs still passes.
+const MAX_UNKNOWN_GENERATION: u32 = 4;
+
+/// Removes the send keys of other senders' emails, and the results that say nothing about a notification's recipient.
+pub(super) fn correct_records(page: &mut StagedPage, scope: &Scope) {
+    let rows: HashMap<Uuid, _> = page.rows.iter().map(|row| (row.id, row)).collect();
+    let row_of = |key: Uuid| rows.get(&notification_of(key));
+    // By send key: the notification's recipient, or if that was rewritten or erased, the first in the log.
+    let mut originals = HashMap::new();
+    for record in &page.records {
+        if let Some((key, to)) = record.reference.zip(record.recipient.clone())
+            && let Some(row) = row_of(key)
         {
+            if row.recipient.eq_ignore_ascii_case(&to) {
+                originals.insert(key, to);
+            } else if row.provider == scope.provider || row.phase != Phase::Sent {
+                originals.entry(key).or_insert(to);
+            }
+        }
+    }
+    let is_original = |it: &&StagedRecord| {
+        it.recipient.is_none()
+            || it.recipient.as_ref() == it.reference.and_then(|key| originals.get(&key))
+    };
+    let copies = page.records.iter().filter(is_original);
+    let copies: HashSet<_> = copies
+        .map(|it| (it.reference, it.provider_id.clone()))
+        .collect();
+    for record in &mut page.records {
+        let to = record.recipient.as_ref();
+        if record.delivery == Some(Delivery::Bounced)
+            && to.is_some_and(|to| scope.recovered.contains(to))
+        {
+            record.delivery = Some(Delivery::Undelivered);
+        }
+        let Some(row) = record.reference.and_then(row_of) else {
+            record
+                .reference
+                .take_if(|key| generation_of(*key) > MAX_UNKNOWN_GENERATION);
+            continue;
+        };
+        if !copies.contains(&(record.reference, record.provider_id.clone())) {
+            // The recipient has forwarded it.
+            record.reference = None;
+        } else if to.is_some_and(|to| !row.recipient.eq_ignore_ascii_case(to)) {
+            // The relay has added this address, as with `always_bcc`.
             (record.delivery, record.error_code) = (Some(Delivery::Accepted), None);
         }
     }

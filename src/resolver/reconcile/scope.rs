@@ -1,5 +1,6 @@
 //! What a run's records cover, and so whether an absence on either side means anything. Pure.
 
+use std::collections::HashSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -37,6 +38,8 @@ pub(super) struct Scope {
     pub(super) from_file: bool,
     /// The file is a relay's log. Its records have a Message-ID as their text, and ids that the relay reuses.
     pub(super) is_relay_log: bool,
+    /// The addresses to which the relay has delivered since their last hard bounce.
+    pub(super) recovered: HashSet<String>,
     /// The adapter has marked the refusals among the export's failures, as it does in a listing.
     pub(super) knows_refusals: bool,
     /// The records of nuncio's messages have the send key, so a similar record without it proves nothing.
@@ -75,6 +78,8 @@ impl Scope {
             Some(LimitationReason::SettleTime)
         } else if first < self.covered.0 || last > self.covered.1 {
             Some(LimitationReason::NotCovered)
+        } else if self.is_relay_log && self.unreadable > 0 {
+            Some(LimitationReason::Unreadable)
         } else {
             None
         }

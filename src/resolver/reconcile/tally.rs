@@ -33,7 +33,7 @@ type Country = Option<&'static str>;
 
 pub(super) struct Tally<'s> {
     scope: &'s Scope,
-    counts: ReconciliationCounts,
+    pub(super) counts: ReconciliationCounts,
     limitations: BTreeMap<LimitationReason, u64>,
     /// By channel and country.
     totals: BTreeMap<(Option<String>, Country), ReconciliationTotal>,
@@ -324,7 +324,7 @@ pub(super) const fn explain(reason: LimitationReason) -> &'static str {
             "The provider did not return all records. Use a shorter period, or its export."
         }
         LimitationReason::Unreadable => {
-            "Some records could not be parsed. Their notifications may be reported as missing."
+            "Some records could not be parsed. Their notifications may seem to be missing."
         }
         LimitationReason::LogRetention => {
             "The provider's log no longer has the start of the period. Use a later start, or its export."

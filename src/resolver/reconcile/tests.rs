@@ -495,3 +495,97 @@ fn a_relayed_email_needs_recipient_and_time_besides_its_queue_id_or_message_id()
         assert_eq!((found, counts.only_in_log), (expected, 0), "case {index}");
     }
 }
+
+/// A report on a relay's log, whose emails are given by queue id, send key and recipient.
+fn relay_report(rows: &[ComparedRow], emails: &[(&str, uuid::Uuid, &str)]) -> Reconciliation {
+    let scope = Scope {
+        is_relay_log: true,
+        ..scope()
+    };
+    let records = emails.iter().map(|&(id, key, to)| StagedRecord {
+        reference: Some(key),
+        recipient: Some(to.into()),
+        ..record(id)
+    });
+    let mut page = page(rows, &Vec::from_iter(records));
+    super::relay::correct_records(&mut page, &scope);
+    report(&scope, rows, &page.records)
+}
+
+#[test]
+fn a_relayed_email_to_another_recipient_is_no_copy() {
+    for (provider, emails, expected) in [
+        ("p", &[("a", TO), ("b", "bob")][..], [1, 0, 1]),
+        ("p", &[("a", "archive"), ("a", TO)], [1, 0, 0]),
+        ("p", &[("b", "bob"), ("a", TO), ("c", TO)], [1, 1, 1]),
+        ("p", &[("a", "rewritten"), ("b", "rewritten")], [1, 1, 0]),
+        ("spare", &[("b", "bob")], [0, 0, 1]),
+    ] {
+        let row = ComparedRow {
+            provider: provider.into(),
+            ..row("a", Phase::Sent)
+        };
+        let emails = Vec::from_iter(emails.iter().map(|&(id, to)| (id, row.id, to)));
+        let counts = relay_report(&[row], &emails).counts;
+        let found = [counts.matched, counts.extra_copies, counts.other_senders];
+        assert_eq!(found, expected, "{emails:?}");
+    }
+}
+
+#[test]
+fn a_relayed_key_needs_a_row_or_a_small_generation() {
+    for (key, generation, expected) in [
+        ("a", 900, [1, 0, 0]),
+        ("b", 2, [0, 1, 0]),
+        ("b", 900, [0, 0, 1]),
+    ] {
+        let key = of_generation(notification_id("sms", key), generation);
+        let counts = relay_report(&[row("a", Phase::Parked)], &[("id", key, "ann")]).counts;
+        let found = [counts.matched, counts.only_in_log, counts.other_senders];
+        assert_eq!(found, expected, "{key}");
+    }
+}
+
+#[test]
+fn nothing_is_missing_from_a_relay_log_with_an_unreadable_line() {
+    for (unreadable, expected) in [
+        (0, ReconciliationStatus::Discrepancies),
+        (1, ReconciliationStatus::Incomplete),
+    ] {
+        let scope = Scope {
+            is_relay_log: true,
+            unreadable,
+            ..scope()
+        };
+        assert_eq!(
+            report(&scope, &[row("a", Phase::Sent)], &[]).status,
+            expected
+        );
+    }
+}
+
+#[test]
+fn a_message_id_that_is_cut_off_may_be_that_of_any_notification_to_its_recipient() {
+    let scope = Scope {
+        is_relay_log: true,
+        ..scope()
+    };
+    for (id, to, expected) in [
+        ("<a@x", Some(TO), true),
+        ("<a@x", None, true),
+        ("<a@x", Some("bob"), false),
+        ("<a@x>", Some(TO), false),
+    ] {
+        let email = StagedRecord {
+            content: Some(id.into()),
+            recipient: to.map(str::to_owned),
+            ..record("id")
+        };
+        let page = page(&[row("a", Phase::Parked)], &[email]);
+        assert_eq!(
+            assign(&scope, &page).rows[0].is_ambiguous,
+            expected,
+            "{id} {to:?}"
+        );
+    }
+}

@@ -128,6 +128,12 @@ pub(super) fn order_of(stamps: impl Iterator<Item = TimeParts>) -> Result<Option
     }
 }
 
+/// Parses an unambiguous date and time, which is in `zone` unless it has its own.
+pub(crate) fn parse_time(text: &str, zone: Option<Zone>) -> Option<DateTime<Utc>> {
+    let parts = parse_time_parts(text)?;
+    parts.at(None, parts.offset.map(Zone::Offset).or(zone))
+}
+
 /// Parses a cell; `None` if it contains anything but a time.
 pub(super) fn parse_time_parts(text: &str) -> Option<TimeParts> {
     let text = text.trim().trim_matches(['\'', '"']);

@@ -183,6 +183,7 @@ async fn reconciliation_settles_what_postfix_accepted_and_suppresses_only_unknow
         let counts = &report["counts"];
         let settled = if run == 0 { ACCEPTED.len() } else { 0 };
         assert_eq!(counts["settled"], settled, "{counts:#}");
+        assert_eq!(counts["suppressions"], 1 - run, "{counts:#}");
         assert_eq!(counts["matched"], ACCEPTED.len(), "{counts:#}");
         assert_eq!(counts["extra_copies"], 0, "{counts:#}");
         assert_eq!(counts["in_doubt"], UNDECIDED.len() + REJECTED.len() + 1);
@@ -213,6 +214,39 @@ async fn reconciliation_settles_what_postfix_accepted_and_suppresses_only_unknow
     let delayed = relay.world.row("c", "delayed").await;
     assert_eq!(delayed.delivery, Some(Delivery::Forwarded));
     assert!(delayed.last_text.is_some(), "it is a deferral");
+    let stuck = relay
+        .world
+        .nuncio(&relay.config, &["list", "--stuck", "--json"])
+        .await
+        .stdout;
+    assert!(stuck.contains("--provider c --file FILE"), "{stuck}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_email_is_no_copy_and_a_later_delivery_prevents_a_suppression() {
+    let mut relay = Relay::with_all_cases().await;
+    let id = relay.world.row("c", "sent").await.id;
+    // The second is after the period.
+    for (hour, to) in [(10, "bob@example.org"), (12, GONE)] {
+        let line =
+            |daemon, text| format!("{} relay postfix/{daemon}[7]: ABCD{hour}: {text}", at(hour));
+        relay.lines.extend([
+            line("cleanup", format!("message-id=<{id}@example.com>")),
+            line(
+                "smtp",
+                format!("to=<{to}>, relay=mx, delay=0, dsn=2.0.0, status=sent (Ok)"),
+            ),
+        ]);
+    }
+    let (_, plan, stderr) = relay.resolve("--dry-run").await;
+    assert_eq!(plan["file"]["sent_twice"], json!([]), "{plan:#}{stderr}");
+    let report = relay.reconcile().await;
+    assert_eq!(report["status"], "matches", "{report:#}");
+    assert_eq!(report["counts"]["suppressions"], 0, "{report:#}");
+    assert_eq!(
+        relay.world.row("c", "bounced").await.delivery,
+        Some(Undelivered)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
