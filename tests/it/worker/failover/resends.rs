@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::breaker::{always, keys};
 use super::routes::{execute, ledger};
 use super::routing::{audit, sent};
-use crate::harness::{Channel, Config, Row, Sandbox, Supports, World};
+use crate::harness::{Channel, Config, Row, Sandbox, Supports, World, wait_until};
 use crate::receipts::phases::receipt;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -106,7 +106,7 @@ async fn a_log_without_capacity_delays_no_resend_beyond_one_request_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_the_setting_or_a_spare_a_message_is_resent_halfway_to_its_expiry() {
+async fn without_the_setting_or_a_spare_each_resend_comes_halfway_to_the_expiry() {
     let world = World::new().await;
     let channel = Channel {
         settle: "30m".into(),
@@ -115,17 +115,24 @@ async fn without_the_setting_or_a_spare_a_message_is_resent_halfway_to_its_expir
     let config = world
         .config()
         .channel(channel.setting("expires_after = \"10m\""));
-    world.sandbox.script([("*", vec![Fault::Fail500])]).await;
+    world.sandbox.script([("*", vec![Fault::Fail500; 2])]).await;
     let _worker = world.start(&config).await;
     world.publisher(&config).await.send("sms", "code").await;
-    world
-        .wait_for_row("waits", "sms", "code", |row| row.checks > 0)
+    let shift = "update entry set due_at = due_at - $2, doubt_since = doubt_since - $2, expires_at = expires_at - $2,
+            first_request_at = first_request_at - $2, last_request_at = last_request_at - $2
+        where possible_duplicates = $1 and due_at > now() + interval '90 s'";
+    for (copies, seconds) in [(0, 300), (1, 150)] {
+        wait_until("the resolver waits", async || {
+            let query = sqlx::query(shift)
+                .bind(copies)
+                .bind(Duration::from_secs(seconds));
+            let shifted = query.execute(&world.database.pool).await.unwrap();
+            (shifted.rows_affected() == 1).then_some(())
+        })
         .await;
-    let shift = "update entry set due_at = due_at - interval '5 min', doubt_since = doubt_since - interval '5 min',
-        expires_at = expires_at - interval '5 min'";
-    execute(&world, shift).await;
+    }
     let row = &world.wait_until_terminal(1).await[0];
-    assert_eq!((row.phase, row.possible_duplicates), (Sent, 1));
+    assert_eq!((row.phase, row.possible_duplicates), (Sent, 2));
 }
 
 #[tokio::test(flavor = "multi_thread")]
