@@ -33,6 +33,7 @@ const EXCLUDED_KEYS: &[&str] = &[
     "lookup",
     "lookup_rate",
     "max_email_size",
+    "max_emails_per_connection",
     "other_senders",
     "rate",
     "receipts",

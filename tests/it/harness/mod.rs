@@ -25,7 +25,7 @@ mod broker;
 mod cluster;
 mod config;
 mod database;
-mod environment;
+pub mod environment;
 mod frontend;
 mod group;
 mod http;

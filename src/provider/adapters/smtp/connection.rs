@@ -60,6 +60,8 @@ pub(super) struct Connection {
     extensions: Vec<String>,
     /// Whether an email was left unfinished. The relay would read a command as part of it.
     pub(super) is_interrupted: bool,
+    /// How many more transactions it may begin.
+    pub(super) emails_left: u32,
 }
 
 impl Connection {
@@ -68,6 +70,7 @@ impl Connection {
             stream: BufReader::new(stream),
             extensions: Vec::new(),
             is_interrupted: false,
+            emails_left: u32::MAX,
         }
     }
 

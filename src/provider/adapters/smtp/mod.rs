@@ -89,8 +89,9 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
         let problem = "expected the name of this host, such as worker.example.com";
         is_name(&name).then_some(name).ok_or_else(|| problem.into())
     });
+    let max_emails = section.optional("max_emails_per_connection", values::integer(1..=1_000_000));
     let connector = url.clone().and_then(|url| {
-        SmtpConnector::new(&url, plain, auth.flatten(), name)
+        SmtpConnector::new(&url, plain, auth.flatten(), name, max_emails)
             .map_err(|error| section.error("url", error))
             .ok()
     });

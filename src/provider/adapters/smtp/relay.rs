@@ -77,6 +77,9 @@ impl SmtpRelay {
     async fn send(&self, request: &Request, dot: &AtomicBool) -> Result<Reply, SmtpFailure> {
         let envelope = SmtpEnvelope::of(request)?;
         let (mut pooled, mut is_reused) = match self.pool.take_idle() {
+            Some(idle) if idle.connection.emails_left == 0 => {
+                (self.pool.reconnect(idle).await?, false)
+            }
             Some(mut idle) => match idle.connection.command(Rset).await {
                 Ok(_) => (idle, true),
                 Err(_) => (self.pool.reconnect(idle).await?, false),
@@ -249,6 +252,7 @@ async fn begin(
     if connection.supports(&["8BITMIME"]) {
         parameters.push(MailParameter::Body(MailBodyParameter::EightBitMime));
     }
+    connection.emails_left = connection.emails_left.saturating_sub(1);
     let from = Mail::new(Some(envelope.from.clone()), parameters);
     let reply = connection.command(from).await;
     reply.map_err(|error| envelope.stopped(RejectionScope::Sender, &error))?;

@@ -22,6 +22,9 @@ use crate::provider::token::AccessToken;
 /// As with HTTP, an unreachable relay yields "not sent" instead of a timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Exim accepts more, but holds them for its next queue run (`smtp_accept_queue_per_connection`).
+const EXIM_MAX_EMAILS: u32 = 10;
+
 /// Formatted like the reply of a relay that requires TLS (RFC 3207).
 const NO_STARTTLS: &str = "5.7.0 nuncio did not try: the relay offers no STARTTLS. Use smtps:// if the port has \
     implicit TLS, or set plain = true (a remote relay also needs allow_plain_http)";
@@ -38,6 +41,8 @@ pub(super) struct SmtpConnector {
     auth: Option<SmtpAuth>,
     /// The configured EHLO name.
     name: Option<String>,
+    /// The configured limit per connection.
+    max_emails: Option<u32>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,6 +58,7 @@ impl SmtpConnector {
         plain: bool,
         auth: Option<SmtpAuth>,
         name: Option<String>,
+        max_emails: Option<u32>,
     ) -> Result<Self, String> {
         let host = url
             .host_str()
@@ -72,6 +78,7 @@ impl SmtpConnector {
             security,
             auth,
             name,
+            max_emails,
         })
     }
 
@@ -126,7 +133,7 @@ impl SmtpConnector {
                 .map_err(handshake_failure)?,
             Security::StartTls | Security::Plain => Connection::new(Box::new(socket)),
         };
-        connection.reply().await.map_err(handshake_failure)?;
+        let greeting = connection.reply().await.map_err(handshake_failure)?;
         connection.ehlo(&name).await.map_err(handshake_failure)?;
         if self.security == Security::StartTls {
             if !connection.supports(&["STARTTLS"]) {
@@ -144,6 +151,9 @@ impl SmtpConnector {
                 .map_err(handshake_failure)?;
             connection.ehlo(&name).await.map_err(handshake_failure)?;
         }
+        let is_exim = greeting.text().contains("Exim");
+        let default = if is_exim { EXIM_MAX_EMAILS } else { u32::MAX };
+        connection.emails_left = self.max_emails.unwrap_or(default);
         Ok(connection)
     }
 

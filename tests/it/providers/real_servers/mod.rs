@@ -1,5 +1,6 @@
 //! At-most-once against servers that others wrote, judged by what they received.
 
+mod exim;
 mod kannel;
 mod mailpit;
 mod postfix;
