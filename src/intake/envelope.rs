@@ -21,6 +21,8 @@ pub struct Envelope {
     pub new_since: Option<DateTime<Utc>>,
     /// The recipients of an SMTP transaction. They replace the message's `to` and `cc`, which are then only shown.
     pub smtp_recipients: Vec<String>,
+    /// The `MAIL FROM` of an SMTP transaction. Empty without one.
+    pub return_path: String,
     /// The further values of an SMTP email's headers, which JSON cannot express.
     pub repeated_headers: Vec<(String, String)>,
     /// For each attachment of an SMTP email, whether it is shown in the body.

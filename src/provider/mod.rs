@@ -182,6 +182,11 @@ pub trait Adapter: Send + Sync {
         false
     }
 
+    /// Whether it uses the `MAIL FROM` of an email that was submitted by SMTP, which is otherwise not stored.
+    fn keeps_return_path(&self) -> bool {
+        false
+    }
+
     /// Classifies the response to [`Adapter::request`]. Never `Accepted` without positive proof.
     fn outcome(&self, response: &Response) -> Outcome;
 
@@ -348,10 +353,10 @@ impl Provider {
                 ..message
             })
         }));
-        Ok(Request {
-            own_sender: mailbox::overrides(message.content.from.as_deref(), message.default_from),
-            ..request.unwrap_or(Err(RenderError::Panicked))?
-        })
+        let mut request = request.unwrap_or(Err(RenderError::Panicked))?;
+        request.own_sender |=
+            mailbox::overrides(message.content.from.as_deref(), message.default_from);
+        Ok(request)
     }
 
     /// Calls [`Adapter::outcome`]. A refusal without a code of the provider's gets its status, such as `http_400`.

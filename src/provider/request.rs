@@ -17,6 +17,10 @@ use url::Url;
 use super::client::{MAX_PAGE_BYTES, MAX_RESPONSE_BYTES};
 use super::token::TokenSource;
 
+/// The pseudo-header that replaces the sender in an SMTP envelope. It is not part of the email, and is excluded from
+/// [`Request::hash`], so that a resend keeps its send key and Message-ID when `return_path` changes.
+pub(super) const RETURN_PATH: &str = "smtp-return-path";
+
 /// A complete HTTP request. The same notification and send key always yield the same bytes.
 #[derive(Clone)]
 pub struct Request {
@@ -145,7 +149,7 @@ impl Request {
         hash.update(self.method.as_str());
         hash.update([0]);
         hash.update(self.url.as_str());
-        for (name, value) in &self.headers {
+        for (name, value) in self.headers.iter().filter(|(name, _)| *name != RETURN_PATH) {
             hash.update([0]);
             hash.update(name.as_str());
             hash.update([1]);

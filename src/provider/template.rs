@@ -43,6 +43,7 @@ const EXCLUDED_KEYS: &[&str] = &[
     "regions",
     "request_timeout",
     "retention",
+    "return_path",
     "settle",
     "smtputf8",
     "statuses",

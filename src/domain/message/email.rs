@@ -28,6 +28,9 @@ pub struct ExtendedEmail {
     /// The application's Message-ID, with its angle brackets. Best effort, and never compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message_id: Option<String>,
+    /// The application's `MAIL FROM`, if a provider uses it. Never compared. Releases up to 26689f6 reject this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub return_path: Option<String>,
     /// An iCalendar object, sent as an alternative to the text and the HTML.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub calendar: Option<String>,
@@ -54,7 +57,10 @@ impl ExtendedEmail {
     /// The names, addresses and texts that a provider may echo in an error.
     pub(in crate::domain) fn texts(&self) -> Vec<String> {
         let shown = self.shown.iter().flat_map(|it| it.to.iter().chain(&it.cc));
-        let mailboxes = shown.chain(&self.more_reply_to).chain(&self.sender);
+        let mailboxes = shown
+            .chain(&self.more_reply_to)
+            .chain(&self.sender)
+            .chain(&self.return_path);
         let parts = mailboxes.flat_map(|one| {
             let (name, address) = mailbox::split(one);
             [name, Some(address.to_owned())]
@@ -79,6 +85,7 @@ impl ExtendedEmail {
             ("shown cc", shown.map_or(&[][..], |shown| &shown.cc[..])),
             ("reply_to", &self.more_reply_to[..]),
             ("sender", self.sender.as_slice()),
+            ("return_path", self.return_path.as_slice()),
             ("message_id", self.message_id.as_slice()),
             ("calendar", self.calendar.as_slice()),
         ];

@@ -2,6 +2,7 @@
 
 use super::validate::read_headers;
 use super::{Rejection, reject_field};
+use crate::config::Channel;
 use crate::domain::email::{CALENDAR_START, is_calendar};
 use crate::domain::notification::Content;
 use crate::domain::{email_headers, mailbox};
@@ -51,7 +52,23 @@ fn check_calendar(text: &str) -> Result<(), Rejection> {
 }
 
 /// Adds what only an email from SMTP can have. None of it is compared.
-pub(super) fn add_hints(content: &mut Content, envelope: &Envelope) -> Result<(), Rejection> {
+pub(super) fn add_hints(
+    channel: &Channel,
+    content: &mut Content,
+    envelope: &Envelope,
+) -> Result<(), Rejection> {
+    if channel
+        .providers
+        .iter()
+        .any(|it| it.adapter.keeps_return_path())
+        && let Ok(path) = mailbox::address(&envelope.return_path, false)
+        && content
+            .from
+            .as_deref()
+            .is_none_or(|from| mailbox::split(from).1 != path)
+    {
+        content.extended.get_or_insert_default().return_path = Some(path);
+    }
     for (file, is_inline) in content.attachments.iter_mut().zip(&envelope.inline_files) {
         file.is_inline = *is_inline && file.inline_id().is_none();
     }

@@ -132,7 +132,7 @@ pub fn decode_message(
     notification.content.attachments =
         attachments::read(channel, &notification.content, &attached)?;
     if channel.kind == Kind::Email {
-        email::add_hints(&mut notification.content, envelope)?;
+        email::add_hints(channel, &mut notification.content, envelope)?;
         email::finish(&mut notification.content)?;
     }
     let declared = notification.occurred_at.or(event_time).or(envelope.time);

@@ -81,6 +81,7 @@ pub fn read(data: &[u8], transaction: &Transaction) -> Result<RawMessage, Reject
             Some(DateTime::parse_from_rfc2822(&date).ok()?.to_utc())
         }),
         smtp_recipients: transaction.recipients.clone(),
+        return_path: transaction.mail_from.clone(),
         repeated_headers,
         inline_files: files.map(|file| file.is_inline).collect(),
         ..Envelope::default()

@@ -27,6 +27,7 @@ mod real_servers;
 mod reconcile;
 mod record_owners;
 mod resend;
+mod return_path;
 mod secret_lists;
 mod sendgrid;
 mod ses;

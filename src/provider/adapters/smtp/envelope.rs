@@ -1,14 +1,15 @@
 //! The SMTP envelope, and the ways in which a transaction can stop.
 
 use lettre::Address;
-use reqwest::header::{HeaderName, HeaderValue};
+use reqwest::header::HeaderValue;
 
 use super::connection::SmtpError;
-use super::mail::{FROM, TO};
+use super::mail::{FROM, ReturnPath, TO};
 use super::refusal::{RejectionScope, is_session_limit};
 use super::reply::{refused, smtp_response};
 use crate::domain::mailbox::split;
 use crate::provider::client::RequestFailure;
+use crate::provider::request::RETURN_PATH;
 use crate::provider::{Request, Response};
 
 /// Reserved for examples, and never followed by an email.
@@ -63,19 +64,23 @@ pub(super) struct SmtpEnvelope {
     pub(super) to: Address,
     /// Whether an envelope address or `Reply-To` is not ASCII.
     pub(super) has_non_ascii: bool,
+    /// Whether every email has this `from`.
+    is_from_fixed: bool,
 }
 
 impl SmtpEnvelope {
-    pub(super) fn of(request: &Request) -> Result<Self, SmtpFailure> {
-        let address = |name: &HeaderName| {
-            let bytes = request.headers.get(name).map(HeaderValue::as_bytes);
+    pub(super) fn of(request: &Request, return_path: &ReturnPath) -> Result<Self, SmtpFailure> {
+        let address = |value: Option<&HeaderValue>| {
+            let bytes = value.map(HeaderValue::as_bytes);
             let text = std::str::from_utf8(bytes.unwrap_or_default()).unwrap_or_default();
             let address = text.parse::<Address>();
             address.map_err(|error| SmtpFailure::NotSent(error.to_string()))
         };
+        let headers = &request.headers;
         Ok(Self {
-            from: address(&FROM)?,
-            to: address(&TO)?,
+            from: address(headers.get(RETURN_PATH).or(headers.get(FROM)))?,
+            to: address(headers.get(TO))?,
+            is_from_fixed: return_path.fixed().is_some(),
             // Everything except addresses is encoded as ASCII.
             has_non_ascii: !request.body.is_ascii(),
         })
@@ -88,6 +93,7 @@ impl SmtpEnvelope {
             from: from.parse().ok()?,
             to: TEST_RECIPIENT.parse().ok()?,
             has_non_ascii: !from.is_ascii(),
+            is_from_fixed: false,
         })
     }
 
@@ -111,12 +117,13 @@ impl SmtpEnvelope {
         let mut response = refused(stage, reply);
         let text = String::from_utf8_lossy(&response.body).to_lowercase();
         let names = |address: &Address| text.contains(&address.to_string().to_lowercase());
-        // A trial account may only send to verified recipients, and gets the error for unverified senders.
-        let concerns_recipient = RejectionScope::of(&response) == RejectionScope::Sender
-            && names(&self.to)
-            && !names(&self.from);
-        if concerns_recipient {
-            RejectionScope::Email.attach_to(&mut response);
+        if RejectionScope::of(&response) == RejectionScope::Sender {
+            if names(&self.to) && !names(&self.from) {
+                // A trial account may only send to verified recipients, and gets the error for unverified senders.
+                RejectionScope::Email.attach_to(&mut response);
+            } else if self.is_from_fixed && (stage == RejectionScope::Sender || names(&self.from)) {
+                RejectionScope::Account.attach_to(&mut response);
+            }
         }
         SmtpFailure::Rejected(response.into())
     }

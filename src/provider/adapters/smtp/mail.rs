@@ -3,17 +3,62 @@
 use reqwest::header::{HeaderName, HeaderValue};
 use url::Url;
 
+use crate::domain::recipient::mailbox;
+use crate::provider::request::RETURN_PATH;
 use crate::provider::{Message, RenderError, Request, mime};
 
 /// Pseudo-headers that carry the envelope's sender and recipient.
 pub(super) const FROM: HeaderName = HeaderName::from_static("mail-from");
 pub(super) const TO: HeaderName = HeaderName::from_static("rcpt-to");
 
-pub(super) fn request(relay: &Url, message: &Message<'_>) -> Result<Request, RenderError> {
+/// Where the relay returns bounces: the address in `MAIL FROM`.
+#[derive(Default, PartialEq, Eq)]
+pub(super) enum ReturnPath {
+    #[default]
+    From,
+    /// The application's own `MAIL FROM`, or else From.
+    Submitted,
+    Fixed(String),
+}
+
+impl ReturnPath {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        if text == "submitted" {
+            return Ok(Self::Submitted);
+        }
+        let error = |_| "expected \"submitted\", or an address such as bounces@example.com".into();
+        mailbox::address(text, false)
+            .map(Self::Fixed)
+            .map_err(error)
+    }
+
+    pub(super) fn fixed(&self) -> Option<&str> {
+        match self {
+            Self::Fixed(address) => Some(address),
+            Self::From | Self::Submitted => None,
+        }
+    }
+}
+
+pub(super) fn request(
+    relay: &Url,
+    return_path: &ReturnPath,
+    message: &Message<'_>,
+) -> Result<Request, RenderError> {
     let email = mime::build(message)?.formatted();
-    Ok(Request::post(relay.clone(), "message/rfc822", email)
+    let mut request = Request::post(relay.clone(), "message/rfc822", email)
         .header(FROM, envelope(message.sender()?)?)
-        .header(TO, envelope(message.to)?))
+        .header(TO, envelope(message.to)?);
+    let extended = message.content.extended.as_deref();
+    let submitted = extended
+        .and_then(|it| it.return_path.as_deref())
+        .filter(|_| *return_path == ReturnPath::Submitted);
+    // One application's refused address must not stop the provider for all.
+    request.own_sender = mailbox::overrides(submitted, message.default_from);
+    if let Some(address) = submitted.or(return_path.fixed()) {
+        request.headers.insert(RETURN_PATH, envelope(address)?);
+    }
+    Ok(request)
 }
 
 /// The address of a mailbox. A non-ASCII one passes through as bytes.

@@ -36,6 +36,7 @@ use crate::provider::{
 use crate::section::{Section, values};
 
 use auth::SmtpAuth;
+use mail::ReturnPath;
 use refusal::RejectionScope;
 pub(crate) use refusal::blames_recipient;
 use relay::SmtpRelay;
@@ -90,6 +91,9 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
         is_name(&name).then_some(name).ok_or_else(|| problem.into())
     });
     let max_emails = section.optional("max_emails_per_connection", values::integer(1..=1_000_000));
+    let return_path = section.optional("return_path", |value| {
+        ReturnPath::parse(&values::string(value)?)
+    });
     let connector = url.clone().and_then(|url| {
         SmtpConnector::new(&url, plain, auth.flatten(), name, max_emails)
             .map_err(|error| section.error("url", error))
@@ -114,7 +118,7 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
     AdapterSetup::new(capability, || {
         Some(Arc::new(Smtp {
             url: url?,
-            relay: SmtpRelay::new(connector?),
+            relay: SmtpRelay::new(connector?, return_path.unwrap_or_default()),
             capability,
             log,
         }))
@@ -127,7 +131,11 @@ impl Adapter for Smtp {
     }
 
     fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {
-        mail::request(&self.url, message)
+        mail::request(&self.url, &self.relay.return_path, message)
+    }
+
+    fn keeps_return_path(&self) -> bool {
+        self.relay.return_path == ReturnPath::Submitted
     }
 
     fn supports(&self, feature: EmailFeature) -> bool {

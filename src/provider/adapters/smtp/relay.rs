@@ -12,6 +12,7 @@ use lettre::transport::smtp::extension::{MailBodyParameter, MailParameter};
 
 use super::connection::{Connection, Reply, SmtpError};
 use super::envelope::{SmtpEnvelope, SmtpFailure};
+use super::mail::ReturnPath;
 use super::pool::Pool;
 use super::refusal::{RejectionScope, scope_of};
 use super::reply::{refused, smtp_response, too_large};
@@ -26,14 +27,16 @@ const MAX_ACCEPTED_DOMAINS: usize = 4;
 
 pub(super) struct SmtpRelay {
     pool: Pool,
+    pub(super) return_path: ReturnPath,
     /// One accepted recipient for each of the most recent domains, to interpret a later "relay denied".
     accepted: Mutex<Vec<Address>>,
 }
 
 impl SmtpRelay {
-    pub(super) fn new(connector: SmtpConnector) -> Self {
+    pub(super) fn new(connector: SmtpConnector, return_path: ReturnPath) -> Self {
         Self {
             pool: Pool::new(connector),
+            return_path,
             accepted: Mutex::default(),
         }
     }
@@ -75,7 +78,7 @@ impl SmtpRelay {
 
     /// Sends one email. Sets `dot` just before writing the final dot.
     async fn send(&self, request: &Request, dot: &AtomicBool) -> Result<Reply, SmtpFailure> {
-        let envelope = SmtpEnvelope::of(request)?;
+        let envelope = SmtpEnvelope::of(request, &self.return_path)?;
         let (mut pooled, mut is_reused) = match self.pool.take_idle() {
             Some(idle) if idle.connection.emails_left == 0 => {
                 (self.pool.reconnect(idle).await?, false)
@@ -207,7 +210,8 @@ impl SmtpRelay {
     /// Connects and checks that the relay accepts each sender. Many relays reject our host only at this stage.
     async fn try_senders(&self, senders: &[&str]) -> Result<(), SmtpFailure> {
         let mut pooled = self.pool.connect().await?;
-        for sender in senders {
+        let fixed = self.return_path.fixed();
+        for sender in fixed.as_ref().map_or(senders, std::slice::from_ref) {
             let Some(mut envelope) = SmtpEnvelope::for_test(sender) else {
                 continue;
             };
