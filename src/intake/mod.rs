@@ -6,7 +6,7 @@
 //! several recipients becomes `copies` instead of being placed.
 
 pub mod batch;
-mod copies;
+pub(crate) mod copies;
 pub mod decode;
 pub mod direct;
 pub mod envelope;

@@ -14,6 +14,7 @@ use super::data::{Email, unstuff};
 use super::message::{self, Transaction};
 use super::reply::Reply;
 use crate::intake::batch::Ingested;
+use crate::intake::copies::max_smtp_recipients;
 use crate::intake::decode::Rejection;
 use crate::intake::raw::Ticket;
 use crate::ledger::claim::Claim;
@@ -85,6 +86,8 @@ impl SmtpServer {
         let submissions = self.api.channels.get(channel).cloned();
         let submissions = submissions.ok_or_else(|| unavailable(NOT_STORED))?;
         let retention = submissions.retention;
+        let max_recipients = max_smtp_recipients(data.len());
+        let is_size_understated = transaction.recipients.len() > max_recipients;
         let reading = spawn_blocking(move || {
             unstuff(&mut data);
             message::read(&data, &transaction)
@@ -106,6 +109,11 @@ impl SmtpServer {
             Err(_) => timeout(WRITE_TIMEOUT, task).await.ok(),
         };
         let first = match finished {
+            Some(Ok(Some(Err(rejection))))
+                if is_size_understated && rejection.reason == "too_large" =>
+            {
+                return Err(Reply::too_many_recipients(max_recipients));
+            }
             Some(Ok(Some(result))) => result?,
             _ if ticket.take() => return Err(unavailable(NOT_STORED)),
             _ => return Err(unavailable(MAYBE_STORED)),

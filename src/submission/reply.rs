@@ -32,6 +32,11 @@ impl Reply {
         Self::new(421, "4.3.2", "shutting down; reconnect")
     }
 
+    pub(super) fn too_many_recipients(max: usize) -> Self {
+        let text = format!("at most {max} recipients for this email: use several transactions");
+        Self::new(452, "4.5.3", text)
+    }
+
     pub(super) fn with_line(mut self, text: impl Into<Cow<'static, str>>) -> Self {
         self.lines.push(text.into());
         self

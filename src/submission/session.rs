@@ -15,10 +15,8 @@ use crate::api::callers::ApiCaller;
 use crate::config::Channel;
 use crate::domain::notification::Kind;
 use crate::domain::recipient;
+use crate::intake::copies::max_smtp_recipients;
 use crate::intake::refusals::Refusal;
-
-/// Recipients per transaction: the minimum of RFC 5321, 4.5.3.1.8.
-const MAX_RECIPIENTS: usize = 100;
 
 /// Failed logins per session. A client may try both mechanisms with one password.
 const MAX_FAILED_LOGINS: u32 = 3;
@@ -44,6 +42,8 @@ pub(super) struct Session<'a> {
     /// The channel of the login, or else the default on a loopback address.
     channel: Option<Arc<Channel>>,
     transaction: Option<Transaction>,
+    /// The transaction's SIZE parameter, or zero.
+    declared_size: usize,
     /// Lasts as long as the transaction.
     refused: Option<RefusedRecipients>,
     failed_logins: u32,
@@ -63,6 +63,7 @@ impl<'a> Session<'a> {
             caller: None,
             channel: channel.cloned(),
             transaction: None,
+            declared_size: 0,
             refused: None,
             failed_logins: 0,
             errors: 0,
@@ -290,6 +291,7 @@ impl<'a> Session<'a> {
         if from.size > data::max_size(&channel) {
             return Err(data::too_large(&channel));
         }
+        self.declared_size = from.size;
         self.transaction = Some(Transaction {
             mail_from: as_written(&from.address, line).unwrap_or_default(),
             recipients: Vec::new(),
@@ -306,11 +308,9 @@ impl<'a> Session<'a> {
         let transaction = transaction.ok_or_else(|| out_of_order("send MAIL first"))?;
         let address = recipient::read_new(Kind::Email, address, None, smtputf8)
             .map_err(|problem| Reply::new(501, "5.1.3", format!("the recipient {problem}")))?;
-        if transaction.recipients.len() >= MAX_RECIPIENTS {
-            let text = format!(
-                "at most {MAX_RECIPIENTS} recipients: send the rest in another transaction"
-            );
-            return Err(Reply::new(452, "4.5.3", text));
+        let max = max_smtp_recipients(self.declared_size);
+        if transaction.recipients.len() >= max {
+            return Err(Reply::too_many_recipients(max));
         }
         if !transaction.recipients.contains(&address) {
             transaction.recipients.push(address);

@@ -115,3 +115,40 @@ async fn smtp_and_http_share_a_rate_the_memory_budget_and_the_connection_limit()
     let evicted = "nuncio_http_connections_closed_total{listener=\"intake\",reason=\"limit\"}";
     assert!(worker.metrics().await.value(evicted) >= Some(1.0));
 }
+
+#[tokio::test]
+async fn a_declared_size_admits_as_many_recipients_as_can_be_stored() {
+    let (world, mut worker) = start_intake().await;
+    let mut client = connect(&mut worker).await;
+    // This text grows most: it is escaped, and stored again as HTML.
+    let worst = format!(
+        "Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\r\n{}\r\n--b\r\n\
+         Content-Type: multipart/alternative; boundary=c\r\n\r\n--c\r\n\r\na\r\n--c\r\n\
+         Content-Type: text/html\r\n\r\na\r\n--c--\r\n--b--\r\n",
+        "\u{1}".repeat(19_700)
+    );
+    for (size, data, admitted, reply) in [
+        (5000, email("small", "Hi"), 1000, "250 "),
+        (20_000, worst, 274, "250 "),
+        (100_000, email("large", "Hi"), 100, "250 "),
+        (1, email("understated", &"a".repeat(100_000)), 1000, "452 "),
+    ] {
+        expect(
+            &mut client,
+            &[(&format!("MAIL FROM:<{FROM}> size={size}"), "250 ")],
+        )
+        .await;
+        for n in 0..=admitted {
+            let code = if n < admitted { "250 " } else { "452 " };
+            expect(
+                &mut client,
+                &[(&format!("RCPT TO:<{n}@example.org>"), code)],
+            )
+            .await;
+        }
+        expect(&mut client, &[("DATA", "354 ")]).await;
+        expect(&mut client, &[(&(data + "."), reply)]).await;
+    }
+    assert_eq!(world.rows().await.len(), 1374);
+    worker.stop().await;
+}
