@@ -99,6 +99,7 @@ pub async fn run(config: &Config, offline: bool) -> CheckReport {
         ..CheckReport::default()
     };
     report.warnings.extend(vendors::warnings(config));
+    vendors::list_remaining_tracking(config, &mut report);
     report.warnings.extend(submission::warnings(config));
     let erases = (config.channels.iter()).any(|channel| channel.keep_content.is_some());
     let is_reported = (config.warnings.iter()).any(|text| text.starts_with("suppression.key:"));

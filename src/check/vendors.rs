@@ -1,7 +1,8 @@
-//! Warnings about vendors whose handling of unsubscribes defeats a configuration.
+//! Warnings about vendors whose handling of unsubscribes or tracking defeats a configuration.
 
 use std::collections::BTreeMap;
 
+use super::CheckReport;
 use crate::config::Config;
 use crate::domain::mailbox::sender_key;
 
@@ -39,12 +40,23 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
     warnings
 }
 
+pub(super) fn list_remaining_tracking(config: &Config, report: &mut CheckReport) {
+    for channel in config.channels.iter().filter(|channel| !channel.tracking) {
+        for provider in &channel.providers {
+            if let Some(tracking) = provider.adapter.remaining_tracking() {
+                let what = format!("{tracking} by {} on {}", provider.name, channel.name);
+                report.skip(what, "only the account's settings can turn it off");
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::check;
     use crate::config;
 
-    /// The warnings of an offline check of the channels `codes` and `news`.
+    /// The warnings and untested items of an offline check of the channels `codes` and `news`.
     async fn warnings(kind: &str, news: &str) -> Vec<String> {
         let channel = "kind = \"email\"\npolicy = \"at-most-once\"\nproviders = [\"p\"]";
         let text = format!(
@@ -60,7 +72,10 @@ mod tests {
         };
         let config = config::parse("nuncio.toml", &text, &env);
         let config = config.unwrap_or_else(|errors| panic!("{errors}"));
-        let mut warnings = check::run(&config, true).await.warnings;
+        let report = check::run(&config, true).await;
+        assert!(report.ok);
+        let mut warnings = report.warnings;
+        warnings.extend(report.not_tested.into_iter().map(|it| it.what));
         warnings.retain(|warning| !config.warnings.contains(warning));
         warnings
     }
@@ -74,6 +89,13 @@ mod tests {
         let own = "from = \"news@example.com\"";
         assert_eq!(warnings("brevo", own).await, [""; 0]);
         assert_eq!(warnings("resend", shared).await, [""; 0]);
+    }
+
+    #[tokio::test]
+    async fn tracking_that_only_the_account_can_turn_off_is_listed() {
+        let found = warnings("resend", "tracking = false").await;
+        assert_eq!(found, ["open and click tracking by p on news"]);
+        assert_eq!(warnings("sendgrid", "tracking = false").await, [""; 0]);
     }
 
     #[tokio::test]

@@ -165,13 +165,14 @@ fn read(
     }
     let consent = super::consent::read(&mut section, kind, receipts);
     let max_attachments = section.optional("max_attachments", attachment_limit);
+    let tracking = section.optional("tracking", boolean);
     let only_to = only_to(&mut section, kind, default_region);
     let same_text_within = section.optional("same_text_within", duration);
     let keep_content = section.optional("keep_content", duration_or_zero);
     let ignores_suppression = section.optional("ignores_suppression", boolean);
     if kind == Some(Kind::Sms) {
         recipient::load_plans();
-        for name in ["max_attachments", "private_copies"] {
+        for name in ["max_attachments", "private_copies", "tracking"] {
             if section.is_specified(name) {
                 section.error(name, "only applies to channels of kind \"email\"");
             }
@@ -216,6 +217,7 @@ fn read(
         limits,
         consent,
         max_attachments,
+        tracking: tracking.unwrap_or(true),
         from,
         only_to,
         same_text_within,

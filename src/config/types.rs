@@ -206,6 +206,8 @@ pub struct Channel {
     pub consent: crate::domain::consent::Consent,
     /// Email: the maximum bytes of a message's attachments. `None` rejects attachments.
     pub max_attachments: Option<usize>,
+    /// Email: whether providers may track opens and clicks.
+    pub tracking: bool,
     pub from: Option<String>,
     /// The recipient allowlist. `None` allows everyone.
     pub only_to: Option<OnlyTo>,
@@ -265,6 +267,7 @@ impl<'a> Message<'a> {
             default_from: channel.from.as_deref(),
             expires_at: notification.expires_at,
             auto_submitted: false,
+            untracked: !channel.tracking,
         }
     }
 }

@@ -72,6 +72,7 @@ mod tests {
             default_from: None,
             expires_at: None,
             auto_submitted: false,
+            untracked: false,
         });
         let body = request.expect("it has a form").body;
         String::from_utf8_lossy(&body).into_owned()

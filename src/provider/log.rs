@@ -168,6 +168,7 @@ fn hash_sample_lookup(
         default_from,
         expires_at: None,
         auto_submitted: false,
+        untracked: false,
     };
     let query = LookupQuery {
         message,

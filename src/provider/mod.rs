@@ -68,6 +68,9 @@ pub struct Message<'a> {
     pub expires_at: Option<DateTime<Utc>>,
     /// Whether to mark an email as automated. Set from [`Provider::auto_submitted`].
     pub auto_submitted: bool,
+    /// Whether to turn off open and click tracking. It is not in the stored request template, so an adapter that
+    /// replays requests must ignore it.
+    pub untracked: bool,
 }
 
 impl Message<'_> {
@@ -180,6 +183,11 @@ pub trait Adapter: Send + Sync {
     /// Whether [`Adapter::request`] can express this part of an email.
     fn supports(&self, _feature: email::EmailFeature) -> bool {
         false
+    }
+
+    /// What the account may track in spite of [`Message::untracked`].
+    fn remaining_tracking(&self) -> Option<&'static str> {
+        Some("open and click tracking")
     }
 
     /// Whether it uses the `MAIL FROM` of an email that was submitted by SMTP, which is otherwise not stored.

@@ -28,6 +28,7 @@ fn request(provider: &Provider) -> Request {
         default_from: None,
         expires_at: Some(expires_at),
         auto_submitted: false,
+        untracked: false,
     };
     let request = provider.request(&message);
     request.unwrap_or_else(|error| panic!("{}: {error}", provider.name))

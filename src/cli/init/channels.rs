@@ -27,7 +27,7 @@ per_recipient = "5/h"           # further messages to one person are suppressed
 ignores_suppression = true      # an opt-out must not lock anyone out
 "#,
         sms: "budget = \"5000/d\"               # segments; then messages wait or expire\n",
-        email: "",
+        email: "tracking = false                # click tracking would rewrite reset links\n",
         own_sender: "login@example.com",
     },
     ChannelTemplate {

@@ -290,6 +290,7 @@ mod tests {
                 &config::parse("nuncio.toml", &allowing, &env).expect("valid")
             ));
             for channel in &config.channels {
+                assert_eq!(channel.tracking, &*channel.name != "email-codes");
                 let may_drop = channel.limits.per_recipient.is_some();
                 let is_limited = ["codes", "marketing"].map(|it| channel.name.ends_with(it));
                 assert_eq!(may_drop, is_limited.contains(&true), "{text}");

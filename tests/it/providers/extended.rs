@@ -103,6 +103,36 @@ fn blind_copy(account: &mut Account) -> (Vec<String>, String) {
 }
 
 #[tokio::test]
+async fn tracking_is_turned_off_where_a_request_can_and_replayed_requests_stay_the_same() {
+    let sendgrid = r#""tracking_settings":{"click_tracking":{"enable":false,"enable_text":false},"ganalytics":{"enable":false},"open_tracking":{"enable":false}}"#;
+    let ses = r#""ConfigurationOverrides":{"Tracking":{"ClickTrackingEnabled":"DISABLED","OpenTrackingEnabled":"DISABLED"}}"#;
+    for (settings, calendar, option) in [
+        (POSTMARK, None, r#""TrackOpens":false,"TrackLinks":"None""#),
+        (SENDGRID, None, sendgrid),
+        (SES, None, ses),
+        (
+            MAILGUN,
+            None,
+            "o%3Atracking-clicks=no&o%3Atracking-opens=no",
+        ),
+        (MAILGUN, Some(INVITATION), "\"o:tracking-clicks\"\r\n\r\nno"),
+        (RESEND, None, ""),
+        (BREVO, None, ""),
+        (SMTP, None, ""),
+    ] {
+        let body = async |channel| {
+            let mut account = open(settings, channel).await;
+            submit(&mut account, json!({ "calendar": calendar }));
+            String::from_utf8_lossy(&account.request().body).into_owned()
+        };
+        let (default, untracked) = (body("").await, body("tracking = false").await);
+        assert!(!default.to_lowercase().contains("track"), "{default}");
+        assert!(untracked.contains(option), "{untracked}");
+        assert_eq!(default == untracked, option.is_empty(), "{untracked}");
+    }
+}
+
+#[tokio::test]
 async fn smtp_ses_and_mailgun_show_to_and_cc_and_deliver_only_to_the_recipient() {
     let mut relay = Relay::start(&["plain"]).await;
     let mut smtp = at_port(relay.port).await;

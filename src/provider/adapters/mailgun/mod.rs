@@ -137,8 +137,15 @@ impl Mailgun {
             HIDE_REFERENCE,
         ];
         let url = self.base.at(&format!("v3/{}/messages.mime", self.domain));
+        let fields = fields.into_iter().chain(tracking_fields(message));
         Ok(Request::multipart(url, fields, &[file]).with_credentials(&self.sending))
     }
+}
+
+/// Only the two specific options are documented to override the domain's settings.
+fn tracking_fields<'f>(message: &Message<'_>) -> [(&'f str, Option<&'f str>); 3] {
+    ["o:tracking", "o:tracking-clicks", "o:tracking-opens"]
+        .map(|name| (name, message.untracked.then_some("no")))
 }
 
 impl Adapter for Mailgun {
@@ -184,7 +191,10 @@ impl Adapter for Mailgun {
                 bytes,
             }
         })?;
-        let fields = fields.into_iter().chain(headers);
+        let fields = fields
+            .into_iter()
+            .chain(headers)
+            .chain(tracking_fields(message));
         let request = match files.is_empty() {
             true => Request::form(url, fields),
             false => Request::multipart(url, fields, &files),
@@ -194,6 +204,10 @@ impl Adapter for Mailgun {
 
     fn supports(&self, feature: EmailFeature) -> bool {
         feature == EmailFeature::Mime
+    }
+
+    fn remaining_tracking(&self) -> Option<&'static str> {
+        None
     }
 
     fn attachment_limits(&self) -> Option<AttachmentLimits> {

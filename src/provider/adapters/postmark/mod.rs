@@ -99,6 +99,10 @@ struct PostmarkEmail<'a> {
     headers: Vec<HeaderLine<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     attachments: Vec<PostmarkAttachment<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    track_opens: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    track_links: Option<&'static str>,
 }
 
 #[derive(Serialize)]
@@ -163,6 +167,8 @@ impl Adapter for Postmark {
             message_stream: self.stream.as_deref(),
             metadata: BTreeMap::from([(REFERENCE, message.send_key.to_string())]),
             headers,
+            track_opens: message.untracked.then_some(false),
+            track_links: message.untracked.then_some("None"),
             attachments: message.attachments(|file, bytes| PostmarkAttachment {
                 name: &file.filename,
                 content: Base64(bytes),
@@ -176,6 +182,11 @@ impl Adapter for Postmark {
     fn supports(&self, feature: EmailFeature) -> bool {
         use EmailFeature::{Calendar, MessageId, NonAsciiHeaders, SeveralReplyTo};
         [SeveralReplyTo, MessageId, Calendar, NonAsciiHeaders].contains(&feature)
+    }
+
+    /// A server's setting for opens overrides the request.
+    fn remaining_tracking(&self) -> Option<&'static str> {
+        Some("open tracking")
     }
 
     fn attachment_limits(&self) -> Option<AttachmentLimits> {

@@ -120,6 +120,8 @@ struct SendGridEmail<'a> {
     headers: BTreeMap<&'a str, &'a str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     attachments: Vec<SendGridAttachment<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tracking_settings: Option<Value>,
 }
 
 #[derive(Serialize)]
@@ -219,6 +221,13 @@ impl Adapter for SendGrid {
             subject: content.subject.as_deref().unwrap_or_default(),
             content: parts.collect(),
             headers: message.headers(),
+            tracking_settings: message.untracked.then(|| {
+                serde_json::json!({
+                    "click_tracking": { "enable": false, "enable_text": false },
+                    "ganalytics": { "enable": false },
+                    "open_tracking": { "enable": false },
+                })
+            }),
             attachments: message.attachments(|file, bytes| SendGridAttachment {
                 filename: &file.filename,
                 content: Base64(bytes),
@@ -234,6 +243,10 @@ impl Adapter for SendGrid {
     fn supports(&self, feature: EmailFeature) -> bool {
         use EmailFeature::{MessageId, NonAsciiHeaders, Sender, SeveralReplyTo};
         [SeveralReplyTo, Sender, MessageId, NonAsciiHeaders].contains(&feature)
+    }
+
+    fn remaining_tracking(&self) -> Option<&'static str> {
+        None
     }
 
     fn attachment_limits(&self) -> Option<AttachmentLimits> {

@@ -55,6 +55,8 @@ struct SendEmail<'a> {
     email_tags: [SesTag; 1],
     #[serde(skip_serializing_if = "Option::is_none")]
     configuration_set_name: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    configuration_overrides: Option<serde_json::Value>,
 }
 
 #[derive(Serialize)]
@@ -156,6 +158,11 @@ impl Adapter for Ses {
                 value: message.send_key,
             }],
             configuration_set_name: self.configuration_set.as_deref(),
+            configuration_overrides: message.untracked.then(|| {
+                serde_json::json!({
+                    "Tracking": { "ClickTrackingEnabled": "DISABLED", "OpenTrackingEnabled": "DISABLED" },
+                })
+            }),
         };
         let url = self.aws.base.at("v2/email/outbound-emails");
         Ok(self.aws.signed(Request::json(url, &mail)))
@@ -163,6 +170,10 @@ impl Adapter for Ses {
 
     fn supports(&self, feature: EmailFeature) -> bool {
         feature == EmailFeature::Mime
+    }
+
+    fn remaining_tracking(&self) -> Option<&'static str> {
+        None
     }
 
     fn attachment_limits(&self) -> Option<AttachmentLimits> {

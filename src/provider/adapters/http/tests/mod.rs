@@ -67,6 +67,7 @@ fn message<'a>(to: &'a str, content: &'a Content) -> Message<'a> {
         default_from: None,
         expires_at: None,
         auto_submitted: false,
+        untracked: false,
     }
 }
 
