@@ -59,7 +59,7 @@ send_window = { hours = "09:00-20:00", time_zone = "TIME_ZONE" }    # check the 
 /// The providers whose envelope is separate from To and Cc.
 const SHOW_RECIPIENTS: [&str; 3] = ["mailgun", "ses", "smtp"];
 
-const PRIVATE_COPIES: &str = "# private_copies = true         # several recipients need it here; each then sees only their own address\n";
+const PRIVATE_COPIES: &str = "private_copies = true           # several recipients need it here; each then sees only their own address\n";
 
 /// One table for each purpose, or none if no provider sends this kind.
 pub(super) fn render(kind: Kind, args: &InitArgs) -> Vec<String> {
@@ -92,7 +92,8 @@ pub(super) fn render(kind: Kind, args: &InitArgs) -> Vec<String> {
         let specific = match kind {
             Kind::Sms => sms.replace("TIME_ZONE", args.time_zone.name()),
             Kind::Email if providers.iter().all(|name| SHOW_RECIPIENTS.contains(name)) => (*email).to_owned(),
-            Kind::Email => format!("{email}{PRIVATE_COPIES}"),
+            Kind::Email if *purpose == "transactional" => format!("{email}{PRIVATE_COPIES}"),
+            Kind::Email => format!("{email}# {PRIVATE_COPIES}"),
         };
         format!(
             "# {comment}\n[channels.{kind}-{purpose}]\nkind = \"{kind}\"\nproviders = {providers:?}\n\

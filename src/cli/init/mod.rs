@@ -291,6 +291,9 @@ mod tests {
             ));
             for channel in &config.channels {
                 assert_eq!(channel.tracking, &*channel.name != "email-codes");
+                if &*channel.name == "email-transactional" {
+                    assert!(channel.providers.iter().all(|it| it.carries_copies()));
+                }
                 let may_drop = channel.limits.per_recipient.is_some();
                 let is_limited = ["codes", "marketing"].map(|it| channel.name.ends_with(it));
                 assert_eq!(may_drop, is_limited.contains(&true), "{text}");

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use nuncio::domain::phase::Phase::{Sent, Suppressed};
+use nuncio::domain::phase::Phase::Sent;
 
 use super::blocks;
 use super::first_steps::{directory, run_step};
@@ -91,10 +91,11 @@ async fn moving_an_application_works_as_written() {
         assert!(output.status.success(), "{output:?}");
     }
 
-    // Only curl's repeat has a row. The jobs' repeats were recognized by their keys, not by their text.
+    // The jobs' repeats were recognized by their keys. One without a key is intended.
+    let again = steps[1].replace(SUBMISSION, &server.to_string());
+    run_step(&directory, &again, &variables).await;
     let rows = world.wait_until_terminal(4).await;
-    let count = |phase| rows.iter().filter(|row| row.phase == phase).count();
-    assert_eq!((count(Sent), count(Suppressed)), (3, 1), "{rows:#?}");
+    assert!(rows.iter().all(|row| row.phase == Sent), "{rows:#?}");
     worker.stop().await;
-    assert_eq!(mailpit.received().len(), 3);
+    assert_eq!(mailpit.received().len(), 4);
 }
