@@ -38,6 +38,7 @@ async fn check(
                     receipt.opted_out.then_some("opted_out"),
                     (receipt.beyond == ReceiptScope::Account).then_some("account"),
                     (receipt.beyond == ReceiptScope::Route).then_some("route"),
+                    (receipt.beyond == ReceiptScope::Sender).then_some("sender"),
                     (receipt.suppression_reason().map(SuppressionReason::as_str)).filter(
                         |reason| !receipt.opted_out && *reason != receipt.delivery.as_str(),
                     ),
@@ -259,14 +260,21 @@ async fn every_resend_event_is_mapped() {
             "undelivered Permanent/OnAccountSuppressionList bounced",
         ),
         ("bounced Undetermined", "undelivered Undetermined"),
-        ("failed", "undelivered failed"),
+        ("failed, failed  invalid_recipient", "undelivered failed"),
+        (
+            "failed  reached_daily_quota, failed  reached_monthly_quota",
+            "undelivered failed account",
+        ),
+        ("failed  domain_not_verified", "undelivered failed sender"),
         ("suppressed", "undelivered suppressed"),
         ("complained", "complained"),
         ("opened, clicked, received", ""),
     ];
     check(&table, async |event, kind, subtype| {
         let bounce = (!kind.is_empty()).then(|| json!({ "type": kind, "subType": subtype }));
-        let event = json!({ "type": format!("email.{event}"), "data": { "bounce": bounce } });
+        let failed = (event == "failed").then(|| json!({ "reason": subtype }));
+        let data = json!({ "bounce": bounce, "failed": failed });
+        let event = json!({ "type": format!("email.{event}"), "data": data });
         post_signed(
             &account,
             ["svix-id", "svix-timestamp", "svix-signature"],
@@ -304,6 +312,10 @@ async fn every_sendgrid_event_is_mapped() {
             "undelivered unsubscribed_address opted_out",
         ),
         ("dropped - Spam Content", "undelivered spam_content"),
+        (
+            "dropped - Recipient List over Package Quota",
+            "undelivered recipient_list_over_package_quota account",
+        ),
         ("spamreport", "complained"),
         ("unsubscribe, group_unsubscribe", "accepted opted_out"),
         ("open, click, group_resubscribe, account_status_change", ""),
@@ -351,7 +363,14 @@ async fn every_mailgun_event_is_mapped_with_its_variables_as_a_string() {
             "undelivered suppress-complaint complained",
         ),
         ("failed permanent old", "undelivered old"),
-        ("rejected", "undelivered"),
+        (
+            "rejected, rejected - Sandbox subdomains are for test purposes only",
+            "undelivered",
+        ),
+        (
+            "rejected - Domain example.com is not allowed to send",
+            "undelivered account",
+        ),
         ("complained", "complained"),
         ("unsubscribed", "accepted opted_out"),
         (
@@ -368,6 +387,7 @@ async fn every_mailgun_event_is_mapped_with_its_variables_as_a_string() {
             "signature": { "timestamp": at, "token": "token", "signature": signature },
             "event-data": {
                 "event": event, "severity": severity, "reason": reason,
+                "reject": (event == "rejected").then(|| json!({ "reason": reason })),
                 "delivery-status": {
                     "enhanced-code": if reason.ends_with("bounce") { "5.1.1" } else { "" },
                     "message": if reason == "espblock" { "421 4.7.28 Slow down" } else { "" }
@@ -399,6 +419,10 @@ async fn every_brevo_event_is_mapped() {
         (
             "blocked blocked : due to unsubscribed user",
             "undelivered blocked opted_out",
+        ),
+        (
+            "error Your account has insufficient credits",
+            "undelivered error account",
         ),
         ("error", "undelivered error"),
         ("spam, complaint", "complained"),

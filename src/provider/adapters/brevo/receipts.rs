@@ -60,9 +60,10 @@ pub(super) fn parse_status(event: &str, reason: &str) -> Option<Receipt> {
             || event == "blocked" && reason.contains("unsubscribed user"),
         text: sanitize(reason, 100),
         // An email from an unverified sender is accepted first, and rejected by a later event.
-        beyond: match event == "error" && concerns_sender(reason) {
-            true => ReceiptScope::Sender,
-            false => ReceiptScope::Nothing,
+        beyond: match event {
+            "error" if concerns_sender(reason) => ReceiptScope::Sender,
+            "error" if reason.contains("insufficient credits") => ReceiptScope::Account,
+            _ => ReceiptScope::Nothing,
         },
         ..email_receipt(delivery, enhanced_code(reason).unwrap_or(event))
     })

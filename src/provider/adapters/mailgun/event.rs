@@ -20,6 +20,8 @@ pub(super) struct MailgunEvent {
     message: Value,
     #[serde(default)]
     delivery_status: Value,
+    #[serde(default)]
+    reject: Value,
     #[serde(default, deserialize_with = "variables")]
     user_variables: Map<String, Value>,
 }
@@ -81,12 +83,17 @@ impl MailgunEvent {
         let status = status.filter(|_| !reason.starts_with("suppress-"));
         let reply = self.delivery_status["message"].as_str();
         let reply = reply.filter(|_| delivery == Delivery::Forwarded);
+        let rejection = self.reject["reason"].as_str();
         let receipt = Receipt {
             reference: self.reference().parse().ok(),
             provider_id: self.message_id(),
             opted_out: self.event == "unsubscribed" || reason == "suppress-unsubscribe",
             at: self.at(),
-            text: sanitize(reply.unwrap_or(reason), 100),
+            text: sanitize(reply.or(rejection).unwrap_or(reason), 100),
+            beyond: match rejection {
+                Some(text) if text.contains("not allowed to send") => ReceiptScope::Account,
+                _ => ReceiptScope::Nothing,
+            },
             ..email_receipt(
                 delivery,
                 status.and_then(enhanced_code).or(reply).unwrap_or(reason),

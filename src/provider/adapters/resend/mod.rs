@@ -250,6 +250,8 @@ struct ResendEventData {
     tags: ResendTags,
     #[serde(default)]
     bounce: Value,
+    #[serde(default)]
+    failed: Value,
 }
 
 /// Both a map and the request's list format have been observed.
@@ -283,12 +285,22 @@ impl ResendTags {
 
 impl ResendEvent {
     fn receipt(self) -> Option<Receipt> {
-        let receipt = Receipt {
+        let mut receipt = Receipt {
             reference: self.data.tags.reference(),
             provider_id: self.data.email_id.as_deref().and_then(clean_id),
             at: self.created_at,
             ..parse_status(self.kind.strip_prefix("email.")?, &self.data.bounce)?
         };
+        if let Some(reason) = self.data.failed["reason"].as_str() {
+            receipt.text = sanitize(reason, 100);
+            // Resend documents these causes, but of their names only `reached_daily_quota`.
+            let has = |word| reason.contains(word);
+            if has("daily_quota") || has("monthly_quota") || has("api_key") {
+                receipt.beyond = ReceiptScope::Account;
+            } else if has("domain") && has("verif") {
+                receipt.beyond = ReceiptScope::Sender;
+            }
+        }
         Some(receipt.sent_to(self.data.to[0].as_str()))
     }
 }

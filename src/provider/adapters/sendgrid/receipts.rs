@@ -39,6 +39,9 @@ impl SendGridEvent {
             (Delivery::Bounced, Some(to)) if self.reference.is_none() && id.is_empty() => {
                 ReceiptScope::Of(to)
             }
+            _ if status.error_code.as_deref() == Some("recipient_list_over_package_quota") => {
+                ReceiptScope::Account
+            }
             _ => ReceiptScope::Nothing,
         };
         let receipt = Receipt {
