@@ -7,7 +7,9 @@ pub(super) use std::time::Duration;
 pub(super) use serde::{Deserialize, Serialize};
 pub(super) use uuid::Uuid;
 
-pub(super) use super::status::{email_receipt, enhanced_code, inbound, scalar, status_receipt};
+pub(super) use super::status::{
+    email_receipt, enhanced_code, hard_bounce, inbound, scalar, status_receipt,
+};
 pub(super) use crate::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
 pub(super) use crate::domain::consent::InboundText;
 pub(super) use crate::domain::notification::Kind;

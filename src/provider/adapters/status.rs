@@ -39,6 +39,15 @@ pub(super) fn email_receipt(delivery: Delivery, code: &str) -> Receipt {
     receipt
 }
 
+/// The status of what a provider calls a hard bounce, given the reply of the recipient's server.
+pub(super) fn hard_bounce(reply: Option<&str>) -> Delivery {
+    if reply.is_some_and(super::smtp::names_sending_limit) {
+        Delivery::Undelivered
+    } else {
+        Delivery::Bounced
+    }
+}
+
 /// An inbound text. It names no notification, so its delivery status is never used.
 pub(super) fn inbound(text: InboundText, at: Option<DateTime<Utc>>) -> Receipt {
     Receipt {

@@ -298,6 +298,10 @@ async fn every_sendgrid_event_is_mapped() {
             "bounce blocked 550 [192.0.2.7] is listed",
             "undelivered blocked",
         ),
+        (
+            "bounce bounce 550 5.1.1 Too many recipients this hour. IB607",
+            "undelivered 5.1.1",
+        ),
         ("bounce expired", "undelivered expired"),
         (
             "dropped - Spam Reporting Address",
@@ -411,6 +415,7 @@ async fn every_brevo_event_is_mapped() {
         ("delivered", "delivered"),
         ("soft_bounce 552-5.2.2", "undelivered 5.2.2"),
         ("hard_bounce", "bounced hard_bounce"),
+        ("hard_bounce 5.1.1 Rate limit exceeded", "undelivered 5.1.1"),
         ("invalid_email", "bounced invalid_email"),
         (
             "blocked, blocked blocked : due to blacklist user",

@@ -48,7 +48,7 @@ pub(super) fn parse_status(event: &str, reason: &str) -> Option<Receipt> {
         "request" | "unsubscribed" => Delivery::Accepted,
         "deferred" => Delivery::Forwarded,
         "delivered" => Delivery::Delivered,
-        "hard_bounce" | "invalid_email" => Delivery::Bounced,
+        "hard_bounce" | "invalid_email" => hard_bounce(Some(reason)),
         // A soft bounce ends Brevo's retries.
         "soft_bounce" | "blocked" | "error" => Delivery::Undelivered,
         "spam" | "complaint" => Delivery::Complained,

@@ -70,18 +70,18 @@ impl MailgunEvent {
 
     pub(super) fn receipt(&self) -> Option<Receipt> {
         let reason = self.reason.as_deref().unwrap_or_default();
+        let reply = self.delivery_status["message"].as_str();
         let delivery = match (&*self.event, self.severity.as_deref()) {
             ("accepted" | "unsubscribed", _) => Delivery::Accepted,
             ("failed", Some("temporary")) => Delivery::Forwarded,
             ("delivered", _) => Delivery::Delivered,
-            ("failed", _) if reason == "bounce" => Delivery::Bounced,
+            ("failed", _) if reason == "bounce" => hard_bounce(reply),
             ("failed" | "rejected", _) => Delivery::Undelivered,
             ("complained", _) => Delivery::Complained,
             _ => return None,
         };
         let status = self.delivery_status["enhanced-code"].as_str();
         let status = status.filter(|_| !reason.starts_with("suppress-"));
-        let reply = self.delivery_status["message"].as_str();
         let reply = reply.filter(|_| delivery == Delivery::Forwarded);
         let rejection = self.reject["reason"].as_str();
         let receipt = Receipt {

@@ -45,7 +45,7 @@ impl PostmarkEvent {
         let bounce = self.bounce.as_deref().unwrap_or_default();
         let delivery = match (&*self.record_type, bounce) {
             ("Delivery", _) => Delivery::Delivered,
-            ("Bounce", "HardBounce" | "BadEmailAddress") => Delivery::Bounced,
+            ("Bounce", "HardBounce" | "BadEmailAddress") => hard_bounce(self.details.as_deref()),
             ("Bounce", "SpamComplaint") | ("SpamComplaint", _) => Delivery::Complained,
             // Postmark retries these, or only warns of a delay.
             ("Bounce", "Transient" | "DnsError" | "OpenRelayTest") => Delivery::Forwarded,

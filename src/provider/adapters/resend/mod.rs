@@ -312,7 +312,9 @@ fn parse_status(event: &str, bounce: &Value) -> Option<Receipt> {
         ("sent" | "queued" | "scheduled", _) => Delivery::Accepted,
         ("delivery_delayed", _) => Delivery::Forwarded,
         ("delivered", _) => Delivery::Delivered,
-        ("bounced", Some("Permanent")) if subtype != SUPPRESSION_LIST => Delivery::Bounced,
+        ("bounced", Some("Permanent")) if subtype != SUPPRESSION_LIST => {
+            hard_bounce(bounce["message"].as_str())
+        }
         // A full mailbox, an earlier bounce, or an unknown reason.
         ("bounced" | "failed" | "suppressed" | "canceled", _) => Delivery::Undelivered,
         ("complained", _) => Delivery::Complained,

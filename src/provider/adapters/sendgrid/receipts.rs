@@ -64,7 +64,7 @@ pub(super) fn parse_status(event: &str, kind: &str, status: &str, reason: &str) 
         ("deferred", _) => Delivery::Forwarded,
         ("delivered", _) => Delivery::Delivered,
         ("bounce", "blocked" | "expired") | ("dropped", _) => Delivery::Undelivered,
-        ("bounce", _) => Delivery::Bounced,
+        ("bounce", _) => hard_bounce(Some(reason)),
         ("spamreport", _) => Delivery::Complained,
         _ => return None,
     };

@@ -81,12 +81,14 @@ impl SesEvent {
         let feedback = details.complaint_feedback_type.unwrap_or_default();
         let subtype = details.subtype.unwrap_or_default();
         let is_dropped = subtype == SUPPRESSION_LIST;
+        let first = details.recipients.first();
+        let reply = first.and_then(|one| one.diagnostic_code.as_deref());
         let delivery = match (&*self.event_type, &*details.bounce_type) {
             _ if is_dropped => Delivery::Undelivered,
             ("Send" | "Subscription", _) => Delivery::Accepted,
             ("DeliveryDelay", _) => Delivery::Forwarded,
             ("Delivery", _) => Delivery::Delivered,
-            ("Bounce", "Permanent") => Delivery::Bounced,
+            ("Bounce", "Permanent") => hard_bounce(reply),
             ("Bounce" | "Reject" | "Rendering Failure", _) => Delivery::Undelivered,
             // The recipient marked it as not spam.
             ("Complaint", _) if feedback == "not-spam" => Delivery::Delivered,
@@ -99,9 +101,7 @@ impl SesEvent {
             "" => format!("{}/{subtype}", self.event_type.replace(' ', "")),
             kind => format!("{kind}/{subtype}"),
         };
-        let first = details.recipients.first();
         let status = first.and_then(|one| one.status.as_deref());
-        let reply = first.and_then(|one| one.diagnostic_code.as_deref());
         let reply = reply.filter(|_| delivery == Delivery::Forwarded);
         let code = status
             .filter(|_| !is_dropped)

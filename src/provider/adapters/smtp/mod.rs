@@ -38,7 +38,7 @@ use crate::section::{Section, values};
 use auth::SmtpAuth;
 use mail::ReturnPath;
 use refusal::RejectionScope;
-pub(crate) use refusal::blames_recipient;
+pub(crate) use refusal::{blames_recipient, names_sending_limit};
 use relay::SmtpRelay;
 use session::{SmtpConnector, is_name};
 

@@ -63,23 +63,44 @@ const PHRASES: &[(RejectionScope, &[&str])] = &[
             "authentication required",
             "not authenticated",
             "not authorized to perform",
-            "sending limit",
-            "sending rate",
             "sending suspended",
             "sending paused",
-            "submission quota",
-            "sending quota",
-            "relay limit",
-            "relay quota",
-            "message quota",
-            "throttling failure",
-            "too much mail from",
-            "too many connections",
-            "too many messages",
-            "too many recipients from",
         ],
     ),
+    (RejectionScope::Account, SENDING_LIMITS),
 ];
+
+const SENDING_LIMITS: &[&str] = &[
+    "sending limit",
+    "sending rate",
+    "submission quota",
+    "sending quota",
+    "relay limit",
+    "relay quota",
+    "message quota",
+    "throttling failure",
+    "too much mail from",
+    "too many connections",
+    "too many messages",
+    "too many recipients from",
+];
+
+/// Limits that may also be one recipient's.
+const OTHER_LIMITS: &[&str] = &[
+    "too many recipients",
+    "too many emails",
+    "rate limit",
+    "hourly limit",
+    "daily limit",
+    "per hour",
+    "this hour",
+];
+
+/// Whether a reply names a limit on sending. It then says nothing about the mailbox, even with the code 5.1.1, which
+/// GoDaddy uses for that.
+pub(crate) fn names_sending_limit(text: &str) -> bool {
+    contains_any(text, SENDING_LIMITS) || contains_any(text, OTHER_LIMITS) || is_session_limit(text)
+}
 
 /// Attributes a rejection. `stage` is the default, based on the rejected command.
 pub(super) fn scope_of(stage: RejectionScope, status: u16, text: &str) -> RejectionScope {
@@ -96,7 +117,8 @@ pub(super) fn scope_of(stage: RejectionScope, status: u16, text: &str) -> Reject
     }
     // Some relays use these codes for the sender too, which must not suppress every recipient.
     if text.split_whitespace().next().is_some_and(is_bad_mailbox) {
-        return by_phrase(text).unwrap_or(stage);
+        let limit = names_sending_limit(text).then_some(RejectionScope::Account);
+        return limit.or(by_phrase(text)).unwrap_or(stage);
     }
     by_code(text).or_else(|| by_phrase(text)).unwrap_or(stage)
 }
@@ -355,6 +377,22 @@ mod tests {
                 assert_eq!(scope_of(stage, status, text), expected, "{text}");
             }
         }
+    }
+
+    #[test]
+    fn a_sending_limit_never_blames_the_recipient() {
+        for text in [
+            "This IP has sent to too many recipients this hour. IB607",
+            "This message has exceeded the max number of messages per session. IB510",
+            "<ann@example.org>: Recipient address rejected: Domain Sending Quota Exceeded",
+        ] {
+            assert!(!blames_recipient(550, "5.1.1", text), "{text}");
+        }
+        assert!(blames_recipient(
+            550,
+            "5.1.1",
+            "<rate.limit@example.org>: User unknown"
+        ));
     }
 
     #[test]
