@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::encoding::check_charset;
 use super::file::File;
 use super::invalid;
 use super::part::{Budget, Part, check_limit};
@@ -96,6 +97,9 @@ impl<'a> Body<'a> {
             "text/x-amp-html" | "text/watch-html"
                 if is_alternative && !is_named && id.is_none() => {}
             _ => self.add_file(part, role, id)?,
+        }
+        if let Some(text) = texts.text.as_ref().or(texts.html.as_ref()) {
+            check_charset(part.parameter("charset"), text)?;
         }
         Ok(texts)
     }

@@ -8,6 +8,8 @@ use base64::engine::GeneralPurpose;
 use base64::engine::general_purpose::NO_PAD;
 use encoding_rs::{Encoding, WINDOWS_1252};
 
+use super::invalid;
+use crate::intake::decode::Rejection;
 use crate::intake::decode::attachments::BASE64;
 
 /// What a mail program would show.
@@ -82,6 +84,45 @@ pub(super) fn decode_charset<'b>(charset: &str, bytes: &'b [u8]) -> Decoded<Cow<
     };
     let is_exact = !has_errors && (is_default || declared.is_some());
     Decoded { value, is_exact }
+}
+
+/// Refuses text that leaves ASCII in a 7-bit charset without a decoder, and so would arrive garbled. Decoding it would
+/// change the key of an email that an earlier release accepted.
+pub(super) fn check_charset(label: &str, text: &str) -> Result<(), Rejection> {
+    let label = label.to_ascii_lowercase().replace("utf7", "utf-7");
+    let names = ["utf-7", "hz-gb-2312", "iso-2022-kr", "iso-2022-cn"];
+    let Some(name) = names.into_iter().find(|name| label.contains(name)) else {
+        return Ok(());
+    };
+    let has_shift = match name {
+        "utf-7" => text.split('+').skip(1).any(is_utf7_shift),
+        "hz-gb-2312" => text.contains("~{"),
+        _ => text.contains('\u{e}'),
+    };
+    if has_shift {
+        return Err(invalid(format!(
+            "the charset {name} is not supported: use UTF-8"
+        )));
+    }
+    Ok(())
+}
+
+/// Whether what follows a `+` is UTF-16 in base64. So is the `tag` of `ann+tag@`, hence the need for a capital or a `-`.
+fn is_utf7_shift(text: &str) -> bool {
+    let rest = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '/');
+    let run = &text[..text.len() - rest.len()];
+    let bytes = GeneralPurpose::new(&STANDARD, NO_PAD).decode(run);
+    bytes.is_ok_and(|bytes| bytes.len().is_multiple_of(2))
+        && (rest.starts_with('-') || run.contains(char::is_uppercase))
+}
+
+/// [`check_charset`] for the encoded words of a header value.
+pub(super) fn check_word_charsets(value: &str) -> Result<(), Rejection> {
+    let text = decode_words(value).value;
+    let mut words = value
+        .match_indices("=?")
+        .filter_map(|(at, _)| split_word(&value[at + 2..]));
+    words.try_for_each(|(charset, ..)| check_charset(charset, &text))
 }
 
 /// Decodes unlabelled text: as UTF-8 if any of its non-ASCII characters is valid in it, and otherwise as Windows-1252.

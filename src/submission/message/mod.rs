@@ -19,7 +19,7 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use self::body::Body;
-use self::encoding::decode_words;
+use self::encoding::{check_word_charsets, decode_words};
 use self::headers::Headers;
 use self::json::Message;
 use self::part::{Budget, Part};
@@ -53,6 +53,7 @@ pub fn read(data: &[u8], transaction: &Transaction) -> Result<RawMessage, Reject
     let mut budget = Budget::default();
     let root = Part::parse(data, "text/plain", &mut budget)?;
     let headers = &root.headers;
+    check_word_charsets(&headers.first("Subject").unwrap_or_default())?;
     let mail_from = Some(transaction.mail_from.clone()).filter(|path| addresses::is_valid(path));
     let (forwarded, repeated_headers) = headers.forwarded();
     let mut message = Message {

@@ -332,3 +332,19 @@ fn depth_parts_and_size_are_limited() {
     let escaped = format!("\r\n{}", "\u{1}".repeat(200_000));
     assert_rejected(escaped, "too_large", "max_attachments");
 }
+
+#[test]
+fn text_that_would_arrive_garbled_is_refused_with_its_charset() {
+    let body = |charset, text| format!("Content-Type: text/plain; charset={charset}\r\n\r\n{text}");
+    for (email, cause) in [
+        (body("UTF-7", "Gr+APwA3w-e"), "utf-7"),
+        (body("unicode-1-1-utf-7", "caf+AOk noir"), "utf-7"),
+        (body("HZ-GB-2312", "~{Dc:C~}"), "hz-gb-2312"),
+        ("Subject: =?utf-7?B?K0FQdy0=?=\r\n\r\nHi".into(), "utf-7"),
+    ] {
+        assert_rejected(email, "bad_content", cause);
+    }
+    let ascii = "2 + 2, C++, Ctrl+C, ann+tag@example.org, +44-20";
+    assert_eq!(read(body("utf-7", ascii))["text"], ascii);
+    assert_eq!(read("Subject: utf-7\r\n\r\n1+1")["text"], "1+1");
+}
