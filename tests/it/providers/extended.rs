@@ -471,3 +471,25 @@ async fn what_a_provider_cannot_carry_is_refused_with_the_field_and_the_cause() 
     let cause = causes.iter().find(|cause| cause.contains(" cc: ")).unwrap();
     insta::assert_snapshot!(cause, @"provider p: cc: it can only send private copies, which do not show the other recipients: set `private_copies = true` on the channel, or add a provider of kind smtp, ses or mailgun");
 }
+
+#[tokio::test]
+async fn a_template_gets_the_address_and_the_name_of_the_sender() {
+    let body =
+        r#"json = { to = "{{ to }}", address = "{{ from_address }}", name = "{{ from_name }}" }"#;
+    let mut account = open(&gateway(body), "").await;
+    for (from, address, name) in [
+        (None, "shop@example.com", None),
+        (
+            Some("\"Shop, Inc.\" <help@example.com>"),
+            "help@example.com",
+            Some("Shop, Inc."),
+        ),
+    ] {
+        submit(&mut account, json!({ "from": from }));
+        let body = json_body(&account);
+        assert_eq!(
+            (body["address"].as_str(), body["name"].as_str()),
+            (Some(address), name)
+        );
+    }
+}

@@ -18,6 +18,8 @@ use crate::section::values::nearest;
 pub(super) static MESSAGE: LazyLock<Vec<&str>> = LazyLock::new(|| {
     let rest = [
         "to_name",
+        "from_address",
+        "from_name",
         "message_id",
         "attachments",
         "headers",

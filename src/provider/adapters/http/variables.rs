@@ -8,6 +8,7 @@ use minijinja::Value;
 
 use crate::domain::attachment::Attachment;
 use crate::domain::notification::Kind;
+use crate::domain::recipient::mailbox;
 use crate::domain::segments::is_gsm;
 use crate::provider::{LookupQuery, Message};
 
@@ -72,7 +73,10 @@ fn pairs(message: &Message<'_>) -> impl Iterator<Item = (&'static str, Value)> {
     let reply_to = message.joined_reply_to();
     let extended = content.extended.as_deref();
     let message_id = extended.and_then(|extended| extended.message_id.as_deref());
+    let from = content.from.as_deref().or(default_from);
+    let (from_name, from_address) = from.map(mailbox::split).unzip();
     let more = [
+        ("from_address", from_address),
         ("to_name", message.recipient_name()),
         ("message_id", message_id),
     ];
@@ -97,6 +101,9 @@ fn pairs(message: &Message<'_>) -> impl Iterator<Item = (&'static str, Value)> {
         Some(("send_key", Value::from(message.send_key.to_string()))),
         Some(("to", Value::from(message.to))),
         to_digits,
+        from_name
+            .flatten()
+            .map(|name| ("from_name", Value::from(name))),
         sms.map(|text| ("is_unicode", Value::from(!is_gsm(text)))),
         Some(("headers", named(&content.headers))),
         Some(("metadata", named(&content.metadata))),
