@@ -5,6 +5,7 @@ const notification = {
   channel: 'sms',
   to: '+442079460018',
   text: `Your order ${order} is on its way.`,
+  occurred_at: new Date().toISOString(), // the event's time, the same in every retry
 }
 
 for (let attempt = 1; ; attempt += 1) {

@@ -4,6 +4,7 @@ import json
 import os
 import sys
 import time
+from datetime import datetime, timezone
 from urllib.error import HTTPError, URLError
 from urllib.request import Request, urlopen
 
@@ -12,6 +13,7 @@ notification = {
     "channel": "sms",
     "to": "+442079460018",
     "text": f"Your order {order} is on its way.",
+    "occurred_at": datetime.now(timezone.utc).isoformat(),  # the event's time, the same in every retry
 }
 request = Request(
     os.environ["NUNCIO_URL"] + "/v1/notifications",

@@ -2,6 +2,7 @@
 
 mod cancel;
 mod copies;
+mod generated_client;
 mod listener;
 
 use std::collections::BTreeSet;
