@@ -120,6 +120,12 @@ impl Outage {
                 first.plan(self.faults()).await;
             } else if second == OUTAGE.end {
                 first.plan(plan("none", "none")).await;
+            } else if second == OUTAGE.end + 1 && !self.has_spare {
+                // Probes are a minute apart by now. Whether one just misses the recovery would decide the comparison.
+                sqlx::query("update closed_provider set opens_at = now()")
+                    .execute(&setup.world.database.pool)
+                    .await
+                    .expect("the probe becomes due");
             }
             for (index, policy) in Policy::ALL.into_iter().enumerate() {
                 let key = format!("{index}{second}");
