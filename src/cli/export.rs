@@ -62,15 +62,9 @@ pub(super) async fn run(
     names::require_exist(ledger, names, channel, provider).await?;
     let viewer = (args.recipients).then(|| operator::viewer(args.by.as_deref(), "--recipients"));
     let viewer = viewer.transpose()?;
-    let mut orphaned_channels = Vec::new();
-    if filter.stuck && filter.cause.is_none() {
-        let orphans = ledger.orphans(names, &filter).await?.into_iter();
-        orphaned_channels.extend(orphans.filter(|it| !it.has_channel).map(|it| it.channel));
-        orphaned_channels.dedup();
-    }
     let request = ExportRequest {
         filter,
-        orphaned_channels,
+        names,
         format,
         reveal_to: viewer.as_deref(),
     };

@@ -58,7 +58,7 @@ async fn download(
     };
     let request = ExportRequest {
         filter,
-        orphaned_channels: Vec::new(),
+        names: &console.names,
         format,
         reveal_to,
     };

@@ -25,8 +25,9 @@ use crate::domain::receipt::Delivery;
 use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::Row;
 use crate::ledger::query::stuck::StuckGroup;
+use crate::ledger::status::orphans::MAX_ORPHANS;
 use crate::ops::json::RowJson;
-use crate::ops::list::describe_cause;
+use crate::ops::list::{self, describe_cause};
 use crate::section::values::unknown_name;
 
 /// Larger lists show "More than" this number: counting reads every match.
@@ -87,35 +88,35 @@ pub(super) async fn list(
         error.with_form("filter", form)
     };
     let query = parse(&fields).map_err(with_form)?;
-    let filter = query.filter(&console.names).map_err(with_form)?;
+    let mut filter = query.whole_filter(&console.names).map_err(with_form)?;
+    let recent_only = list::apply_default_range(&mut filter);
     let cursor = cursors.first().map(|(_, cursor)| *cursor);
     let paging = Paging::new("/list", query.fields(), cursor);
     let page_filter = match paging.position()? {
         Some(last) => filter.clone().starting_after(last),
         None => filter.clone(),
     };
-    let mut rows = console.ledger.rows(&page_filter, FETCH).await?;
+    let orphans = list::orphans(&console.ledger, &console.names, &filter).await?;
+    let mut rows = list::rows(&console.ledger, &page_filter, &orphans, FETCH).await?;
     let paging = paging.cut(&mut rows, Row::position);
     let is_partial = !paging.is_only_page();
     let groups = match filter.stuck {
         true => console.ledger.stuck_groups(&filter).await?,
         false => Vec::new(),
     };
+    let in_doubt: i64 = groups.iter().map(|it| it.parked + it.past_lease).sum();
+    let orphaned: i64 = orphans.iter().map(|it| it.queued).sum();
     let total = match (filter.stuck, is_partial) {
-        (true, _) => Total::exactly(
-            groups
-                .iter()
-                .map(|it| it.parked + it.past_lease)
-                .sum::<i64>(),
-        ),
-        (false, false) => Total::exactly(rows.len()),
+        (_, false) => Total::exactly(rows.len()),
+        (true, true) if orphaned >= MAX_ORPHANS => Total::above(MAX_ORPHANS as u32 - 1),
+        (true, true) => Total::exactly(in_doubt + orphaned),
         (false, true) => console.total(&filter).await?,
     };
     let now = match rows.first() {
         Some(row) => row.now,
         None => console.ledger.now().await?,
     };
-    let decisions = match rows.is_empty() {
+    let decisions = match rows.is_empty() || filter.stuck && in_doubt == 0 {
         true => Vec::new(),
         false => query.decisions(),
     };
@@ -127,8 +128,8 @@ pub(super) async fn list(
         now,
         stuck: filter.stuck,
         wanted: query.form_values(),
-        recent_only: query.is_recent_only(),
-        warnings: Vec::from_iter(query.is_recent_only().then_some(RECENT_ONLY)),
+        recent_only,
+        warnings: Vec::from_iter(recent_only.then_some(RECENT_ONLY)),
         phases: &Phase::ALL.map(Phase::as_str),
         deliveries: &Delivery::ALL.map(Delivery::as_str),
         channels: &console.names.channels,
@@ -146,7 +147,7 @@ pub(super) async fn list(
         links::href("/list.xlsx", &fields),
     );
     Ok(ConsolePage::new("list", title, page)
-        .with_context(context! { csv, xlsx })
+        .with_context(context! { csv, xlsx, in_doubt })
         .in_section(section)
         .live())
 }

@@ -4,7 +4,8 @@
 
 use chrono::{DateTime, SecondsFormat, Utc};
 
-use super::{OpsError, filter};
+use super::{OpsError, filter, list};
+use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
@@ -47,8 +48,7 @@ pub(crate) enum ExportFormat {
 
 pub(crate) struct ExportRequest<'a> {
     pub filter: Filter,
-    /// For a filter of stuck notifications: channels that are not configured, whose queued rows are stuck too.
-    pub orphaned_channels: Vec<String>,
+    pub names: &'a ConfiguredNames,
     pub format: ExportFormat,
     /// The operator who gets full recipients. Without one they are masked.
     pub reveal_to: Option<&'a str>,
@@ -96,9 +96,11 @@ impl Export {
         if let Some(audit) = &audit {
             ledger.record_bulk_action(audit, 0).await?;
         }
-        let orphans = request.orphaned_channels.into_iter().map(|channel| Filter {
+        let mut orphans = list::orphans(ledger, request.names, &filter).await?;
+        orphans.dedup_by(|a, b| a.channel == b.channel);
+        let orphans = orphans.into_iter().map(|one| Filter {
             stuck: false,
-            channel: Some(channel),
+            channel: Some(one.channel),
             phases: vec![Phase::Queued],
             ..filter.clone()
         });

@@ -1,5 +1,6 @@
 //! Lists notifications together with the status that explains why they are not being sent.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -60,15 +61,9 @@ pub(crate) async fn read(
 ) -> Result<Listing, LedgerError> {
     use StatusSection::{Backlogs, Blocked, Channels, MissingTemplates, Outages, Processes, Stuck};
 
-    // Open rows are few and have their own indexes, as do keys.
-    let is_open = !filter.phases.is_empty() && filter.phases.iter().all(|phase| !phase.is_final());
-    let has_start = filter.since.or(filter.ended_since).is_some();
-    let is_recent = !has_start && filter.ids.is_none() && !filter.stuck && !is_open;
-    if is_recent {
-        filter.since = Some(Moment::Ago(DEFAULT_RANGE));
-    }
+    let is_recent = apply_default_range(&mut filter);
     // Orphans, findings and dead letters have no cause of doubt, and dead letters have no provider.
-    let with_orphans = filter.stuck && filter.cause.is_none();
+    let with_orphans = filter.includes_orphans();
     let with_dead_letters = with_orphans && filter.provider.is_none();
 
     let mut sections = vec![Outages, Blocked, MissingTemplates];
@@ -84,14 +79,7 @@ pub(crate) async fn read(
     }
     let mut status = StatusSnapshot::read(ledger, names, &filter, &sections).await?;
 
-    let mut rows = ledger.rows(&filter, limit + 1).await?;
-    if with_orphans {
-        rows.extend(orphaned_rows(ledger, &filter, &status.orphans, limit + 1).await?);
-        // An orphan in lasting doubt is in both results.
-        let mut seen = HashSet::new();
-        rows.retain(|row| seen.insert(row.id));
-        rows.sort_by_key(|row| row.in_doubt_since().unwrap_or(row.accepted_at));
-    }
+    let mut rows = rows(ledger, &filter, &status.orphans, limit + 1).await?;
     let more = rows.len() > limit as usize;
     rows.truncate(limit as usize);
 
@@ -145,26 +133,53 @@ fn concerns(finding: &HealthFinding, names: &ConfiguredNames, filter: &Filter) -
     has_channel && has_provider
 }
 
-/// Rows waiting on channels that are not configured.
-async fn orphaned_rows(
+/// Limits a filter to [`DEFAULT_RANGE`] if it needs a time range and has none. Returns whether it did.
+pub(crate) fn apply_default_range(filter: &mut Filter) -> bool {
+    // Open rows are few and have their own indexes, as do keys.
+    let is_open = !filter.phases.is_empty() && filter.phases.iter().all(|phase| !phase.is_final());
+    let has_start = filter.since.or(filter.ended_since).is_some();
+    let applies = !has_start && filter.ids.is_none() && !filter.stuck && !is_open;
+    if applies {
+        filter.since = Some(Moment::Ago(DEFAULT_RANGE));
+    }
+    applies
+}
+
+/// The orphans that belong on this filter's list because their channel is not configured.
+pub(crate) async fn orphans(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    filter: &Filter,
+) -> Result<Vec<Orphans>, LedgerError> {
+    if !filter.includes_orphans() {
+        return Ok(Vec::new());
+    }
+    let mut orphans = ledger.orphans(names, filter).await?;
+    orphans.retain(|one| !one.has_channel);
+    Ok(orphans)
+}
+
+/// A page of the list: up to `limit` matching rows, including those that wait on the missing channels of `orphans`.
+pub(crate) async fn rows(
     ledger: &Ledger,
     filter: &Filter,
     orphans: &[Orphans],
     limit: u32,
 ) -> Result<Vec<Row>, LedgerError> {
+    let mut rows = ledger.rows(filter, limit).await?;
     let without = orphans.iter().filter(|one| !one.has_channel);
     let mut channels: Vec<String> = without.map(|one| one.channel.clone()).collect();
     channels.dedup();
     if channels.is_empty() {
-        return Ok(Vec::new());
+        return Ok(rows);
     }
-    let selection = Filter {
-        ids: Some(ledger.waiting_on(&channels, filter, limit).await?),
-        ..Filter::default()
-    };
-    let mut rows = ledger.rows(&selection, limit).await?;
-    // A row may have changed between the two queries.
-    rows.retain(|row| !row.phase.is_final());
+    let waiting = ledger.waiting_on(&channels, filter, limit).await?;
+    rows.extend(ledger.rows_by_id(waiting).await?);
+    // An orphan in lasting doubt is in both results, and a row may have changed between the queries.
+    let mut seen = HashSet::new();
+    rows.retain(|row| !row.phase.is_final() && seen.insert(row.id));
+    rows.sort_by_key(|row| (row.position().doubt_since, Reverse(row.accepted_at), row.id));
+    rows.truncate(limit as usize);
     Ok(rows)
 }
 

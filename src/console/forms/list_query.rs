@@ -1,7 +1,6 @@
 //! The list's filter in a URL or form.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use serde_json::Value;
 
@@ -12,11 +11,9 @@ use crate::console::render::links;
 use crate::console::render::page::ConsoleError;
 use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
-use crate::ledger::query::filter::{Filter, Moment};
+use crate::ledger::query::filter::Filter;
 use crate::ops::filter::{self, FilterField, NOTIFICATIONS};
-
-/// The default period for final notifications, of which there can be millions a day.
-const DEFAULT_PERIOD: Duration = Duration::from_secs(3600);
+use crate::ops::list::apply_default_range;
 
 /// Selects every phase. A filter without a phase selects stuck notifications instead.
 pub const ANY_PHASE: (&str, &str) = ("phase", "any");
@@ -87,18 +84,8 @@ impl ListQuery {
     /// The filter of the list on the page.
     pub fn filter(&self, names: &ConfiguredNames) -> Result<Filter, ConsoleError> {
         let mut filter = self.whole_filter(names)?;
-        if self.is_recent_only() {
-            filter.since = Some(Moment::Ago(DEFAULT_PERIOD));
-        }
+        apply_default_range(&mut filter);
         Ok(filter)
-    }
-
-    /// Whether the default period applies.
-    pub fn is_recent_only(&self) -> bool {
-        let (phases, deliveries) = (&self.typed.phases, &self.typed.deliveries);
-        let includes_final = phases.iter().any(|phase| phase.is_final())
-            || (phases.is_empty() && !deliveries.is_empty());
-        includes_final && self.typed.since.or(self.typed.ended_since).is_none()
     }
 
     /// The typed values for the form.

@@ -132,7 +132,7 @@ pub(super) type SortKey = (Reverse<DateTime<Utc>>, Uuid);
 /// A notification's sort key in [`crate::ledger::Ledger::rows`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RowPosition {
-    /// When its doubt began. Only stuck notifications are sorted by it.
+    /// When its doubt began, or else when it was accepted. Only stuck notifications are sorted by it.
     pub doubt_since: DateTime<Utc>,
     pub accepted_at: DateTime<Utc>,
     pub id: Uuid,
@@ -140,9 +140,9 @@ pub struct RowPosition {
 
 impl Row {
     pub(crate) fn position(&self) -> RowPosition {
-        let doubt_since = self.doubt_since.or(self.due_at).or(self.last_request_at);
+        let lease_end = self.due_at.filter(|_| self.phase == Phase::Sending);
         RowPosition {
-            doubt_since: doubt_since.unwrap_or(self.accepted_at),
+            doubt_since: self.doubt_since.or(lease_end).unwrap_or(self.accepted_at),
             accepted_at: self.accepted_at,
             id: self.id,
         }
@@ -159,6 +159,11 @@ impl Filter {
             self.until = end.map(Moment::At).or(self.until);
         }
         self
+    }
+
+    /// Whether its list has what waits on channels that are not configured.
+    pub(crate) fn includes_orphans(&self) -> bool {
+        self.stuck && self.cause.is_none()
     }
 
     /// Whether it has conditions that the summary queries do not evaluate. They call `matching_ids` instead.

@@ -271,18 +271,21 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"
             select id as "id!" from unnest($1::text[]) c(name) cross join lateral (
-                (select id, provider, accepted_at from entry
+                (select id, provider, accepted_at, doubt_since from entry
                 where channel = c.name and due_at is not null and (phase = 'queued'
                     or (phase = 'sending' and doubt_since is not null and due_at > now()))
                 order by due_at limit $8)
                 union all
-                (select id, provider, accepted_at from entry
+                (select id, provider, accepted_at, doubt_since from entry
                 where channel = c.name and waits_since is not null limit $8)
             ) waiting
             where ($2::text is null or provider = $2)
                 and in_period(accepted_at, $3, $4, $5, $6)
                 and ($9::uuid[] is null or id = any($9))
-            order by accepted_at, id limit $7
+                -- The order and the cursor of stuck notifications.
+                and ($12::uuid is null or (coalesce(doubt_since, accepted_at), $11::timestamptz /* after.accepted_at */, id)
+                    > ($10 /* after.doubt_since */, accepted_at, $12 /* after.id */))
+            order by coalesce(doubt_since, accepted_at), accepted_at desc, id limit $7
             "#,
             channels,
             filter.provider,
@@ -293,6 +296,9 @@ impl Ledger {
             i64::from(limit),
             MAX_ORPHANS,
             ids.as_deref(),
+            filter.after.map(|last| last.doubt_since),
+            filter.after.map(|last| last.accepted_at),
+            filter.after.map(|last| last.id),
         );
         self.fetch_all(query).await
     }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::rows::{Parked, park};
 use super::{ConsoleClient, address, config, token_config};
 use crate::harness::{World, wait_until};
 use crate::ops::list_export::{audit, column, read_table, send_campaign};
@@ -96,6 +97,45 @@ async fn lists_show_their_total_and_the_quarantine_its_reasons() {
             { "reason": "not_json", "count": 120, "href": "/quarantine?reason=not_json" },
             { "reason": "wrong_shape", "count": 3, "href": "/quarantine?reason=wrong_shape" },
         ])
+    );
+    process.stop().await;
+}
+
+#[tokio::test]
+async fn the_stuck_list_and_its_export_have_the_rows_of_a_removed_channel_like_the_command() {
+    let world = World::new().await;
+    let config = config(&world, "");
+    let mut process = world.start_with_roles(&config, "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    let parked = Vec::from_iter((0..30).map(|n| Parked::new(format!("k-{n}"))));
+    park(&world, "timeout", &parked).await;
+    let orphans = sqlx::raw_sql(
+        "update entry set doubt_since = now() - interval '90 min';
+         insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, due_at)
+         select gen_random_uuid(), 'old', 'o-' || n, '+442079460018', '{}', now() - n % 3 * interval '1 hour', 'queued',
+            0, 0, 'sms', now() + interval '1 day' from generate_series(1, 120) n",
+    );
+    orphans.execute(&world.database.pool).await.unwrap();
+    let keys = |list: &Value| {
+        Vec::from_iter(
+            list["rows"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|row| row["key"].clone()),
+        )
+    };
+    let accept = [("accept", "application/json")];
+    let first = console.get("/list", &accept).await.json();
+    let next = first["paging"]["next"].as_str().expect("a second page");
+    let second = console.get(next, &accept).await.json();
+    let command = ["list", "--stuck", "--json", "--limit=200"];
+    let listed = serde_json::from_str(&world.nuncio(&config, &command).await.stdout).unwrap();
+    assert_eq!([keys(&first), keys(&second)].concat(), keys(&listed));
+    assert_eq!(first["count"], 150);
+    assert_eq!(
+        console.get("/list.csv", &[]).await.text.lines().count(),
+        151
     );
     process.stop().await;
 }
