@@ -12,6 +12,9 @@ use crate::output::format;
 const CRASH_THRESHOLD: usize = 3;
 const CRASH_WINDOW: TimeDelta = TimeDelta::minutes(10);
 
+/// So are this many within an hour, if one is that recent: Kubernetes backs off to five minutes between starts.
+const SLOW_CRASH_THRESHOLD: usize = 4;
+
 /// The processes of the last hour.
 #[derive(Serialize)]
 pub(crate) struct WorkerReport<'a> {
@@ -99,7 +102,9 @@ pub(crate) fn crash_loops(processes: &[ProcessRecord]) -> Vec<CrashLoop<'_>> {
         let is_recent_crash =
             |one: &&ProcessRecord| one.died && one.now - one.seen_at < CRASH_WINDOW;
         let died = of_host.iter().filter(is_recent_crash).count();
-        (died >= CRASH_THRESHOLD).then(|| CrashLoop {
+        let is_slow_loop =
+            died > 0 && of_host.iter().filter(|one| one.died).count() >= SLOW_CRASH_THRESHOLD;
+        (died >= CRASH_THRESHOLD || is_slow_loop).then(|| CrashLoop {
             host: &last.host,
             died,
             starts: starts_on_host(&last.host, of_host),
@@ -115,9 +120,10 @@ pub(crate) fn crash_loops(processes: &[ProcessRecord]) -> Vec<CrashLoop<'_>> {
 impl fmt::Display for CrashLoop<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (host, uptime) = (format::name(self.host), format::span(self.last_uptime));
+        let crashes = if self.died == 1 { "crash" } else { "crashes" };
         write!(
             f,
-            "A worker on {host} is crash-looping: {} crashes in the last 10 minutes, {} starts in the last hour. The \
+            "A worker on {host} is crash-looping: {} {crashes} in the last 10 minutes, {} starts in the last hour. The \
              last one, process {}, ran for {uptime}.",
             self.died, self.starts, self.last_pid
         )?;
@@ -148,6 +154,24 @@ mod tests {
             died: seen > 15,
             lost_claims: 2,
             now,
+        }
+    }
+
+    #[test]
+    fn slow_crashes_are_a_loop_from_the_fourth_until_they_stop() {
+        for (minutes_ago, loops) in [
+            (&[1, 13, 25][..], 0),
+            (&[1, 13, 25, 37], 1),
+            (&[11, 13, 25, 37], 0),
+        ] {
+            let crashes = minutes_ago
+                .iter()
+                .map(|ago| process("web-2", ago * 60 + 5, ago * 60));
+            assert_eq!(
+                crash_loops(&Vec::from_iter(crashes)).len(),
+                loops,
+                "{minutes_ago:?}"
+            );
         }
     }
 

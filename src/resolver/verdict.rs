@@ -89,6 +89,7 @@ pub(super) fn as_move(
     let change = Move::of(row.notification.id, row.attempt, Phase::Sending, change)?;
     let change = change.caused_by(match &case.evidence {
         Evidence::Replay(refusal @ Outcome::Refused { .. }) => Some(refusal),
+        Evidence::Replay(outcome) if outcome.is_failed_request() => Some(outcome),
         Evidence::Replay(_) | Evidence::LookUp(_) | Evidence::Receipt(_) | Evidence::None => None,
     });
     let change = match verdict {

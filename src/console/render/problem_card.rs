@@ -151,12 +151,13 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         }
         FindingCode::NotConfigured if finding.provider.is_some() => ("View", filtered(&[])),
         FindingCode::NotConfigured => ("View", filtered(&[("phase", "queued,sending,parked")])),
-        FindingCode::Unrenderable => {
+        FindingCode::Unrenderable | FindingCode::ChannelFailing => {
             let key = finding.example.as_deref().unwrap_or_default();
             ("View example", links::href("/find", &[("q", key)]))
         }
         FindingCode::Budget
         | FindingCode::Overdue
+        | FindingCode::LongPause
         | FindingCode::BacklogExpiring
         | FindingCode::DeadLetters => {
             let href = page("/channels", &finding.channel);

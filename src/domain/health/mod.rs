@@ -33,6 +33,8 @@ codes! {
         Parked = "parked",
         /// A provider's circuit breaker is open, or it is rate limiting requests.
         ProviderUnavailable = "provider_unavailable",
+        /// A channel's requests keep failing, and none is accepted.
+        ChannelFailing = "channel_failing",
         /// Channels prefer a spare to a provider whose requests end in doubt, or to its route to a country.
         ProviderAvoided = "provider_avoided",
         /// The processes of one host keep crashing.
@@ -103,6 +105,8 @@ codes! {
         Dropped = "dropped",
         /// Too many notifications were lost: see [`balance`].
         Unsent = "unsent",
+        /// A pause has held a channel's messages for an hour.
+        LongPause = "long_pause",
         /// An operator has paused a channel or provider.
         Paused = "paused",
         /// Messages are in quarantine.

@@ -47,6 +47,9 @@ impl Failure {
             (Phase::Failed, Some(refusal @ Outcome::Refused { .. })) => label(refusal),
             (Phase::Failed, _) => ATTEMPTS_EXHAUSTED,
             (Phase::Suppressed, Some(outcome)) => label(outcome),
+            (Phase::Queued | Phase::Sending, Some(outcome)) if outcome.is_failed_request() => {
+                label(outcome)
+            }
             (_, _) => return None,
         };
         let code = outcome.and_then(|outcome| match outcome {
@@ -54,5 +57,29 @@ impl Failure {
             Outcome::Accepted { .. } | Outcome::NotSent { .. } | Outcome::Unknown { .. } => None,
         });
         Some(Self { reason, code })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_open_notification_has_a_reason_only_after_a_failed_request() {
+        use crate::domain::send::outcome::{Doubt, NotSent};
+
+        let reason = |phase, outcome| Some(Failure::of(phase, Some(&outcome))?.reason);
+        let queued = |cause| reason(Phase::Queued, Outcome::not_sent(cause, String::new()));
+        let mut reasons = Vec::from_iter(NotSent::ALL.into_iter().filter_map(queued));
+        reasons.dedup();
+        assert_eq!(reasons, ["unreachable", "not_processed", "account_refused"]);
+        for (cause, expected) in [(Doubt::Timeout, Some("timeout")), (Doubt::WorkerLost, None)] {
+            let unknown = Outcome::Unknown {
+                cause,
+                check_after: None,
+                text: String::new(),
+            };
+            assert_eq!(reason(Phase::Sending, unknown), expected);
+        }
     }
 }

@@ -250,6 +250,19 @@ impl Outcome {
         }
     }
 
+    /// Whether the provider, or the connection to it, failed. Throttling and the refusal of a message are not failures.
+    #[must_use]
+    pub fn is_failed_request(&self) -> bool {
+        match self {
+            Self::NotSent { cause, .. } => {
+                *cause == NotSent::Unreachable
+                    || cause.reached_provider() && *cause != NotSent::Throttled
+            }
+            Self::Unknown { cause, .. } => cause.blames_provider(),
+            Self::Accepted { .. } | Self::Refused { .. } => false,
+        }
+    }
+
     /// Adds the provider's error code to a refusal.
     #[must_use]
     pub fn with_error_code(mut self, code: &str) -> Self {

@@ -102,7 +102,9 @@ macro_rules! matching {
                     least(settled_at, case when phase = 'sent' then last_request_at end), $28, $29, null, null))
                 and ($30::text is null or case $30
                     when 'due' then due_at <= now()
-                    when 'retrying' then sends > 0 and due_at > now()
+                    when 'retrying' then due_at > now()
+                        and (sends > 0 or attempt > 1 and (select true from error_detail d
+                            where d.notification_id = n.id and d.attempt = n.attempt limit 1))
                         and greatest(accepted_at, send_at) < now() - interval '15 minutes'
                     when 'resolving' then doubt_since is not null or lease_end(due_at, last_request_at) <= now()
                     when 'refused' then error.reason <> 'attempts_exhausted'

@@ -19,7 +19,7 @@ struct ConcurrentIndex {
     statement: &'static str,
 }
 
-static INDEXES: [ConcurrentIndex; 6] = [
+static INDEXES: [ConcurrentIndex; 8] = [
     ConcurrentIndex {
         name: "entry_tried",
         statement: include_str!("../../../migrations/long/entry_tried.sql"),
@@ -44,6 +44,14 @@ static INDEXES: [ConcurrentIndex; 6] = [
         name: "reconcile_row_notification",
         statement: include_str!("../../../migrations/long/reconcile_row_notification.sql"),
     },
+    ConcurrentIndex {
+        name: BY_END,
+        statement: include_str!("../../../migrations/long/entry_unsent.sql"),
+    },
+    ConcurrentIndex {
+        name: "error_detail_open",
+        statement: include_str!("../../../migrations/long/error_detail_open.sql"),
+    },
 ];
 
 /// Optional indexes that spare lists a scan of their time range. They cost each claim more than all others together,
@@ -58,6 +66,9 @@ pub(crate) const BY_METADATA: &str = "entry_metadata";
 
 /// Finds notifications that did not arrive, or were complained about.
 pub(crate) const BY_RECEIPT: &str = "history_receipt";
+
+/// Finds unsent notifications by the time at which they ended.
+pub(crate) const BY_END: &str = "entry_unsent";
 
 /// Finds the SMS to a recipient that named their own sender.
 pub(crate) const BY_OWN_SENDER: &str = "entry_own_sender";

@@ -75,8 +75,11 @@ impl Ledger {
                     count(*) filter (where phase = 'sending' and doubtful) as in_doubt,
                     count(*) filter (where phase = 'sending' and look_at < now() - interval '2 minutes')
                         as neglected,
-                    count(*) filter (where phase = 'queued' and sends > 0 and due_at > now()
-                        and greatest(accepted_at, send_at) < now() - interval '15 minutes') as retrying,
+                    count(*) filter (where phase = 'queued' and due_at > now()
+                        and greatest(accepted_at, send_at) < now() - interval '15 minutes'
+                        -- A failed connection is no send. `attempt` spares the lookup for a closed send window.
+                        and (sends > 0 or attempt > 1 and (select true from error_detail d
+                            where d.notification_id = n.id and d.attempt = n.attempt limit 1))) as retrying,
                     count(*) filter (where phase = 'parked') as parked,
                     count(*) filter (where phase = 'sending' and due_at > now()) as later,
                     min(coalesce(doubt_since, look_at)) filter (where phase <> 'queued' and doubtful) as since

@@ -7,6 +7,7 @@ pub mod cohorts;
 pub(crate) mod database;
 pub mod evidence;
 pub mod expiry;
+pub mod failed_requests;
 pub mod health;
 pub mod intake_refusals;
 pub mod losses;

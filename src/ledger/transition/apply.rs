@@ -151,14 +151,20 @@ impl Ledger {
                     returning n.id, n.attempt, n.recipient = no_recipient() as is_erased, n.channel,
                         case when n.phase = 'sent' and is_sms_recipient(n.recipient) then n.content end as sent_sms
                 ), done as (
-                    select u.*, is_erased from u join moved on moved.id = u.id and moved.attempt = u.attempt
+                    select u.*, is_erased, channel from u join moved on moved.id = u.id and moved.attempt = u.attempt
                 ), named as (
                     insert into provider_message (provider_id, notification_id, at)
                     select provider_id, id, now() from done
                     where provider_id is not null and has_send_key_reference is not true
                 ), explained as (
-                    insert into error_detail (notification_id, attempt, status, at, reason, code)
-                    select id, attempt, becomes, now(), reason, error_code from done where reason is not null
+                    insert into error_detail (notification_id, attempt, status, at, reason, code, channel)
+                    select id, attempt, becomes, now(), reason, error_code, channel from done where reason is not null
+                ), replaced as (
+                    -- Retries can be endless, so only the first and the latest failed request are kept.
+                    delete from error_detail where ctid = any(array(select d.ctid from done, lateral (
+                        select ctid from error_detail where notification_id = done.id
+                            and (status in ('queued', 'sending')) is true order by at offset 1) d
+                        where reason is not null and becomes in ('queued', 'sending')))
                 ), restarted as (
                     -- An operator's resend tries every provider again.
                     delete from refusal where notification_id = any(array(

@@ -231,8 +231,7 @@ impl Move {
         self
     }
 
-    /// Records why it fails or is suppressed, given the outcome of its last request if that is known. Has no effect on
-    /// other moves.
+    /// Records why it fails, is suppressed or stays open after a failed request, given the last outcome if that is known.
     #[must_use]
     pub fn caused_by(mut self, outcome: Option<&Outcome>) -> Self {
         self.failure = Failure::of(self.change.to, outcome);

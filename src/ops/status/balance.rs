@@ -33,6 +33,13 @@ pub(crate) struct Balance {
 }
 
 impl Balance {
+    /// Whether the channel is known to have had no messages.
+    pub(crate) fn is_empty(&self) -> bool {
+        let waiting = self.waiting_on_time + self.waiting_too_long;
+        let ended = self.sent + self.stopped + self.lost + self.refused_at_intake;
+        waiting + ended == 0 && self.counted_until.is_some() && !self.waiting_is_partial
+    }
+
     fn add_waiting(&mut self, count: u64, is_late: bool) {
         match is_late {
             true => self.waiting_too_long += count,
@@ -101,8 +108,10 @@ impl StatusSnapshot {
         };
         let unrenderable = own().filter(|one| one.code == FindingCode::Unrenderable);
         let unrenderable: u64 = unrenderable.map(|one| one.count).sum();
+        let failing = own().find(|one| one.code == FindingCode::ChannelFailing);
+        let failing = failing.and_then(|one| one.waiting).unwrap_or_default();
         // The two may overlap, which errs towards waiting too long.
-        let reported = counts.retrying + unrenderable.cast_signed();
+        let reported = counts.retrying.max(failing.cast_signed()) + unrenderable.cast_signed();
         let retrying = (counts.retrying).max(counts.later.min(reported));
         for (count, is_late) in [
             (counts.in_flight, false),

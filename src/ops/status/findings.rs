@@ -34,7 +34,8 @@ pub(crate) struct HealthFinding {
     /// The key of one affected notification.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub example: Option<String>,
-    /// For an exhausted budget: the messages that wait, and those of them that will expire before it resets.
+    /// For an exhausted budget: the messages that wait, and those of them that will expire before it resets. For a
+    /// failing channel: those that wait for a retry.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -146,7 +147,7 @@ const fn runbook(code: FindingCode) -> &'static str {
         FindingCode::InDoubt | FindingCode::LookupsFailing => {
             "runbook.md#task-why-is-it-still-in-doubt"
         }
-        FindingCode::Retrying | FindingCode::Unsent => {
+        FindingCode::ChannelFailing | FindingCode::Retrying | FindingCode::Unsent => {
             "runbook.md#task-messages-are-retried-or-end-unsent"
         }
         FindingCode::Unrenderable => "runbook.md#task-no-request-can-be-built-for-messages",
@@ -156,7 +157,7 @@ const fn runbook(code: FindingCode) -> &'static str {
         FindingCode::DeadLetters => "runbook.md#task-messages-in-a-dead-letter-queue",
         FindingCode::Dropped => "runbook.md#task-a-limit-drops-messages",
         FindingCode::ReceiptsRejected => "runbook.md#task-receipts-are-missing",
-        FindingCode::Paused => "runbook.md#task-pause-a-channel",
+        FindingCode::Paused | FindingCode::LongPause => "runbook.md#task-pause-a-channel",
         FindingCode::Quarantined => "runbook.md#task-messages-in-quarantine",
         FindingCode::IntakeRefused => "runbook.md#task-messages-are-refused-at-intake",
         FindingCode::PruneOverdue => "runbook.md#task-retention",

@@ -6,6 +6,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::StatusSnapshot;
 use super::outages::Outages;
+use super::stalls::FAILING_AFTER;
 use crate::config::ConfiguredNames;
 use crate::domain::health::backlog::{EXPIRY_HORIZON, Progress, WaitingMessages};
 use crate::domain::health::balance::ChannelOutcomes;
@@ -19,6 +20,7 @@ use crate::ledger::control::log_controls::MissingControl;
 use crate::ledger::status::broker_incidents::BrokerIncident;
 use crate::ledger::status::evidence::EvidenceStatus;
 use crate::ledger::status::expiry::ChannelExpiry;
+use crate::ledger::status::failed_requests::FailedRequests;
 use crate::ledger::status::intake_refusals::ChannelRefusals;
 use crate::ledger::status::losses::day_start;
 use crate::ledger::status::ranges::DenseRange;
@@ -47,6 +49,7 @@ pub(crate) struct HealthData {
     pub day_start: DateTime<Utc>,
     /// By provider, per second.
     pub learned_rates: Vec<(String, f64)>,
+    pub failed_requests: Vec<FailedRequests>,
     pub dense_ranges: Vec<DenseRange>,
     pub broker_incidents: Vec<(BrokerIncident, DateTime<Utc>)>,
     pub outboxes: Vec<OutboxStatus>,
@@ -74,6 +77,9 @@ impl HealthData {
             outcomes: ledger.outcomes_since(names, day_start).await?,
             day_start,
             learned_rates: ledger.learned_rates(&names.providers).await?,
+            failed_requests: ledger
+                .failed_requests(&names.channels, recent.now - FAILING_AFTER)
+                .await?,
             dense_ranges: ledger.dense_ranges(&names.sms_channels).await?,
             broker_incidents: ledger.broker_incidents(&names.channels).await?,
             outboxes: ledger.outbox_statuses(&names.outboxes).await?,

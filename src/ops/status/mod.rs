@@ -22,6 +22,8 @@ pub(crate) mod overdue;
 mod pumping;
 pub mod queues;
 mod stalls;
+#[cfg(test)]
+mod stalls_tests;
 
 use chrono::TimeDelta;
 

@@ -22,6 +22,12 @@ const UNCLAIMED_AFTER: TimeDelta = TimeDelta::seconds(30);
 /// Fewer notifications in doubt are reported only after [`OVERDUE_AFTER`]: a healthy day has some timeouts.
 const MANY_IN_DOUBT: i64 = 20;
 
+/// Retries are at most five minutes apart by default, so a request that still fails has failed in each half of this.
+pub(super) const FAILING_AFTER: TimeDelta = TimeDelta::minutes(10);
+
+/// A pause that holds messages for this long may have been forgotten.
+const LONG_PAUSE: TimeDelta = TimeDelta::hours(1);
+
 impl StatusSnapshot {
     pub(super) fn stalls(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
         let mut all: Vec<_> = self.stuck.iter().filter_map(parked).collect();
@@ -32,7 +38,9 @@ impl StatusSnapshot {
                     None => all.extend(self.overdue(names, counts)),
                 }
                 all.extend(retrying(counts));
+                all.extend(self.failing(counts));
             }
+            all.extend(self.long_pause(names, counts));
             all.extend(self.in_doubt(counts));
         }
         all.extend(self.missing_templates.iter().map(unrenderable));
@@ -67,6 +75,55 @@ impl StatusSnapshot {
         ];
         let finding = HealthFinding::new(FindingCode::NoWorker, Critical, text);
         applies.then(|| finding.on_channel(channel, counts.waiting.unsigned_abs() + in_queue))
+    }
+
+    /// Reports an outage on a channel with too little traffic to trip the circuit breaker soon.
+    fn failing(&self, counts: &ChannelCounts) -> Option<HealthFinding> {
+        let channel = &counts.channel;
+        let failed = self
+            .health
+            .failed_requests
+            .iter()
+            .find(|one| one.channel == *channel)?;
+        let is_lasting = counts.now - failed.first_at >= FAILING_AFTER
+            && failed.last_at - failed.first_at >= FAILING_AFTER / 2;
+        let details = text![
+            "No provider has accepted one since they began to fail at ",
+            RichText::since(failed.first_at, counts.now),
+            format!(
+                ". The latest was for {}: {}.",
+                format::key(&failed.key),
+                failed.reason
+            ),
+        ];
+        let headline = format!("Requests keep failing on {channel}");
+        let command = format!("nuncio explain --channel {channel} KEY");
+        let code = FindingCode::ChannelFailing;
+        let finding = HealthFinding::with_times(code, Critical, headline, details, command);
+        is_lasting.then(|| HealthFinding {
+            cause: Some(failed.reason.clone()),
+            example: Some(failed.key.clone()),
+            since: Some(failed.first_at),
+            waiting: Some(failed.retrying.unsigned_abs()),
+            ..finding.on_channel(channel, failed.messages.unsigned_abs())
+        })
+    }
+
+    fn long_pause(&self, names: &ConfiguredNames, counts: &ChannelCounts) -> Option<HealthFinding> {
+        let channel = &counts.channel;
+        let pause = self.outages.stop_of(names, channel)?.pause?;
+        let in_queue = u64::from(self.queues.waiting(channel).unwrap_or_default());
+        // AMQP cannot peek at a message's age.
+        let oldest = counts.waiting_since.filter(|_| in_queue == 0);
+        let count = (counts.waiting + counts.in_line).unsigned_abs() + in_queue;
+        let held = counts.now - pause.since.max(oldest.unwrap_or(pause.since));
+        let text = [
+            format!("{} held by a long pause on {channel}", number(count)),
+            format!("It has held them for up to {}.", format::span(held)),
+            format!("nuncio resume --{} {}", pause.part.as_str(), pause.name),
+        ];
+        let finding = HealthFinding::new(FindingCode::LongPause, Warning, text);
+        (count > 0 && held >= LONG_PAUSE).then(|| finding.on_channel(channel, count))
     }
 
     fn in_doubt(&self, counts: &ChannelCounts) -> Option<HealthFinding> {

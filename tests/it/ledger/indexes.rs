@@ -197,11 +197,12 @@ async fn behind_pgbouncer_migrate_requires_a_direct_connection() {
 async fn no_index_covers_a_column_that_an_outcome_or_a_receipt_changes() {
     let world = World::new().await;
     // Indexing these columns, even in a predicate, would prevent HOT updates. `entry_phase` is exempt, because neither
-    // an acceptance nor a receipt changes `entry.phase`.
+    // an acceptance nor a receipt changes `entry.phase`. So is `entry_unsent`: `settled_at` changes only with the phase.
     let offending: Vec<String> = sqlx::query_scalar(
         "select indexdef from pg_indexes where tablename = 'entry'
-         and (indexdef ~ '\\m(delivery|provider_id|settled_at|settled_by|last_text|sends)\\M'
-            or (indexdef ~ '\\mphase\\M' and indexname <> 'entry_phase'))",
+         and (indexdef ~ '\\m(delivery|provider_id|settled_by|last_text|sends)\\M'
+            or (indexdef ~ '\\mphase\\M' and indexname not in ('entry_phase', 'entry_unsent'))
+            or (indexdef ~ 'settled_at' and indexname <> 'entry_unsent'))",
     )
     .fetch_all(&world.database.pool)
     .await

@@ -144,6 +144,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
     let by_key: BTreeSet<String> = set(&["entry_pkey"]);
     let by_key_record_or_line: BTreeSet<String> = set(&[
         "entry_pkey",
+        "error_detail_of_notification",
         "history_of_notification",
         "provider_message_id",
         "refusal_pkey",
@@ -461,6 +462,11 @@ async fn every_list_filter_uses_an_index() {
             "{filters:?}: {found:?}"
         );
     }
+    let ended = statement("in_period(settled_at, $2, $3");
+    let arguments = |_| "'{unconfirmed}', null, 3600, 'sms', 50000".to_owned();
+    let mut found = BTreeSet::new();
+    collect_scans(&plan_for(&mut session, &ended, arguments).await, &mut found);
+    assert_eq!(found, BTreeSet::from(["entry_unsent".to_owned()]));
     let (_, chosen) = crate::docs::references::page(SCALING)
         .split_once("## Optional indexes")
         .and_then(|(_, section)| section.split_once("```sql"))

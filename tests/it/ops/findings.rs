@@ -117,6 +117,53 @@ fn lasting_doubt_and_retries_are_reported_while_they_back_off() {
     });
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn one_message_that_cannot_connect_is_critical_until_another_is_accepted() {
+    let world = World::new().await;
+    // Bound, but not listening.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let mut channel = Channel::new("sms", AtLeastOnce, Supports::Nothing);
+    channel.provider = closed.local_addr().ok();
+    let (config, h) = (world.config().channel(channel), harness(&world));
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    publisher
+        .send_all([("sms".to_owned(), "code/1".to_owned())].into_iter())
+        .await;
+    wait_until("three connections have failed", async || {
+        let backoff = "update entry e set due_at = now() + interval '1 hour' where phase = 'queued' and attempt > 2";
+        let done = sqlx::query(backoff).execute(&h.pool).await.unwrap();
+        (done.rows_affected() == 1).then_some(())
+    })
+    .await;
+    worker.stop().await;
+    let kept = sqlx::query_scalar("select reason from error_detail").fetch_all(&h.pool);
+    let kept: Vec<String> = kept.await.unwrap();
+    assert_eq!(kept, ["unreachable"; 2]);
+    // On a slow machine, there were enough failures to trip the breaker.
+    execute(&h, "delete from closed_provider").await;
+    assert_eq!(findings(&list(&world, &config).await), NONE);
+
+    execute(
+        &h,
+        "update entry set accepted_at = now() - interval '16 min'",
+    )
+    .await;
+    execute(
+        &h,
+        "update error_detail set at = now() - interval '16 min' where attempt = 1",
+    )
+    .await;
+    let both = ["critical channel_failing - 1", "warning retrying - 1"];
+    for (accepted_ago, expected) in [(30, &both[..]), (12, &both[1..])] {
+        Sent::new(1, None).ago(accepted_ago).insert(&h).await;
+        collect(&h).await;
+        assert_eq!(findings(&list(&world, &config).await), expected);
+    }
+    assert!(h.list(&["--phase", "retrying"]).await.contains("code/1"));
+}
+
 #[test]
 fn receipts_that_stopped_days_ago_are_still_reported() {
     on_a_fresh_ledger(async |h| {
