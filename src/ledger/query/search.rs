@@ -13,7 +13,9 @@ use crate::domain::phase::Phase;
 use crate::domain::receipt::Delivery;
 use crate::domain::stored_text::ERASED_DETAIL;
 use crate::ledger::claim::content::metadata_probes;
-use crate::ledger::schema::indexes::{BY_KEY, BY_METADATA, BY_RECEIPT, BY_RECIPIENT, BY_STREAM};
+use crate::ledger::schema::indexes::{
+    BY_END, BY_KEY, BY_METADATA, BY_RECEIPT, BY_RECIPIENT, BY_STREAM,
+};
 use crate::ledger::{Ledger, LedgerError};
 
 /// With more index matches than this, scanning the newest rows is faster than fetching each match.
@@ -169,8 +171,20 @@ impl Ledger {
             };
             return T::read(self, &open, limit).await;
         }
-        if part.ids.is_some() || (has_phases && !part.phases.contains(&Phase::Sent)) {
+        if part.ids.is_some() {
             return T::read(self, part, limit).await;
+        }
+        if has_phases && !part.phases.contains(&Phase::Sent) {
+            let ids = self.ended_ids(part, limit.max(MAX_INDEX_MATCHES)).await?;
+            return T::read(
+                self,
+                &Filter {
+                    ids,
+                    ..part.clone()
+                },
+                limit,
+            )
+            .await;
         }
         let mut rows = Vec::new();
         let mut pages = TimeRangeCursor::of(part.since, part.until);
@@ -244,6 +258,26 @@ impl Ledger {
         );
         let ids = self.fetch_all(query).await?;
         Ok(Some(ids).filter(|ids| ids.len() < MAX_INDEX_MATCHES as usize))
+    }
+
+    /// Candidates for `ended_since` in phases other than `sent`. `None` without it, or if there are `max` or more.
+    async fn ended_ids(&self, part: &Filter, max: u32) -> Result<Option<Vec<Uuid>>, LedgerError> {
+        if part.ended_since.is_none() || self.valid_indexes(&[BY_END]).await?.is_empty() {
+            return Ok(None);
+        }
+        let (since, since_ago) = moment_params(part.ended_since);
+        let query = sqlx::query_scalar!(
+            // The subquery hides the phases from the planner, which rules out `entry_phase`.
+            "select id from entry where phase = any((select $1::phase[])::phase[]) and phase <> 'sent'
+                and in_period(settled_at, $2, $3, null, null) and ($4::text is null or channel = $4) limit $5",
+            &part.phases as &[Phase],
+            since,
+            since_ago,
+            part.channel,
+            i64::from(max),
+        );
+        let ids = self.fetch_all(query).await?;
+        Ok(Some(ids).filter(|ids| ids.len() < max as usize))
     }
 
     /// Up to `limit` notifications with these details, newest first.
