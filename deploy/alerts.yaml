@@ -12,8 +12,9 @@
 #
 #   sed -i 's|(cluster, |(env, cluster, |g' alerts.yaml
 #
-# Every process reports the same ledger gauges, so the rules take one value per installation. An operator's pause raises no
-# alert, except a ticket if waiting messages will expire.
+# A rule fires only while its finding exists, if there is one, so alerts agree with `nuncio list --stuck` and the console,
+# and end with `nuncio ack`: see docs/operations/health.md. Other metrics only add a label or a higher threshold. Findings
+# need a process and the database, so the first four rules do without them. All take one value per installation.
 
 groups:
   - name: nuncio
@@ -51,6 +52,15 @@ groups:
           summary: No nuncio process can write to the database, so nothing is being sent
           runbook_url: runbook.md#task-the-database-is-unreachable
 
+      # The log says why: search it for "cannot evaluate delivery health".
+      - alert: NuncioHealthUnknown
+        expr: max by (cluster, namespace, job) (nuncio_ledger_ready) == 1 unless on (cluster, namespace, job) nuncio_health_finding
+        for: 15m
+        labels: { severity: page }
+        annotations:
+          summary: "No process can evaluate delivery health, so most alerts cannot fire"
+          runbook_url: runbook.md#task-the-database-is-unreachable
+
       # NuncioDatabaseAway covers a database that is read-only.
       - alert: NuncioDatabaseMisconfigured
         expr: max by (cluster, namespace, job, code) (nuncio_health_finding{code=~"second_ledger|commits_not_durable|sequences_behind|events_not_recorded"}) > 0
@@ -69,13 +79,17 @@ groups:
           summary: "Outbox {{ $labels.outbox }} is unreadable or delayed; its messages are waiting in the application's database"
           runbook_url: runbook.md#task-an-outbox-is-not-relayed
 
-      # A deployment starts a process once, and each crash leaves notifications in doubt. Kubernetes soon backs off to 5
-      # minutes between starts. A process that exits before it is scraped is not counted.
+      # The range bridges the times in which a lone worker is down. Restarts name the process, and decide only if none lives
+      # long enough to report findings. If none is even scraped, NuncioGone pages.
       - alert: NuncioWorkerDies
-        expr: max by (cluster, namespace, job, instance, pod) (changes(nuncio_start_timestamp_seconds[1h])) > 3
+        expr: |
+          max by (cluster, namespace, job, instance, pod) (changes(nuncio_start_timestamp_seconds[1h])) > 2
+          unless on (cluster, namespace, job) max by (cluster, namespace, job) (max_over_time(nuncio_health_finding{code="crash_loop"}[10m])) == 0
+          or on (cluster, namespace, job)
+          max by (cluster, namespace, job) (max_over_time(nuncio_health_finding{code="crash_loop"}[10m])) > 0
         labels: { severity: page }
         annotations:
-          summary: "The process at {{ $labels.instance }} is crash-looping: {{ $value }} starts in an hour"
+          summary: "A process is crash-looping{{ with $labels.instance }} at {{ . }}{{- end }}"
           runbook_url: runbook.md#task-a-worker-is-crash-looping
 
       # An unavailable provider is probed once a minute, so 3 minutes mean several failed probes. Its channels do not
@@ -84,22 +98,29 @@ groups:
         expr: |
           max by (cluster, namespace, job, channel) (max_over_time(nuncio_channel_stopped[2m])) == 1
           unless on (cluster, namespace, job, channel) (nuncio_channel_paused_by_hand == 1)
+          and on (cluster, namespace, job) max_over_time(nuncio_health_finding{code="provider_unavailable"}[2m]) > 0
         for: 3m
         labels: { severity: page }
         annotations:
           summary: "Channel {{ $labels.channel }} is not sending: all its providers are unavailable"
           runbook_url: runbook.md#task-a-provider-is-unavailable
 
-      # Occasional refusals are normal. 20 in 15 minutes that make up half of all requests have a common cause, such as
-      # a rejected sender, a producer bug or a changed template. The health finding also sees a single country.
+      # With little traffic, the circuit breaker takes up to an hour to trip.
+      - alert: NuncioChannelFailing
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="channel_failing"}) > 0
+        labels: { severity: page }
+        annotations:
+          summary: "Requests of channel {{ $labels.channel }} have failed for 10 minutes, and none was accepted"
+          runbook_url: runbook.md#task-messages-are-retried-or-end-unsent
+
+      # 20 in 15 minutes without a request, and half of all, have a common cause such as a changed template.
       - alert: NuncioMostRefused
         expr: |
-          sum by (cluster, namespace, job, channel) (increase(nuncio_outcomes_total{result=~"refused|no_form"}[15m])) > 20
-          and
-          sum by (cluster, namespace, job, channel) (increase(nuncio_outcomes_total{result=~"refused|no_form"}[15m]))
-            > 0.5 * sum by (cluster, namespace, job, channel) (increase(nuncio_outcomes_total[15m]))
+          max by (cluster, namespace, job, channel) (nuncio_health_finding{code="refusals",level="critical"}) > 0
           or
-          max by (cluster, namespace, job, channel) (nuncio_health_finding{code="refusals"}) > 0
+          sum by (cluster, namespace, job, channel) (increase(nuncio_outcomes_total{result="no_form"}[15m])) > 20
+            > 0.5 * sum by (cluster, namespace, job, channel) (increase(nuncio_outcomes_total[15m]))
+          and on (cluster, namespace, job, channel) nuncio_health_finding{code="unrenderable"} > 0
         for: 2m
         labels: { severity: page }
         annotations:
@@ -113,6 +134,7 @@ groups:
           and
           sum by (cluster, namespace, job) (increase(nuncio_quarantined_total[15m]))
             > 0.5 * sum by (cluster, namespace, job) (increase(nuncio_received_total[15m]))
+          and on (cluster, namespace, job) nuncio_health_finding{code="quarantined"} > 0
         for: 2m
         labels: { severity: page }
         annotations:
@@ -126,6 +148,7 @@ groups:
         expr: |
           sum by (cluster, namespace, job, channel) (
             max by (cluster, namespace, job, channel, cause) (nuncio_in_doubt_rows{phase="parked"})) > 64
+          and on (cluster, namespace, job, channel) nuncio_health_finding{code="parked"} > 0
         for: 1m
         labels: { severity: page }
         annotations:
@@ -134,14 +157,11 @@ groups:
 
       # The resolver polls every 5 seconds.
       - alert: NuncioResolverStandsStill
-        expr: |
-          max by (cluster, namespace, job) (nuncio_stale_rows) > 0
-          and on (cluster, namespace, job)
-          time() - max by (cluster, namespace, job) (nuncio_resolver_last_success_timestamp_seconds) > 300
+        expr: max by (cluster, namespace, job) (nuncio_health_finding{code="resolver_stalled"}) > 0
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} notifications are in doubt and no resolver is running successfully"
+          summary: "Notifications are in doubt and no resolver is running successfully"
           runbook_url: runbook.md#task-the-resolver-is-stalled
 
       # ---- messages are sent twice ---------------------------------------------------------------
@@ -159,9 +179,6 @@ groups:
           runbook_url: runbook.md#task-duplicates-are-rising
 
       # ---- delivery health -----------------------------------------------------------------------
-
-      # nuncio applies these thresholds itself, so the alerts agree with `nuncio list --stuck` and the console: see
-      # docs/operations/health.md. Critical findings page.
 
       - alert: NuncioUndelivered
         expr: max by (cluster, namespace, job, code, level, channel, provider, country) (nuncio_health_finding{code="undelivered"}) > 0
@@ -314,9 +331,26 @@ groups:
 
       # ---- for the next working day --------------------------------------------------------------
 
+      - alert: NuncioRefusals
+        expr: max by (cluster, namespace, job, code, level, channel, provider, country) (nuncio_health_finding{code="refusals",level="warning"}) > 0
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Provider {{ $labels.provider }} keeps refusing messages of channel {{ $labels.channel }}{{ with $labels.country }} to {{ . }}{{- end }}"
+          runbook_url: runbook.md#task-most-messages-are-refused
+
+      - alert: NuncioLongPause
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="long_pause"}) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "A pause has held messages of channel {{ $labels.channel }} for an hour"
+          runbook_url: runbook.md#task-pause-a-channel
+
       # The channel's other providers take over. If there are none, NuncioChannelStopped pages.
       - alert: NuncioProviderClosed
-        expr: max by (cluster, namespace, job, provider, cause) (nuncio_provider_closed{cause!="throttled"}) == 1
+        expr: |
+          max by (cluster, namespace, job, provider, cause) (nuncio_provider_closed{cause!="throttled"}) == 1
+          and on (cluster, namespace, job, provider) nuncio_health_finding{code="provider_unavailable"} > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -334,9 +368,7 @@ groups:
 
       # A receipt may still settle them within minutes.
       - alert: NuncioParked
-        expr: |
-          sum by (cluster, namespace, job, channel) (
-            max by (cluster, namespace, job, channel, cause) (nuncio_in_doubt_rows{phase="parked"})) > 0
+        expr: max by (cluster, namespace, job, channel) (nuncio_health_finding{code="parked"}) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
@@ -349,6 +381,7 @@ groups:
         expr: |
           max by (cluster, namespace, job) (nuncio_oldest_sending_seconds) > 7200
           unless on (cluster, namespace, job) (nuncio_channel_paused_by_hand == 1 or nuncio_provider_paused_by_hand == 1)
+          and on (cluster, namespace, job) nuncio_health_finding{code=~"in_doubt|resolver_stalled"} > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -363,8 +396,8 @@ groups:
           runbook_url: runbook.md#task-no-rule-matches-a-response
 
       - alert: NuncioNoRequestBuilt
-        expr: sum by (cluster, namespace, job, channel, result) (increase(nuncio_outcomes_total{result="no_form"}[1h])) > 0
-        labels: { severity: ticket }
+        expr: max by (cluster, namespace, job, channel) (nuncio_health_finding{code="unrenderable"}) > 0
+        labels: { severity: ticket, result: no_form }
         annotations:
           summary: "Notifications on channel {{ $labels.channel }} lack a field that a request template needs"
           runbook_url: runbook.md#task-no-request-can-be-built-for-messages
@@ -373,6 +406,7 @@ groups:
       - alert: NuncioQuarantined
         expr: |
           sum by (cluster, namespace, job, reason) (increase(nuncio_quarantined_total[1h])) > 0
+          and on (cluster, namespace, job) nuncio_health_finding{code="quarantined"} > 0
           or on (cluster, namespace, job)
           max by (cluster, namespace, job) (nuncio_health_finding{code="quarantined"}) > 0
         labels: { severity: ticket }
@@ -404,11 +438,11 @@ groups:
           runbook_url: runbook.md#task-a-queue-or-exchange-is-missing
 
       - alert: NuncioDeadLetters
-        expr: max by (cluster, namespace, job, channel) (nuncio_dead_letters) > 0
+        expr: max by (cluster, namespace, job, channel) (nuncio_health_finding{code="dead_letters"}) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} messages are in the dead-letter queue of channel {{ $labels.channel }}"
+          summary: "Messages are in the dead-letter queue of channel {{ $labels.channel }}"
           runbook_url: runbook.md#task-messages-in-a-dead-letter-queue
 
       # Opt-outs and cancellations may be lost, and at-most-once channels park their backlog.
@@ -428,9 +462,13 @@ groups:
           summary: "Receipts from provider {{ $labels.provider }} contradict the ledger: {{ $labels.result }}"
           runbook_url: runbook.md#task-a-receipt-contradicts-a-decision
 
-      # Scanners occasionally hit every public URL.
+      # Anyone can fail authentication, so that counts only with its finding.
       - alert: NuncioReceiptsRefused
-        expr: sum by (cluster, namespace, job, provider, reason) (increase(nuncio_receipts_refused_total[1h])) > 10
+        expr: |
+          sum by (cluster, namespace, job, provider, reason) (increase(nuncio_receipts_refused_total{reason!="forged"}[1h])) > 10
+          or
+          sum by (cluster, namespace, job, provider, reason) (increase(nuncio_receipts_refused_total[1h])) > 10
+          and on (cluster, namespace, job, provider) nuncio_health_finding{code="receipts_rejected"} > 0
         labels: { severity: ticket }
         annotations:
           summary: "Receipts for provider {{ $labels.provider }} are being rejected: {{ $labels.reason }}"
@@ -438,7 +476,9 @@ groups:
 
       # A healthy destination gets events within half a minute.
       - alert: NuncioEventsWait
-        expr: max by (cluster, namespace, job, destination) (nuncio_oldest_event_seconds) > 600
+        expr: |
+          max by (cluster, namespace, job, destination) (nuncio_oldest_event_seconds) > 600
+          and on (cluster, namespace, job) nuncio_health_finding{code="events_late"} > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -448,7 +488,7 @@ groups:
       # Processes may have different channels. One that another process serves is not orphaned.
       - alert: NuncioLeftBehind
         expr: |
-          max by (cluster, namespace, job, channel) (nuncio_orphaned_rows) > 0
+          max by (cluster, namespace, job, channel) (nuncio_health_finding{code="not_configured"}) > 0
           unless on (cluster, namespace, job, channel) nuncio_consumer_attached
         for: 15m
         labels: { severity: ticket }

@@ -23,17 +23,18 @@ tests:
       - { series: 'nuncio_outcomes_total{job="n",instance="a",channel="sms",result="refused"}', values: "0x5 0+1x19 19x36" }
       - { series: 'nuncio_possible_duplicates_total{job="n",instance="a",channel="sms"}', values: "0x10 0+1x3 3x47" }
       - { series: 'nuncio_in_doubt_rows{job="n",instance="a",channel="sms",phase="parked",cause="timeout"}', values: "_x12 1x10 _x38" }
-      - { series: 'nuncio_stale_rows{job="n",instance="a"}', values: "0 2x60" }
-      - { series: 'nuncio_resolver_last_success_timestamp_seconds{job="n",instance="a"}', values: "0+60x60" }
-      - { series: 'nuncio_resolver_last_success_timestamp_seconds{job="n",instance="b"}', values: "0x60" }
       - { series: 'nuncio_oldest_sending_seconds{job="n",instance="a"}', values: "30x60" }
       - { series: 'nuncio_quarantined_total{job="n",instance="a",reason="not_json"}', values: "7x60" }
       - { series: 'nuncio_receipts_refused_total{job="n",instance="a",provider="gateway",reason="forged"}', values: "0x5 4x55" }
-      - { series: 'nuncio_dead_letters{job="n",instance="a",channel="sms"}', values: "0x60" }
       - { series: 'nuncio_oldest_event_seconds{job="n",instance="a",destination="exchange"}', values: "0x20 90 0x39" }
       # Another process serves this channel.
-      - { series: 'nuncio_orphaned_rows{job="n",instance="a",channel="mail",phase="queued"}', values: "5x60" }
       - { series: 'nuncio_consumer_attached{job="n",instance="c",channel="mail"}', values: "1x60" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="crash_loop",level="critical"}', values: "0x60" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="parked",level="critical",channel="sms"}', values: "_x12 1x10 stale" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="provider_unavailable",level="warning",provider="gateway"}', values: "_x20 1x30 stale" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="provider_unavailable",level="critical",provider="gateway"}', values: "_x55 1x2 stale" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="events_late",level="warning"}', values: "0x20 1 0x39" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="not_configured",level="critical",channel="mail"}', values: "1x60" }
     promql_expr_test:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 11m }
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 24m }
@@ -52,6 +53,7 @@ tests:
       - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="news"}', values: "1x30" }
       - { series: 'nuncio_channel_stopped{job="n",instance="a",channel="news"}', values: "1x4 0x26" }
       - { series: 'nuncio_channel_paused_by_hand{job="n",instance="a",channel="news"}', values: "_x5 1x26" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="provider_unavailable",level="critical",provider="gateway"}', values: "1x30" }
     alert_rule_test:
       - alertname: NuncioChannelStopped
         eval_time: 4m
@@ -73,6 +75,7 @@ tests:
       - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x10" }
       - { series: 'nuncio_provider_closed{job="n",instance="a",provider="gateway",cause="account_refused"}', values: "1x10" }
       - { series: 'nuncio_channel_paused{job="n",instance="a",channel="sms"}', values: "0x10" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="provider_unavailable",level="critical",provider="gateway"}', values: "1x10" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
         eval_time: 8m
@@ -126,13 +129,14 @@ tests:
       - { series: 'nuncio_start_timestamp_seconds{job="n",instance="a"}', values: "100x20" }
       # Prometheus scrapes it only occasionally.
       - { series: 'nuncio_start_timestamp_seconds{job="n",instance="b"}', values: "100x4 160 _ 220 250 _ _ 340 370 400" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="crash_loop",level="critical"}', values: "0x8 1x11" }
     alert_rule_test:
       - alertname: NuncioWorkerDies
         eval_time: 6m
         exp_alerts:
           - exp_labels: { severity: page, job: n, instance: b }
             exp_annotations:
-              summary: "The process at b is crash-looping: 5 starts in an hour"
+              summary: "A process is crash-looping at b"
               runbook_url: runbook.md#task-a-worker-is-crash-looping
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -150,8 +154,8 @@ tests:
       # Notifications in doubt are not replayed during the pause.
       - { series: 'nuncio_in_doubt_rows{job="n",instance="a",channel="sms",phase="sending",cause="timeout"}', values: "3x200" }
       - { series: 'nuncio_oldest_sending_seconds{job="n",instance="a"}', values: "0+60x200" }
-      - { series: 'nuncio_stale_rows{job="n",instance="a"}', values: "0x200" }
-      - { series: 'nuncio_resolver_last_success_timestamp_seconds{job="n",instance="a"}', values: "0+60x200" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="paused",level="warning",channel="sms"}', values: "1x200" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="in_doubt",level="warning",channel="sms"}', values: "1x200" }
     promql_expr_test:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 30m }
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 190m }
@@ -167,6 +171,7 @@ tests:
       # An at-least-once channel resends them.
       - { series: 'nuncio_outcomes_total{job="n",instance="a",channel="news",result="accepted"}', values: "0+100x30" }
       - { series: 'nuncio_possible_duplicates_total{job="n",instance="a",channel="news"}', values: "0+5x30" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="parked",level="critical",channel="sms"}', values: "_ 1x29" }
     alert_rule_test:
       - alertname: NuncioManyParked
         eval_time: 3m
@@ -196,9 +201,8 @@ tests:
     interval: 1m
     input_series:
       - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x150" }
-      - { series: 'nuncio_stale_rows{job="n",instance="a"}', values: "3x150" }
-      - { series: 'nuncio_resolver_last_success_timestamp_seconds{job="n",instance="a"}', values: "0x150" }
       - { series: 'nuncio_oldest_sending_seconds{job="n",instance="a"}', values: "0+60x150" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="resolver_stalled",level="critical",channel="sms"}', values: "1x150" }
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 15m
@@ -217,12 +221,15 @@ tests:
       - { series: 'nuncio_received_total{job="n",instance="a",channel="mail"}', values: "0+10x30" }
       - { series: 'nuncio_quarantined_total{job="n",instance="a",reason="bad_content"}', values: "0+90x30" }
       - { series: 'nuncio_quarantined_total{job="n",instance="a",reason="not_json"}', values: "0x30" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="quarantined",level="warning"}', values: "1x15 0x14" }
     promql_expr_test:
       - expr: 'count by (alertname, reason) (ALERTS{alertstate="firing"})'
         eval_time: 15m
         exp_samples:
           - { labels: '{alertname="NuncioMostQuarantined"}', value: 1 }
           - { labels: '{alertname="NuncioQuarantined",reason="bad_content"}', value: 1 }
+      # The messages were dropped.
+      - { expr: 'ALERTS', eval_time: 17m }
 
   - name: a failover leaves a gap until an operator releases it
     interval: 1m
@@ -244,10 +251,13 @@ tests:
       - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x30" }
       - { series: 'nuncio_outcomes_total{job="n",instance="a",channel="sms",result="accepted"}', values: "1000+1x30" }
       - { series: 'nuncio_outcomes_total{job="n",instance="a",channel="sms",result="refused"}', values: "0+9x30" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="refusals",level="critical",channel="sms"}', values: "1x15 stale" }
     promql_expr_test:
       - expr: 'count by (alertname, channel) (ALERTS{alertstate="firing"})'
         eval_time: 15m
         exp_samples: [{ labels: '{alertname="NuncioMostRefused",channel="sms"}', value: 1 }]
+      # The finding was acknowledged.
+      - { expr: 'ALERTS', eval_time: 17m }
 
   - name: minor problems raise only tickets
     interval: 1m
@@ -257,13 +267,16 @@ tests:
       - { series: 'nuncio_outcomes_total{job="n",instance="a",channel="sms",result="no_form"}', values: "0x5 1x35" }
       - { series: 'nuncio_in_doubt_rows{job="n",instance="a",channel="sms",phase="parked",cause="timeout"}', values: "1x40" }
       - { series: 'nuncio_unread_answers_total{job="n",instance="a",provider="gateway"}', values: "0x5 1x35" }
-      - { series: 'nuncio_dead_letters{job="n",instance="a",channel="sms"}', values: "2x40" }
-      - { series: 'nuncio_dead_letters{job="n",instance="b",channel="sms"}', values: "2x40" }
       - { series: 'nuncio_receipts_total{job="n",instance="a",provider="gateway",result="contradicts"}', values: "0x5 1x35" }
       - { series: 'nuncio_receipts_total{job="n",instance="a",provider="gateway",result="recorded"}', values: "0+100x40" }
       - { series: 'nuncio_receipts_refused_total{job="n",instance="a",provider="gateway",reason="forged"}', values: "0+1x40" }
       - { series: 'nuncio_oldest_event_seconds{job="n",instance="a",destination="webhook"}', values: "0+60x40" }
-      - { series: 'nuncio_orphaned_rows{job="n",instance="a",channel="old-sms",phase="queued"}', values: "12x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="parked",level="critical",channel="sms"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="unrenderable",level="critical",channel="sms"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="dead_letters",level="critical",channel="sms"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="events_late",level="warning"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="not_configured",level="critical",channel="old-sms"}', values: "1x40" }
+      - { series: 'nuncio_receipts_refused_total{job="n",instance="a",provider="gateway",reason="unreadable"}', values: "0+1x40" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
         eval_time: 20m
@@ -425,14 +438,12 @@ tests:
       - { series: 'nuncio_consumer_attached{job="pods",namespace="prod",instance="p",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_channel_stopped{job="pods",namespace="prod",instance="p",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_oldest_sending_seconds{job="pods",namespace="prod",instance="p"}', values: "8000x20" }
-      - { series: 'nuncio_stale_rows{job="pods",namespace="prod",instance="p"}', values: "3x20" }
-      - { series: 'nuncio_resolver_last_success_timestamp_seconds{job="pods",namespace="prod",instance="p"}', values: "0x20" }
-      - { series: 'nuncio_orphaned_rows{job="pods",namespace="prod",instance="p",channel="mail",phase="queued"}', values: "5x20" }
       - { series: 'nuncio_consumer_attached{job="pods",namespace="staging",instance="s",channel="mail"}', values: "1x20" }
       - { series: 'nuncio_channel_paused_by_hand{job="pods",namespace="staging",instance="s",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_provider_paused_by_hand{job="pods",namespace="staging",instance="s",provider="gateway"}', values: "1x20" }
-      - { series: 'nuncio_stale_rows{job="pods",namespace="staging",instance="s"}', values: "3x20" }
-      - { series: 'nuncio_resolver_last_success_timestamp_seconds{job="pods",namespace="staging",instance="s"}', values: "0+60x20" }
+      - { series: 'nuncio_health_finding{job="pods",namespace="prod",instance="p",code="provider_unavailable",level="critical",provider="gateway"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="pods",namespace="prod",instance="p",code="resolver_stalled",level="critical",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="pods",namespace="prod",instance="p",code="not_configured",level="critical",channel="mail"}', values: "1x20" }
     promql_expr_test:
       - expr: 'count by (alertname, namespace) (ALERTS{alertstate="firing"})'
         eval_time: 18m
@@ -460,3 +471,90 @@ tests:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 8m
         exp_samples: [{ labels: '{alertname="NuncioGone"}', value: 1 }]
+
+  - name: clean restarts are no crash loop
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x40" }
+      - { series: 'nuncio_start_timestamp_seconds{job="n",instance="a"}', values: "0+60x6" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="crash_loop",level="critical"}', values: "0x6" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 6m
+        exp_samples: []
+
+  - name: a lone worker crash-loops, and is seldom scraped
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1 stale _ _ 1 stale" }
+      - { series: 'nuncio_start_timestamp_seconds{job="n",instance="a"}', values: "0 stale _ _ 240 stale" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="crash_loop",level="critical"}', values: "0 stale _ _ 1 stale" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="NuncioWorkerDies",severity="page"}', value: 1 }
+
+  - name: a lone worker always crashes before it reports findings
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x40" }
+      - { series: 'nuncio_start_timestamp_seconds{job="n",instance="a"}', values: "0+60x6" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="NuncioWorkerDies",severity="page"}', value: 1 }
+
+  - name: the database accepts writes, but the health queries fail
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x40" }
+      - { series: 'nuncio_ledger_ready{job="n",instance="a"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="parked",level="critical"}', values: "0 stale" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 17m
+        exp_samples:
+          - { labels: '{alertname="NuncioHealthUnknown",severity="page"}', value: 1 }
+
+  - name: no request can be built for most messages
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x40" }
+      - { series: 'nuncio_outcomes_total{job="n",instance="a",channel="sms",result="no_form"}', values: "0+9x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="unrenderable",level="critical",channel="sms"}', values: "1x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="NuncioMostRefused",severity="page"}', value: 1 }
+          - { labels: '{alertname="NuncioNoRequestBuilt",severity="ticket"}', value: 1 }
+
+  - name: the secret of receipts is wrong
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x40" }
+      - { series: 'nuncio_receipts_refused_total{job="n",instance="a",provider="gateway",reason="forged"}', values: "0+9x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="receipts_rejected",level="warning",provider="gateway"}', values: "1x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="NuncioReceiptsRefused",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioReceiptsRejected",severity="ticket"}', value: 1 }
+
+  - name: with little traffic, a failing channel pages and the warnings are tickets
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="channel_failing",level="critical",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="refusals",level="warning",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="long_pause",level="warning",channel="mail"}', values: "1x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="NuncioChannelFailing",severity="page"}', value: 1 }
+          - { labels: '{alertname="NuncioLongPause",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioRefusals",severity="ticket"}', value: 1 }

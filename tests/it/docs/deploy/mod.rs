@@ -10,6 +10,8 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use nuncio::domain::health::FindingCode;
+
 use crate::docs::references::link_resolves;
 
 const ALERTS: &str = include_str!("../../../../deploy/alerts.yaml");
@@ -41,6 +43,26 @@ fn alerts_fire_as_specified_and_link_to_the_runbook() {
             "broken runbook link: {rule}"
         );
     }
+}
+
+#[test]
+fn every_finding_has_an_alert_rule() {
+    let metrics = rules().flat_map(metric_names::metrics);
+    let labels = metrics
+        .filter(|one| one.name == "nuncio_health_finding")
+        .flat_map(|one| one.labels);
+    let codes = Vec::from_iter(
+        labels
+            .filter(|(label, _)| label == "code")
+            .flat_map(|(_, codes)| codes),
+    );
+    let mut others = FindingCode::ALL.map(FindingCode::as_str).to_vec();
+    others.retain(|code| !codes.iter().any(|alerted| alerted == code));
+    // NuncioDatabaseAway and NuncioQueueNotRead have gauges for the first two. A pause alerts once it is long.
+    assert_eq!(
+        others,
+        ["database_read_only", "broker_unreachable", "paused"]
+    );
 }
 
 /// Operators keep their copy of the rules across upgrades.
