@@ -19,7 +19,8 @@ use crate::config::ConfiguredNames;
 use crate::domain::stats::{Dimension, GroupKey, Totals};
 use crate::ledger::LedgerError;
 use crate::ledger::control::pauses::PauseTarget;
-use crate::ledger::query::filter::Filter;
+use crate::ledger::query::filter::{Filter, Moment};
+use crate::ledger::stats::StatsQuery;
 use crate::ledger::status::channel_stats::{ChannelCounts, ChannelSample, MAX_COUNTED};
 use crate::ops::pause::affected_channels;
 use crate::ops::status::balance::Balance;
@@ -49,10 +50,20 @@ struct StartPage<'a> {
     troubles: Vec<StatusProblem>,
     looked_at: Vec<&'static str>,
     has_broker: bool,
-    balance: Vec<Balance>,
+    balance: Vec<BalanceRow>,
     channels: Vec<ChannelView<'a>>,
     delivery: DeliveryView,
     groups: Vec<FigureRow>,
+}
+
+#[derive(Serialize)]
+struct BalanceRow {
+    #[serde(flatten)]
+    balance: Balance,
+    /// Those of the sent ones that were reported as undelivered or bounced.
+    undelivered: u64,
+    /// The channel is not stopped, and every figure is known to be zero.
+    idle: bool,
 }
 
 #[derive(Serialize)]
@@ -63,6 +74,8 @@ struct ChannelPage<'a> {
     delivery: DeliveryView,
     groups: Vec<FigureRow>,
     backlog: Chart,
+    /// Each reason with its count, within the last day.
+    refused_at_intake: Vec<(String, u64)>,
 }
 
 /// The channel or one of its providers, as something to pause, resume or test.
@@ -148,7 +161,12 @@ pub(super) async fn one(
         closed: part == PauseTarget::Provider && status.outages.provider(name).is_some(),
         stops: affected_channels(&console.names, part, name),
     });
+    let refusals = console
+        .ledger
+        .intake_refusals(std::slice::from_ref(&name), None);
+    let refusals = refusals.await?.pop();
     let page = ChannelPage {
+        refused_at_intake: refusals.map(|one| one.reasons).unwrap_or_default(),
         channel: console.channel_view(channel, &status, &minutes, CHANNEL_RANGE),
         can_stop: controls.collect(),
         groups: provider_rows(&delivery, std::slice::from_ref(&name), &console.names),
@@ -172,6 +190,7 @@ impl Console {
         delivery.periods = period.tabs("/", &[]);
         let findings = status.findings(&self.names);
         let balance = status.balances(&self.names, &findings);
+        let balance = self.balance_rows(&status, balance).await?;
         let problems: Vec<_> = findings.into_iter().map(StatusProblem::from).collect();
         let urgent = problems.iter().filter(|problem| problem.urgent).count();
         let title = match urgent {
@@ -195,6 +214,29 @@ impl Console {
             delivery,
         };
         Ok(ConsolePage::new("start", &title, page))
+    }
+
+    async fn balance_rows(
+        &self,
+        status: &StatusSnapshot,
+        balances: Vec<Balance>,
+    ) -> Result<Vec<BalanceRow>, LedgerError> {
+        let query = StatsQuery {
+            since: Moment::At(status.health.day_start),
+            ..StatsQuery::last(Duration::ZERO, &[Dimension::Channel])
+        };
+        let groups = self.ledger.stats(&query).await?.groups;
+        let stopped = status.outages.stopped_channels(&self.names);
+        let rows = balances.into_iter().map(|balance| {
+            let own = groups.iter().find(|one| one.key.channel == balance.channel);
+            BalanceRow {
+                undelivered: own.map_or(0, |one| one.totals.undelivered + one.totals.bounced),
+                idle: balance.is_empty()
+                    && !stopped.contains(&balance.channel.as_deref().unwrap_or_default()),
+                balance,
+            }
+        });
+        Ok(rows.collect())
     }
 
     async fn status(&self, sections: &[StatusSection]) -> Result<StatusSnapshot, LedgerError> {

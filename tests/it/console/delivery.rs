@@ -1,9 +1,11 @@
 //! Delivery statistics, health findings and reconciliation reports in the console.
 
+use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::json;
 
 use super::{ConsoleClient, address, config};
-use crate::harness::{World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
+use crate::ops::health::{Sent, collect, harness};
 
 /// 90 undelivered texts to France, and 60 delivered ones to Germany.
 const TEXTS: &str = "
@@ -107,7 +109,7 @@ async fn suppressed_messages_and_domains_have_figures_that_link_to_their_notific
     .await;
     for (path, marker, count) in [
         ("/", "<dt>Suppressed</dt>", 27),
-        ("/", "data-label=\"Suppressed\"", 27),
+        ("/stats?by=channel", "data-label=\"Suppressed\"", 27),
         ("/stats?by=domain", "data-label=\"Suppressed\"", 25),
     ] {
         let href = link_after(&console.get(path, &[]).await.text, marker);
@@ -142,11 +144,7 @@ async fn expired_messages_are_in_the_balance_the_tiles_and_the_share_of_delivere
     assert_eq!(start["troubles"][0]["code"], "unsent");
     let html = console.get("/", &[]).await.text;
     assert!(html.contains("20</a> <small>20.0%</small>"), "{html}");
-    let markers = [
-        "data-label=\"Lost\"",
-        "<dt>Expired</dt>",
-        "data-label=\"Expired\"",
-    ];
+    let markers = ["data-label=\"Lost\"", "<dt>Expired</dt>"];
     let finding = start["troubles"][0]["href"].as_str().expect("a link");
     for href in markers
         .map(|marker| link_after(&html, marker))
@@ -186,5 +184,36 @@ async fn an_incomplete_reconciliation_says_why_and_is_not_green() {
             assert_eq!(html.contains("&lt;b&gt;A page"), !is_green, "{html}");
         }
     }
+    process.stop().await;
+}
+
+#[tokio::test]
+async fn the_overview_has_one_row_per_active_channel_and_its_figures_are_links() {
+    let world = World::new().await;
+    let config = config(&world, "").channel(Channel::new("unused", AtMostOnce, Supports::Nothing));
+    let h = harness(&world);
+    for (count, delivery) in [(5, "delivered"), (2, "undelivered"), (1, "bounced")] {
+        Sent::new(count, Some(delivery)).insert(&h).await;
+    }
+    let receipts = "insert into receipt_code select id, provider, delivery, false, 'recorded', delivery_at from entry";
+    sqlx::query(receipts).execute(&h.pool).await.unwrap();
+    let refusals = [(("sms".into(), "too_large"), 2)].into();
+    h.ledger.record_intake_refusals(&refusals).await.unwrap();
+    collect(&h).await;
+    let mut process = world.start_with_roles(&config, "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    let html = console.get("/", &[]).await.text;
+    let (active, idle) = html.split_once(" idle channel").expect(&html);
+    assert_eq!(html.matches(">sms</a>").count(), 1);
+    assert!(!active.contains(">unused</a>") && idle.contains(">unused</a>"));
+    for (label, shown) in [
+        ("Sent", "8 notifications"),
+        ("Undelivered", "3 notifications"),
+        ("Refused at intake", "2 <code>too_large"),
+    ] {
+        let href = link_after(active, &format!("data-label=\"{label}\""));
+        assert!(console.get(&href, &[]).await.text.contains(shown), "{href}");
+    }
+    assert!(active.contains(">3</a>"), "{active}");
     process.stop().await;
 }

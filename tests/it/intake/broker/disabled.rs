@@ -102,7 +102,7 @@ async fn the_console_shows_queues_only_with_a_broker() {
                 .get(&format!("http://{address}{path}"))
                 .await;
             assert_eq!(page.status, 200);
-            assert_eq!(page.text.contains("In RabbitMQ"), has_broker, "{path}");
+            assert_eq!(page.text.contains("RabbitMQ"), has_broker, "{path}");
         }
         worker.stop().await;
     }
