@@ -1,8 +1,7 @@
 //! The conditions that operators can put in a [`Filter`]. Flags, `--help`, console fields and the description of a bulk
 //! decision are all derived from `FIELDS`.
 //!
-//! To add a condition, add its field and SQL to `ledger/query/{filter,notifications}.rs`, an entry here, and an input to
-//! `console/pages/list.html`.
+//! `CONTRIBUTING.md` lists the steps to add a condition.
 
 use super::{OpsError, time};
 use crate::config::ConfiguredNames;
