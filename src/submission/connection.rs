@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::SmtpServer;
 use super::reply::Reply;
+use crate::intake::refusals::Refusal;
 
 /// The longest command line. RFC 5321 asks for 512 bytes, and more for parameters and credentials.
 const MAX_LINE_BYTES: usize = 4096;
@@ -28,6 +31,16 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a session may go on after shutdown has begun. A client that gets 421 for its QUIT raises an error, and its
 /// job sends the email again. An idle connection delays shutdown by this much.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// It has no reply, and so no code.
+const FAILED_HANDSHAKE: Refusal = Refusal {
+    protocol: "smtp",
+    code: 0,
+    reason: "tls_handshake",
+    caller: None,
+    channel: None,
+    loses_message: false,
+};
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
@@ -116,9 +129,18 @@ impl Connection {
         // After a failed handshake, nothing more is written to the client.
         let mut plain = std::mem::replace(&mut self.stream, Box::new(tokio::io::empty()));
         let mut output = self.output.split();
+        let refusals = &self.server.api.refusals;
         let handshake = async move {
             plain.write_all_buf(&mut output).await?;
-            acceptor.accept(plain).await
+            // A load balancer's probe closes without sending a byte, and is not logged.
+            let mut plain = BufReader::with_capacity(1, plain);
+            if plain.fill_buf().await?.is_empty() {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            acceptor.accept(plain).await.inspect_err(|error| {
+                let detail = format!("the TLS handshake failed: {error}; check the certificate and the client's TLS settings");
+                refusals.record(FAILED_HANDSHAKE, &detail);
+            })
         };
         let encrypted =
             wait_for_client(&mut self.shutdown_timer, &mut self.timer, handshake).await?;

@@ -137,3 +137,29 @@ async fn check_and_run_report_an_unusable_certificate() {
     assert_eq!(run.code, Some(64), "{run:?}");
     assert!(run.stderr.contains("intake.smtp.tls: the key"), "{run:?}");
 }
+
+#[tokio::test]
+async fn failed_handshakes_are_logged_with_their_cause_and_probes_are_not() {
+    let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
+    let (authority, (paths, tls)) = (CertificateAuthority::new(), files(&world));
+    let pem = authority.certificate(2999);
+    paths.iter().for_each(|path| write(path, &pem));
+    let config = config(
+        &world,
+        &relay,
+        &format!("listen_tls = \"127.0.0.1:0\"\n{tls}"),
+    );
+    let mut worker = world.start_with_roles(&config, "intake").await;
+    let address = worker.smtp_address(true).await;
+    drop(SmtpClient::open(address).await.unwrap());
+    let client = SmtpClient::open(address).await.unwrap();
+    assert!(
+        client
+            .encrypt(&CertificateAuthority::new().client())
+            .await
+            .is_err()
+    );
+    worker.wait_for_log("the TLS handshake failed: ").await;
+    let log = worker.stop().await.stderr;
+    assert_eq!(super::refusals::logged(&log, "tls_handshake"), 1, "{log}");
+}
