@@ -107,6 +107,9 @@ impl RunningProcess {
                 gauges.set_recent(&data.cohorts, data.now.unwrap_or_default());
                 gauges.set_outboxes(&data.outboxes);
                 gauges.set_reconciliations(&data.reconciliations);
+                if let Err(error) = self.ledger.record_silences(&data.send_histories).await {
+                    tracing::warn!(%error, "cannot record which channels are silent");
+                }
             }
             Err(error) => {
                 gauges.clear();

@@ -6,11 +6,13 @@ use chrono::{DateTime, Utc};
 use clap::Args;
 use serde::Serialize;
 
+use super::ack;
 use super::export::{self, ExportArgs};
 use super::filter::{NotificationFilterArgs, warn_if_json};
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
+use crate::domain::health::acknowledgement::Acknowledgement;
 use crate::ledger::Ledger;
 use crate::ledger::status::backlog::Backlog;
 use crate::ledger::status::missing_template::MissingTemplate;
@@ -87,6 +89,7 @@ fn render(listing: &Listing, stuck: bool) -> String {
     let Listing { rows, status, .. } = listing;
     let mut out: Vec<_> = listing.findings.iter().map(render_finding).collect();
     out.extend(render_balances(&listing.balances).filter(|_| !listing.findings.is_empty()));
+    out.extend(status.health.acknowledgements.iter().map(ack::render));
     let mut causes = table([
         "CHANNEL",
         "PROVIDER",
@@ -133,12 +136,13 @@ fn render(listing: &Listing, stuck: bool) -> String {
 
 fn render_finding(finding: &HealthFinding) -> String {
     format!(
-        "{}: {}\n  {}\n  Next: {}\n  See {}\n",
+        "{}: {}\n  {}\n  Next: {}\n  See {}\n{}",
         finding.level.as_str().to_uppercase(),
         finding.headline,
         finding.details,
         finding.command,
-        finding.runbook
+        finding.runbook,
+        ack::hint(finding).unwrap_or_default()
     )
 }
 
@@ -234,6 +238,7 @@ struct StuckJson<'a> {
     dead_letters_not_measured: Vec<&'a str>,
     restarting: Vec<CrashLoop<'a>>,
     health: &'a [HealthFinding],
+    acknowledged: &'a [Acknowledgement],
     balance: &'a [Balance],
     /// The number of waiting events, by destination.
     late_events: BTreeMap<&'static str, i64>,
@@ -304,6 +309,7 @@ impl<'a> ListJson<'a> {
                 dead_letters_not_measured: status.queues.unmeasured(),
                 restarting: crash_loops(&status.processes),
                 health: &listing.findings,
+                acknowledged: &status.health.acknowledgements,
                 balance: &listing.balances,
                 late_events: (status.events.iter())
                     .map(|late| (late.destination.as_str(), late.events))

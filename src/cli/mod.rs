@@ -1,5 +1,6 @@
 //! The command line: arguments, dispatch, prompts, output and exit codes.
 
+mod ack;
 mod block;
 mod check;
 mod check_account;
@@ -155,6 +156,8 @@ enum Command {
     Resume(pause::ResumeArgs),
     #[command(display_order = CommandGroup::Decide as usize)]
     Block(block::BlockArgs),
+    #[command(display_order = CommandGroup::Decide as usize)]
+    Ack(ack::AckArgs),
 }
 
 // `--by`, for commands that record who ran them. A doc comment here would become their help text.
@@ -168,7 +171,7 @@ struct OperatorArg {
 }
 
 /// Commands that change something without asking. They accept `--yes` like the others.
-const WITHOUT_PROMPT: [&str; 10] = [
+const WITHOUT_PROMPT: [&str; 11] = [
     "init",
     "migrate",
     "outbox",
@@ -179,6 +182,7 @@ const WITHOUT_PROMPT: [&str; 10] = [
     "redrive",
     "providers",
     "resume",
+    "ack",
 ];
 
 fn program() -> clap::Command {
@@ -363,6 +367,7 @@ async fn command(cli: Cli) -> ExitCode {
             })
             .await
         }
+        Command::Ack(args) => on_ledger!(ack::run, &args),
         Command::Pause(args) => on_ledger!(pause::pause, &for_queues, &args),
         Command::Resume(args) => on_ledger!(pause::resume, &args),
     }

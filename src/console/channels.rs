@@ -16,6 +16,7 @@ use super::render::problem_card::{StatusProblem, checks};
 use super::render::samples::{MinuteSeries, backlog_chart};
 use super::stats::DeliveryView;
 use crate::config::ConfiguredNames;
+use crate::domain::health::acknowledgement::Acknowledgement;
 use crate::domain::stats::{Dimension, GroupKey, Totals};
 use crate::ledger::LedgerError;
 use crate::ledger::control::pauses::PauseTarget;
@@ -48,6 +49,7 @@ struct StartPage<'a> {
     notice: Option<RichText>,
     urgent: usize,
     troubles: Vec<StatusProblem>,
+    acknowledged: &'a [Acknowledgement],
     looked_at: Vec<&'static str>,
     has_broker: bool,
     balance: Vec<BalanceRow>,
@@ -123,6 +125,8 @@ pub(super) async fn start(
             "Paused, but a worker of an earlier version serves this channel. It ignores pauses and keeps sending: stop it.",
         ),
         Some("resumed") => Some("Sending resumes within 2 seconds, unless the database is slow."),
+        Some("acknowledged") => Some("Acknowledged. The finding returns if the problem does."),
+        Some("no-finding") => Some("The finding had already ended."),
         Some("not-paused") => Some("The pause had already ended."),
         _ => None,
     };
@@ -206,6 +210,7 @@ impl Console {
             notice,
             urgent,
             troubles: problems,
+            acknowledged: &status.health.acknowledgements,
             looked_at: checks(self.queues.broker.is_enabled()),
             has_broker: self.queues.broker.is_enabled(),
             balance,

@@ -5,6 +5,7 @@
 //! `access::guard`. Queries and changes go through [`crate::ops`], as on the command line.
 
 mod access;
+mod ack;
 mod audit;
 mod bulk;
 mod channels;
@@ -151,6 +152,7 @@ fn routes(console: Arc<Console>) -> Router {
                 .layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES)),
         )
         .route("/decisions/{id}", get(bulk::show).post(bulk::confirm))
+        .route("/ack", post(ack::acknowledge))
         .route("/pause", post(pause::pause))
         .route("/resume", post(pause::resume))
         .route("/test", post(pause::test))

@@ -79,7 +79,7 @@ fn target(form: &SubmittedForm) -> Result<(PauseTarget, &str), ConsoleError> {
 }
 
 /// Responds with the start page: directly as JSON, or by redirect with a notice.
-async fn respond(
+pub(super) async fn respond(
     console: &Console,
     headers: &HeaderMap,
     done: &str,

@@ -93,7 +93,9 @@ pub(crate) async fn read(
     let mut findings = status.findings(names);
     let mut balances = status.balances(names, &findings);
     balances.retain(|one| one.channel.as_deref().is_none_or(is_selected));
-    findings.retain(|finding| concerns(finding, names, &filter));
+    findings.retain(|one| concerns(&one.channel, &one.provider, names, &filter));
+    let acknowledgements = &mut status.health.acknowledgements;
+    acknowledgements.retain(|one| concerns(&one.channel, &one.provider, names, &filter));
     status.events.retain(|backlog| backlog.is_late());
     status.backlogs.retain(|backlog| {
         (status.stuck.iter()).any(|one| one.provider == backlog.provider && one.past_lease > 0)
@@ -115,20 +117,25 @@ pub(crate) async fn read(
 }
 
 /// Whether a finding concerns the filter's channel and provider, directly or because the channel uses the provider.
-fn concerns(finding: &HealthFinding, names: &ConfiguredNames, filter: &Filter) -> bool {
+fn concerns(
+    channel: &Option<String>,
+    provider: &Option<String>,
+    names: &ConfiguredNames,
+    filter: &Filter,
+) -> bool {
     let uses = |channel: &Option<String>, provider: &Option<String>| {
         (channel.as_ref().zip(provider.as_ref())).is_none_or(|(channel, provider)| {
             // The providers of a channel that is not configured are unknown.
             !names.channels.contains(channel) || names.providers_of(channel).contains(provider)
         })
     };
-    let has_channel = match (&finding.channel, &filter.channel) {
+    let has_channel = match (channel, &filter.channel) {
         (Some(own), Some(wanted)) => own == wanted,
-        (_, wanted) => uses(wanted, &finding.provider),
+        (_, wanted) => uses(wanted, provider),
     };
-    let has_provider = match (&finding.provider, &filter.provider) {
+    let has_provider = match (provider, &filter.provider) {
         (Some(own), Some(wanted)) => own == wanted,
-        (_, wanted) => uses(&finding.channel, wanted),
+        (_, wanted) => uses(channel, wanted),
     };
     has_channel && has_provider
 }

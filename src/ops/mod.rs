@@ -4,6 +4,7 @@
 //! exit codes belong to [`crate::cli`]. Text from producers, providers and operators passes through
 //! `crate::output::format`, which removes control characters.
 
+pub(crate) mod ack;
 pub mod applications;
 pub(crate) mod bulk;
 pub(crate) mod cancel;

@@ -16,7 +16,7 @@ use crate::console::render::page::ConsoleError;
 use crate::section::values::unknown_name;
 
 /// The allowed form fields. Others are rejected, since a misspelled field would look like an omitted one.
-const FIELDS: [&str; 46] = [
+const FIELDS: [&str; 47] = [
     "after",
     "again",
     "as_new",
@@ -24,6 +24,7 @@ const FIELDS: [&str; 46] = [
     "category",
     "cause",
     "channel",
+    "code",
     "country",
     "decision",
     "delivery",

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::links;
+use crate::domain::health::acknowledgement::ACKNOWLEDGEABLE;
 use crate::domain::health::{FindingCode, Level};
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ops::status::findings::HealthFinding;
@@ -25,6 +26,7 @@ pub fn checks(has_broker: bool) -> Vec<&'static str> {
         "missing or rejected receipts, and failing lookups",
         "budgets, and backlogs that will expire",
         "messages that were lost or dropped within the last day",
+        "regular channels that have stopped sending",
         "the last reconciliation",
         "messages refused over HTTP or SMTP",
         "overdue pruning",
@@ -48,6 +50,9 @@ pub struct StatusProblem {
     button: Option<ProblemButton>,
     code: &'static str,
     command: String,
+    channel: Option<String>,
+    provider: Option<String>,
+    can_acknowledge: bool,
 }
 
 /// A one-button form for operators with the role `act`.
@@ -73,6 +78,9 @@ impl From<HealthFinding> for StatusProblem {
             headline: finding.headline,
             message: finding.details,
             command: finding.command,
+            channel: finding.channel,
+            provider: finding.provider,
+            can_acknowledge: ACKNOWLEDGEABLE.contains(&finding.code),
         }
     }
 }
@@ -156,6 +164,7 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
             ("View example", links::href("/find", &[("q", key)]))
         }
         FindingCode::Budget
+        | FindingCode::Silent
         | FindingCode::Overdue
         | FindingCode::LongPause
         | FindingCode::BacklogExpiring

@@ -10,27 +10,40 @@ use crate::domain::policy::Policy;
 /// The cause of an `unconfirmed` notification that was closed, cancelled or superseded.
 pub const CLOSED_ON_PURPOSE: &str = "closed";
 
-/// A healthy day has a few losses: fewer than this, or than [`MIN_LOST_PERCENT`] of the channel's messages.
-const MIN_LOST: u64 = 3;
-const MIN_LOST_PERCENT: u64 = 1;
+/// A healthy day has a few losses.
+const LOSSES: Tolerance = Tolerance {
+    count: 3,
+    percent: 1,
+};
 
-/// Every list has invalid recipients, so refusals count only from this share.
-const MIN_REFUSED_PERCENT: u64 = 10;
+/// Every list has invalid recipients, whether the provider, the intake or `regions` detects them.
+const INVALID_RECIPIENTS: Tolerance = Tolerance {
+    count: 5,
+    percent: 10,
+};
 
 /// On an at-least-once channel, this many losses within an hour are reported at any share.
 pub const MANY_LOST: u64 = 10;
 
-/// A few foreign numbers are part of a healthy day.
-const MIN_FOREIGN: u64 = 10;
-
-/// Whether losing `count` of `total` messages is more than a healthy day does.
-#[must_use]
-pub const fn is_notable_loss(count: u64, total: u64) -> bool {
-    reaches(count, total, MIN_LOST_PERCENT)
+/// A healthy day stays below this count, or below this share of the channel's messages.
+struct Tolerance {
+    count: u64,
+    percent: u64,
 }
 
-const fn reaches(count: u64, total: u64, percent: u64) -> bool {
-    count >= MIN_LOST && count * 100 >= total * percent
+impl Tolerance {
+    const fn is_reached(&self, count: u64, total: u64) -> bool {
+        count >= self.count && count * 100 >= total * self.percent
+    }
+}
+
+/// Whether the finding `intake_refused` applies to these counts by reason.
+#[must_use]
+pub fn has_too_many_refusals(reasons: &[(String, u64)], accepted: u64) -> bool {
+    let refused: u64 = reasons.iter().map(|(_, count)| count).sum();
+    let invalid = reasons.iter().find(|(reason, _)| reason == "bad_recipient");
+    let (invalid, total) = (invalid.map_or(0, |(_, count)| *count), accepted + refused);
+    INVALID_RECIPIENTS.is_reached(invalid, total) || LOSSES.is_reached(refused - invalid, total)
 }
 
 /// What became of a final notification.
@@ -164,8 +177,15 @@ impl ChannelOutcomes {
     /// Whether the finding `dropped` reports this group.
     #[must_use]
     pub fn is_dropped(&self, group: &FinalGroup) -> bool {
-        let is_over_limit = group.is_suppressed_by(NotSent::OverRecipientLimit)
-            || (group.is_suppressed_by(NotSent::OutsideRegions) && group.count >= MIN_FOREIGN);
+        if group.is_suppressed_by(NotSent::OutsideRegions) {
+            let stopped = if self.has_lossy_limits {
+                0
+            } else {
+                group.count
+            };
+            return INVALID_RECIPIENTS.is_reached(group.count, self.intended() + stopped);
+        }
+        let is_over_limit = group.is_suppressed_by(NotSent::OverRecipientLimit);
         group.is_suppressed_by(NotSent::RangeBlocked) || (is_over_limit && self.has_lossy_limits)
     }
 
@@ -184,14 +204,16 @@ impl ChannelOutcomes {
     }
 
     fn exceeds_daily_share(&self) -> bool {
-        is_notable_loss(self.unreported(false), self.intended())
-            || reaches(self.unreported(true), self.intended(), MIN_REFUSED_PERCENT)
+        LOSSES.is_reached(self.unreported(false), self.intended())
+            || INVALID_RECIPIENTS.is_reached(self.unreported(true), self.intended())
     }
 
-    /// The refusals, or else the other losses, that `dropped` does not report.
+    /// The refusals, or else the other losses, that `dropped` does not judge.
     fn unreported(&self, refusals: bool) -> u64 {
-        let losses = self.of_class(FinalClass::Lost);
-        let losses = losses.filter(|one| one.is_refusal() == refusals && !self.is_dropped(one));
-        losses.map(|group| group.count).sum()
+        self.of_class(FinalClass::Lost)
+            .filter(|one| !one.is_suppressed_by(NotSent::OutsideRegions) && !self.is_dropped(one))
+            .filter(|one| one.is_refusal() == refusals)
+            .map(|group| group.count)
+            .sum()
     }
 }

@@ -1,14 +1,19 @@
 //! Delivery health rules. `nuncio list --stuck`, the console and the metrics all report the findings of these rules,
 //! so they cannot disagree. `docs/operations/health.md` lists the thresholds.
 
+pub mod acknowledgement;
 pub mod backlog;
 pub mod balance;
+pub mod failure_run;
 pub mod outbox;
 pub mod rates;
 #[cfg(test)]
 mod rates_tests;
 pub mod receipts;
 pub mod runs;
+pub mod silence;
+#[cfg(test)]
+mod weeks_tests;
 
 use std::fmt;
 
@@ -101,12 +106,14 @@ codes! {
         NotConfigured = "not_configured",
         /// A channel's dead-letter queue has messages.
         DeadLetters = "dead_letters",
-        /// A blocked range suppresses messages, or a send limit those of an at-least-once channel.
+        /// A blocked range or `regions` suppresses messages, or `per_recipient` those of an at-least-once channel.
         Dropped = "dropped",
         /// Too many notifications were lost: see [`balance`].
         Unsent = "unsent",
         /// A pause has held a channel's messages for an hour.
         LongPause = "long_pause",
+        /// A regular channel has stopped sending: see [`silence`].
+        Silent = "silent",
         /// An operator has paused a channel or provider.
         Paused = "paused",
         /// Messages are in quarantine.

@@ -8,6 +8,8 @@ use super::FindingCode::{
     self, Bounces, Complaints, Deferred, ReceiptsStopped, Refusals, Undelivered,
 };
 use super::Level::{self, Critical, Warning};
+use super::acknowledgement::{Acknowledgement, acknowledged_at};
+use super::failure_run::{self, LOOKBACK};
 
 /// The longest window of any rule.
 pub const MAX_WINDOW: TimeDelta = TimeDelta::hours(24);
@@ -125,13 +127,20 @@ type Destination<'a> = (Option<&'a str>, Option<&'a str>);
 const ANYWHERE: Destination<'static> = (None, None);
 
 /// Applies [`RULES`]. `posts_receipts` says whether a provider is configured to post receipts.
-pub fn evaluate(
-    cohorts: &[Cohort],
+pub fn evaluate<'a>(
+    cohorts: &'a [Cohort],
+    acknowledgements: &[Acknowledgement],
     now: DateTime<Utc>,
     posts_receipts: impl Fn(&str) -> bool,
-) -> Vec<RateFinding<'_>> {
+) -> Vec<RateFinding<'a>> {
     let mut findings = Vec::new();
     for (provider, account) in group(cohorts, |one| one.provider.as_str()) {
+        let unacknowledged = |code, channel, cohorts: &[&'a Cohort]| {
+            since(
+                cohorts,
+                acknowledged_at(acknowledgements, code, channel, Some(provider)),
+            )
+        };
         let mut add = |code, channel, (country, domain), sample| {
             findings.push(RateFinding {
                 code,
@@ -144,20 +153,21 @@ pub fn evaluate(
         };
         for (channel, route) in group(account.iter().copied(), |one| one.channel.as_str()) {
             for code in [Undelivered, Deferred, Refusals] {
+                let route = unacknowledged(code, Some(channel), &route);
                 for (destination, sample) in judge_destinations(code, &route, now) {
                     add(code, Some(channel), destination, sample);
                 }
             }
         }
-        for (destination, sample) in judge_bounces(&account, now) {
+        for (destination, sample) in judge_bounces(&unacknowledged(Bounces, None, &account), now) {
             add(Bounces, None, destination, sample);
         }
         let reporting = match posts_receipts(provider) {
-            true => with_receipts(&account),
+            true => with_receipts(&account, now),
             false => Vec::new(),
         };
         for (code, cohorts) in [(Complaints, &account), (ReceiptsStopped, &reporting)] {
-            if let Some(sample) = judge(code, cohorts, now) {
+            if let Some(sample) = judge(code, &unacknowledged(code, None, cohorts), now) {
                 add(code, None, ANYWHERE, sample);
             }
         }
@@ -208,45 +218,64 @@ fn judge_destinations<'a>(
         .collect()
 }
 
-/// The cohorts of the countries that have receipts: for at least half of their messages, up to their latest receipt.
-fn with_receipts<'a>(account: &[&'a Cohort]) -> Vec<&'a Cohort> {
-    let countries = group(account.iter().copied(), |one| one.country.as_deref());
-    let reporting = countries.into_values().filter(|cohorts| {
+/// The cohorts that began at `start` or later.
+pub(super) fn since<'a>(cohorts: &[&'a Cohort], start: Option<DateTime<Utc>>) -> Vec<&'a Cohort> {
+    cohorts
+        .iter()
+        .copied()
+        .filter(|one| Some(one.start) >= start)
+        .collect()
+}
+
+/// The cohorts of the countries that have receipts: for at least half of their messages of the last day or week, up to
+/// their latest receipt.
+pub(super) fn with_receipts<'a>(account: &[&'a Cohort], now: DateTime<Utc>) -> Vec<&'a Cohort> {
+    let has_receipts = |cohorts: &[&Cohort]| {
         let with_any = cohorts.iter().filter(|one| one.reported > 0);
         let latest = with_any.map(|one| one.start).max();
         let until_then = cohorts.iter().filter(|one| Some(one.start) <= latest);
         let sent: u64 = until_then.map(|one| one.sent).sum();
         let reported: u64 = cohorts.iter().map(|one| one.reported).sum();
         reported >= MIN_RECEIPTS && reported * 2 >= sent
-    });
-    reporting.flatten().collect()
+    };
+    group(account.iter().copied(), |one| one.country.as_deref())
+        .into_values()
+        .filter(|all| has_receipts(all) || has_receipts(&since(all, Some(now - MAX_WINDOW))))
+        .flatten()
+        .collect()
 }
 
-fn judge(code: FindingCode, cohorts: &[&Cohort], now: DateTime<Utc>) -> Option<Sample> {
-    let periods = group(cohorts.iter().copied(), |one| one.start);
+/// Applies the rules of a code, and then looks for a run of failures.
+pub(super) fn judge(code: FindingCode, cohorts: &[&Cohort], now: DateTime<Utc>) -> Option<Sample> {
+    let has_runs = matches!(code, Undelivered | Refusals | ReceiptsStopped);
+    let start = now - if has_runs { LOOKBACK } else { MAX_WINDOW };
+    let mut periods = Periods::new();
+    for cohort in cohorts.iter().filter(|one| one.start >= start) {
+        let (bad, good, total) = measure(code, cohort, now);
+        let sum = periods.entry(cohort.start).or_default();
+        *sum = (sum.0 + bad, sum.1 + good, sum.2 + total);
+    }
     let mut rules = RULES.iter().filter(|rule| rule.code == code);
-    rules.find_map(|rule| rule.apply(&periods, now))
+    match rules.find_map(|rule| rule.apply(&periods, now)) {
+        None if has_runs => failure_run::find(periods.into_iter().rev()),
+        sample => sample,
+    }
 }
+
+/// The sums of [`measure`], by the start of their period.
+type Periods = BTreeMap<DateTime<Utc>, (u64, u64, u64)>;
 
 impl RateRule {
     /// Extends a sample from the newest period backwards, for as long as the rule applies or the sample is
     /// inconclusive. So earlier healthy traffic cannot hide an outage, and newer healthy traffic ends a finding.
     ///
     /// Providers judge bounces and complaints over long periods, so their sample is always the whole window.
-    fn apply(
-        &self,
-        periods: &BTreeMap<DateTime<Utc>, Vec<&Cohort>>,
-        now: DateTime<Utc>,
-    ) -> Option<Sample> {
+    fn apply(&self, periods: &Periods, now: DateTime<Utc>) -> Option<Sample> {
         let is_cumulative = matches!(self.code, Bounces | Complaints);
         let (mut bad, mut good, mut total) = (0, 0, 0);
         let mut found = None;
-        for (&since, cohorts) in periods.range(now - self.window..).rev() {
-            let (bad_before, total_before) = (bad, total);
-            for cohort in cohorts {
-                let (more_bad, more_good, more) = self.measure(cohort, now);
-                (bad, good, total) = (bad + more_bad, good + more_good, total + more);
-            }
+        for (&since, &(more_bad, more_good, more)) in periods.range(now - self.window..).rev() {
+            (bad, good, total) = (bad + more_bad, good + more_good, total + more);
             let reaches =
                 |count: u64, share: f64| count >= self.min_count && is_share(count, total, share);
             let sample = reaches(bad, self.share).then_some(Sample {
@@ -259,7 +288,7 @@ impl RateRule {
                 found = sample;
             } else if found.is_some() {
                 // The sample ends where the outage began.
-                if !is_share(bad - bad_before, total - total_before, self.share) {
+                if !is_share(more_bad, more, self.share) {
                     break;
                 }
                 found = sample;
@@ -271,30 +300,30 @@ impl RateRule {
         }
         found
     }
+}
 
-    /// How many messages went wrong, how many went well, and how many there are. Messages without a receipt count in
-    /// the total, because some routes report only failures.
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "only these codes have a rule"
-    )]
-    fn measure(&self, one: &Cohort, now: DateTime<Utc>) -> (u64, u64, u64) {
-        let is_recent = one.start + TimeDelta::minutes(1) + RECEIPT_GRACE > now;
-        match self.code {
-            Undelivered => (one.undelivered, one.delivered, one.sent),
-            Deferred if one.start + DEFERRAL_GRACE > now => (0, 0, 0),
-            Deferred => (one.deferred, one.delivered, one.sent),
-            Refusals => (one.refused, one.sent, one.sent + one.refused),
-            Bounces => (one.bounced, 0, one.sent),
-            Complaints => (one.complained, 0, one.sent),
-            ReceiptsStopped if is_recent => (0, one.reported, one.reported),
-            ReceiptsStopped => (
-                one.sent.saturating_sub(one.reported),
-                one.reported,
-                one.sent,
-            ),
-            _ => (0, 0, 0),
-        }
+/// How many messages went wrong, how many went well, and how many there are. Messages without a receipt count in
+/// the total, because some routes report only failures.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "only these codes have a rule"
+)]
+fn measure(code: FindingCode, one: &Cohort, now: DateTime<Utc>) -> (u64, u64, u64) {
+    let is_recent = || one.start + TimeDelta::minutes(1) + RECEIPT_GRACE > now;
+    match code {
+        Undelivered => (one.undelivered, one.delivered, one.sent),
+        Deferred if one.start + DEFERRAL_GRACE > now => (0, 0, 0),
+        Deferred => (one.deferred, one.delivered, one.sent),
+        Refusals => (one.refused, one.sent, one.sent + one.refused),
+        Bounces => (one.bounced, 0, one.sent),
+        Complaints => (one.complained, 0, one.sent),
+        ReceiptsStopped if is_recent() => (0, one.reported, one.reported),
+        ReceiptsStopped => (
+            one.sent.saturating_sub(one.reported),
+            one.reported,
+            one.sent,
+        ),
+        _ => (0, 0, 0),
     }
 }
 

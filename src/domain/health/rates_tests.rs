@@ -26,14 +26,16 @@ fn reported(age: i64, country: &str, delivered: u64, undelivered: u64) -> Cohort
 }
 
 fn findings(cohorts: &[Cohort]) -> Vec<String> {
-    let found = evaluate(cohorts, NOW, |_| true).into_iter().map(|one| {
-        let (code, sample) = (one.code.as_str(), one.sample);
-        let (level, country) = (
-            sample.level.as_str(),
-            one.country.or(one.domain).unwrap_or("all"),
-        );
-        format!("{level} {code} {country} {}/{}", sample.count, sample.total)
-    });
+    let found = evaluate(cohorts, &[], NOW, |_| true)
+        .into_iter()
+        .map(|one| {
+            let (code, sample) = (one.code.as_str(), one.sample);
+            let (level, country) = (
+                sample.level.as_str(),
+                one.country.or(one.domain).unwrap_or("all"),
+            );
+            format!("{level} {code} {country} {}/{}", sample.count, sample.total)
+        });
     found.collect()
 }
 
@@ -140,7 +142,7 @@ fn missing_receipts_are_reported_only_for_routes_that_had_them() {
     let before = reported(70, "DE", 100, 0);
     let mut cohorts = vec![before.clone(), sent(30, "DE", 50), sent(30, "US", 900)];
     assert_eq!(findings(&cohorts), ["warning receipts_stopped all 50/50"]);
-    assert!(evaluate(&cohorts, NOW, |_| false).is_empty());
+    assert!(evaluate(&cohorts, &[], NOW, |_| false).is_empty());
     cohorts.push(reported(0, "DE", 20, 0));
     assert_healthy(&cohorts);
     assert_healthy(&[before.clone(), sent(30, "US", 900)]);
@@ -205,4 +207,28 @@ fn naming_a_domain_never_understates_the_bounces_of_the_account() {
         ];
         assert_eq!(findings(&cohorts), [expected]);
     }
+}
+
+#[test]
+fn a_quiet_route_is_judged_by_an_unbroken_run_of_ten_failures_over_more_than_an_hour() {
+    let failed = |age, count| reported(age, "FR", 0, count);
+    let run = [failed(9000, 9), failed(5, 1)];
+    for harmless in [reported(1, "DE", 900, 0), reported(9001, "FR", 900, 0)] {
+        assert_eq!(
+            findings(&[&run[..], &[harmless]].concat()),
+            ["warning undelivered FR 10/10"]
+        );
+    }
+    for success in [
+        reported(600, "FR", 1, 0),
+        reported(0, "FR", 1, 0),
+        sent(600, "FR", 11),
+    ] {
+        assert_healthy(&[&run[..], &[success]].concat());
+    }
+    for (age, count) in [(9000, 8), (65, 9), (7 * 1440 + 1, 9)] {
+        assert_healthy(&[failed(age, count), failed(5, 1)]);
+    }
+    // It never had receipts.
+    assert_healthy(&[sent(9000, "FR", 50), sent(600, "FR", 50)]);
 }

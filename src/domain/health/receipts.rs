@@ -3,18 +3,18 @@
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::FindingCode;
-use super::rates::{Cohort, MIN_RECEIPTS, RECEIPT_GRACE};
+use super::rates::{Cohort, MAX_WINDOW, MIN_RECEIPTS, judge, since, with_receipts};
 
 /// Fewer rejected requests are a scanner's.
 const MIN_REJECTED: u64 = 10;
 
-/// Shorter than [`RECEIPT_GRACE`], because the rejections show that the provider is already calling.
+/// Shorter than [`super::rates::RECEIPT_GRACE`], because the rejections show that the provider is already calling.
 const REJECTED_GRACE: TimeDelta = TimeDelta::minutes(1);
 
 /// What is known about a provider's receipts, apart from its cohorts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReceiptHistory {
-    /// On some day of the last month, most of its messages had a receipt.
+    /// On some days of the last month, most of its messages had a receipt.
     pub has_worked: bool,
     /// The latest run of requests that failed authentication. Anyone can cause these, so alone they prove nothing.
     pub rejected: u64,
@@ -35,17 +35,24 @@ impl ReceiptHistory {
         &self,
         cohorts: &[&Cohort],
         now: DateTime<Utc>,
+        acknowledged_at: impl Fn(FindingCode) -> Option<DateTime<Utc>>,
     ) -> Option<(FindingCode, MissingReceipts)> {
-        let rejected = missing(cohorts, now - REJECTED_GRACE).filter(|missing| {
+        let last_day = since(cohorts, Some(now - MAX_WINDOW));
+        let unacknowledged = since(&last_day, acknowledged_at(FindingCode::ReceiptsRejected));
+        let rejected = missing(&unacknowledged, now - REJECTED_GRACE).filter(|missing| {
             self.rejected >= MIN_REJECTED && self.last_rejected_at >= Some(missing.since)
         });
         if let Some(missing) = rejected {
             return Some((FindingCode::ReceiptsRejected, missing));
         }
-        let reported: u64 = cohorts.iter().map(|one| one.reported).sum();
-        let missing = missing(cohorts, now - RECEIPT_GRACE)?;
-        (self.has_worked && reported < MIN_RECEIPTS)
-            .then_some((FindingCode::ReceiptsStopped, missing))
+        let reported: u64 = last_day.iter().map(|one| one.reported).sum();
+        if !self.has_worked || reported >= MIN_RECEIPTS || !with_receipts(cohorts, now).is_empty() {
+            return None;
+        }
+        let code = FindingCode::ReceiptsStopped;
+        let sample = judge(code, &since(cohorts, acknowledged_at(code)), now)?;
+        let (count, since) = (sample.count, sample.since);
+        Some((code, MissingReceipts { count, since }))
     }
 }
 
@@ -75,7 +82,7 @@ mod tests {
             ..Cohort::default()
         };
         let cohorts: Vec<Cohort> = cohorts.iter().map(cohort).collect();
-        let found = history.evaluate(&cohorts.iter().collect::<Vec<_>>(), ago(0));
+        let found = history.evaluate(&cohorts.iter().collect::<Vec<_>>(), ago(0), |_| None);
         found.map(|(code, missing)| (code, missing.count))
     }
 

@@ -65,6 +65,13 @@ pub fn limitation(run: &Reconciliation) -> Option<&Limitation> {
     (run.not_compared.iter()).find(|one| one.reason != LimitationReason::SettleTime)
 }
 
+/// No message that a result reports is newer than this. Runs overlap, so a later one may report the same messages.
+#[must_use]
+pub fn newest_affected(run: &Reconciliation) -> DateTime<Utc> {
+    run.discrepancy_period
+        .map_or(run.finished_at, |(_, until)| until.min(run.finished_at))
+}
+
 fn is_overdue(last: &Reconciliation, now: DateTime<Utc>) -> bool {
     let age = now - last.finished_at;
     let allowed = last.every_seconds.unwrap_or_default();

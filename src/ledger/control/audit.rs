@@ -234,6 +234,7 @@ fn describe(kind: &str, subject: &str, total: Option<i64>, reason: &str) -> Stri
         Ok(BulkKind::EventRetry) => format!("retried {}", events()),
         Ok(BulkKind::EventDrop) => format!("dropped {}", events()),
         Ok(BulkKind::Export) => format!("exported {} with full recipients", items("notification")),
+        Ok(BulkKind::Ack) => format!("acknowledged {subject}"),
         Err(_) => match kind {
             "notification" => return reason.to_owned(),
             "quarantine" => subject.to_owned(),

@@ -41,6 +41,8 @@ pub enum BulkKind {
     EventDrop,
     /// Exports notifications with their full recipients. The reason is the filter.
     Export,
+    /// Acknowledges a finding.
+    Ack,
 }
 
 /// One run of an operator's command. It is stored with its first change.

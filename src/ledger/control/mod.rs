@@ -1,5 +1,6 @@
 //! State that all processes share: breakers, pauses, rate limits and bulk decisions.
 
+pub mod acknowledgements;
 pub mod audit;
 pub mod blocks;
 pub mod breakers;

@@ -55,7 +55,8 @@ impl Ledger {
     pub async fn unresolved_reconciliations(&self) -> Result<Vec<Reconciliation>, LedgerError> {
         let query = sqlx::query!(
             r#"select distinct on (provider) report::text as "report!",
-                    min(discrepancies_from) over (partition by provider) as "oldest!"
+                    min(discrepancies_from) over (partition by provider) as "oldest!",
+                    max(discrepancies_until) over (partition by provider) as "newest!"
                from reconciliation
                where finished_at > now() - interval '1 day' and discrepancies_from is not null
                order by provider, finished_at desc"#
@@ -64,6 +65,7 @@ impl Ledger {
         for row in self.fetch_all(query).await? {
             let mut report: Reconciliation = decode(&row.report)?;
             report.since = report.since.min(row.oldest);
+            report.discrepancy_period = Some((row.oldest, row.newest));
             reports.push(report);
         }
         Ok(reports)

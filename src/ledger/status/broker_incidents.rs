@@ -52,14 +52,15 @@ impl Ledger {
         Ok(())
     }
 
-    /// The incidents of these channels and of the whole broker, each with the time of its last report.
+    /// The unacknowledged incidents of these channels and of the whole broker, each with the time of its last report.
     pub async fn broker_incidents(
         &self,
         channels: &[String],
     ) -> Result<Vec<(BrokerIncident, DateTime<Utc>)>, LedgerError> {
         let query = sqlx::query!(
-            r#"select code, channel, detail, max(seen_at) as "seen_at!" from broker_incident
+            r#"select code, channel, detail, max(seen_at) as "seen_at!" from broker_incident i
              where expires_at > now() and (channel is null or channel = any($1))
+                and seen_at > all(select at from acknowledgement where code = i.code and channel is not distinct from i.channel)
              group by 1, 2, 3 order by 1, 2, 3"#,
             channels,
         );

@@ -1,14 +1,20 @@
 //! Recent outcomes by the time of sending, for the health rules.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
+use crate::domain::health::acknowledgement::Acknowledgement;
+use crate::domain::health::failure_run::LOOKBACK;
 use crate::domain::health::rates::{Cohort, MAX_WINDOW, RECEIPT_GRACE};
 use crate::domain::stats::Totals;
-use crate::domain::stats::period::floor;
+use crate::domain::stats::period::{DAY, HOUR, Resolution, ceil, cover, floor};
 use crate::ledger::stats::StatsQuery;
 use crate::ledger::{Ledger, LedgerError};
+
+/// Beyond this many hourly rollups and [`MAX_WINDOW`], cohorts last a day. A week of a small shop has fewer.
+const MAX_HOURLY_ROWS: i64 = 10_000;
 
 /// The result of [`Ledger::cohorts`].
 #[derive(Clone, Debug)]
@@ -22,37 +28,50 @@ pub struct RecentCohorts {
 }
 
 impl Ledger {
-    /// The cohorts of these channels and providers. Older ones are longer, which bounds their number: a minute for at
-    /// least 15 minutes, then five minutes for at least an hour, then an hour.
+    /// The cohorts of these channels and providers.
     pub async fn cohorts(
         &self,
         channels: &[String],
         providers: &[String],
+        acknowledgements: &[Acknowledgement],
     ) -> Result<RecentCohorts, LedgerError> {
         let coverage = self
             .stats(&StatsQuery::last(Duration::ZERO, &[]))
             .await?
             .coverage;
         let now = coverage.now;
+        let hours_since = sqlx::query_scalar!(
+            "select max((select at from stats_rollup where seconds = 3600 and detail = level and at >= $1
+                order by at desc offset $2 limit 1)) from unnest('{1,4}'::int2[]) level",
+            now - LOOKBACK,
+            MAX_HOURLY_ROWS,
+        );
+        let bounds = period_bounds(now, self.fetch_one(hours_since).await?, acknowledgements);
+        let (starts, spans): (Vec<_>, Vec<_>) = std::iter::zip(&bounds, bounds.iter().skip(1))
+            .flat_map(|(&start, &end)| cover(start, end).into_iter().map(move |span| (start, span)))
+            .unzip();
         let query = sqlx::query!(
             r#"select start as "start!", channel as "channel!", provider as "provider!", nullif(country, '') as country,
                 domain, array_agg(status) as "statuses!", array_agg(count) as "counts!"
              from (
-                select case when at >= $5 then at else to_timestamp(floor(date_part('epoch', at) / 300) * 300) end as start,
-                    channel, provider, country, nullif(domain, 'other') as domain, status, sum(count)::bigint as count
+                select start, channel, provider, country, nullif(domain, 'other') as domain, status, sum(count)::bigint as count
                 from (
-                    select * from stats_rows(3600, 1::int2, $3, $4, true)
+                    select start, r.*
+                    from unnest($3::timestamptz[], $4::int[], $5::timestamptz[], $6::timestamptz[]) s(start, seconds, since, until)
+                    cross join lateral (select * from stats_rows(s.seconds, 1::int2, s.since, s.until, true) offset 0) r
                     union all
-                    select * from stats_rows(60, 1::int2, $4, 'infinity', true)
+                    select at, * from stats_rows(60, 1::int2, $7, 'infinity', true)
                 ) buckets
                 where channel = any($1) and provider = any($2)
                 group by 1, 2, 3, 4, 5, 6) sums
              where count > 0 group by 1, 2, 3, 4, 5"#,
             channels,
             providers,
-            now - MAX_WINDOW,
-            floor(now - TimeDelta::hours(1), 3600),
-            floor(now - RECEIPT_GRACE - TimeDelta::minutes(5), 300),
+            &starts,
+            &Vec::from_iter(spans.iter().map(|span| span.resolution.seconds)),
+            &Vec::from_iter(spans.iter().map(|span| span.since)),
+            &Vec::from_iter(spans.iter().map(|span| span.until)),
+            bounds.last(),
         );
         let cohorts = self.fetch_all(query).await?.into_iter().map(|row| {
             let mut totals = Totals::default();
@@ -81,4 +100,35 @@ impl Ledger {
             cohorts: cohorts.collect(),
         })
     }
+}
+
+/// Where cohorts begin. Older ones are longer, which bounds their number: a minute after the last bound, five minutes
+/// for at least an hour, an hour back to `hours_since`, and then a day. None spans an acknowledgement.
+fn period_bounds(
+    now: DateTime<Utc>,
+    hours_since: Option<DateTime<Utc>>,
+    acknowledgements: &[Acknowledgement],
+) -> BTreeSet<DateTime<Utc>> {
+    let (first, last) = (
+        now - LOOKBACK,
+        floor(now - RECEIPT_GRACE - TimeDelta::minutes(5), 300),
+    );
+    let mut bounds: BTreeSet<_> = acknowledgements
+        .iter()
+        .map(|ack| ceil(ack.at, Resolution::finest_at(ack.at, now).seconds))
+        .filter(|at| (first..last).contains(at))
+        .collect();
+    for (since, seconds) in [
+        (first, DAY.seconds),
+        (
+            hours_since.unwrap_or(first).min(now - MAX_WINDOW),
+            HOUR.seconds,
+        ),
+        (floor(now - TimeDelta::hours(1), HOUR.seconds), 300),
+    ] {
+        let starts =
+            (0..).map(|index| ceil(since, seconds) + TimeDelta::seconds(seconds.into()) * index);
+        bounds.extend(starts.take_while(|start| *start <= last));
+    }
+    bounds
 }

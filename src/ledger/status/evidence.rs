@@ -24,12 +24,12 @@ impl Ledger {
         let query = sqlx::query!(
             r#"select name as "provider!", r.requests as "rejected?", r.last_at as "last_rejected_at?",
                 (select failing_for from lookup_failure where provider = name and notification_id = $2) as failing_for,
-                exists (select from stats_rollup
+                -- The status `sent` has those without a receipt.
+                (select coalesce(sum(reported), 0) >= 20 from (
+                    select sum(count) filter (where status <> 'sent') as reported, sum(count) as total from stats_rollup
                     where seconds = 86400 and detail = 0 and at > now() - interval '30 days' and provider = name
                         and status in ('sent', 'forwarded', 'delivered', 'undelivered', 'bounced', 'complained')
-                    group by at
-                    -- The status `sent` has those without a receipt.
-                    having sum(count) filter (where status <> 'sent') >= greatest(20, sum(count) / 2)) as "has_worked!"
+                    group by at) days where 2 * reported >= total) as "has_worked!"
              from unnest($1::text[]) name
              cross join lateral (select max(requests) as requests, max(last_at) as last_at
                 from rejected_receipts where provider = name) r"#,

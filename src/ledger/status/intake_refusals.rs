@@ -32,7 +32,7 @@ impl ChannelRefusals {
 
 impl Ledger {
     /// Adds to the counts of the current hour, and deletes those that are no longer read. It never waits for another
-    /// writer: if the row is locked, it adds a second one.
+    /// writer: if the row is locked, it adds a second one. An acknowledgement also starts a new row.
     pub async fn record_intake_refusals(&self, counts: &RefusalCounts) -> Result<(), LedgerError> {
         let (channels, reasons): (Vec<&str>, Vec<&str>) = counts
             .keys()
@@ -43,17 +43,19 @@ impl Ledger {
                 delete from intake_refusal where ctid = any(array(
                     select ctid from intake_refusal where hour <= now() - interval '25 hours' for update skip locked))
              ), batch as materialized (
-                select b.*, (
+                select b.*, start, (
                     select ctid from intake_refusal r
-                    where (r.channel, r.reason, r.hour) = (b.channel, b.reason, date_trunc('hour', now(), 'UTC'))
+                    where (r.channel, r.reason, r.hour) = (b.channel, b.reason, start)
                     limit 1 for update skip locked) as existing
-                from unnest($1::text[], $2::text[], $3::bigint[]) b(channel, reason, count)
+                from unnest($1::text[], $2::text[], $3::bigint[]) b(channel, reason, count), lateral (
+                    select greatest(date_trunc('hour', now(), 'UTC'), max(at)) as start from acknowledgement
+                    where code = 'intake_refused' and channel = b.channel) period
              ), updated as (
                 update intake_refusal r set count = r.count + b.count from batch b where r.ctid = b.existing
                 returning r.channel, r.reason
              )
              insert into intake_refusal (channel, reason, hour, count)
-             select channel, reason, date_trunc('hour', now(), 'UTC'), count from batch
+             select channel, reason, start, count from batch
              where (channel, reason) not in (select * from updated)",
             &channels as &[&str],
             &reasons as &[&str],
@@ -63,23 +65,27 @@ impl Ledger {
         Ok(())
     }
 
-    /// The refusals of those of these channels that have any.
+    /// The refusals of those of these channels that have any, optionally only those after an acknowledgement.
     pub async fn intake_refusals(
         &self,
         channels: &[String],
+        acknowledged_at: Option<DateTime<Utc>>,
     ) -> Result<Vec<ChannelRefusals>, LedgerError> {
         let query = sqlx::query!(
             r#"select channel as "channel!", min(since) as "since!",
                 array_agg(reason order by count desc, reason) as "reasons!",
                 array_agg(count order by count desc, reason) as "counts!",
                 (select coalesce(sum(s.count), 0)::bigint from stats_rollup s
-                 where seconds = 3600 and detail = 0 and at > now() - interval '25 hours'
+                 where seconds = case when $2::timestamptz is null then 3600 else 60 end and detail = 0
+                    and at > greatest(now() - interval '25 hours', $2 - interval '1 minute')
                     and s.channel = r.channel and status = 'accepted') as "accepted!"
              from (
                 select channel, reason, sum(count)::bigint as count, min(hour) as since from intake_refusal
-                where channel = any($1) and hour > now() - interval '25 hours' group by channel, reason
+                where channel = any($1) and hour > now() - interval '25 hours' and ($2::timestamptz is null or hour >= $2)
+                group by channel, reason
              ) r group by channel order by channel"#,
             channels,
+            acknowledged_at,
         );
         let rows = self.fetch_all(query).await?.into_iter().map(|row| {
             let counts = row.counts.into_iter().map(i64::unsigned_abs);

@@ -17,5 +17,6 @@ pub mod outboxes;
 pub mod pending;
 pub mod processes;
 pub mod ranges;
+pub mod silence;
 pub mod unlisted;
 pub mod waiting;

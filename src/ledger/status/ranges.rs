@@ -37,7 +37,7 @@ pub struct DenseRange {
 }
 
 impl Ledger {
-    /// These channels' dense ranges of the last 24 hours that are not blocked, largest first.
+    /// These channels' dense ranges of the last 24 hours that are not blocked or acknowledged, largest first.
     pub async fn dense_ranges(&self, channels: &[String]) -> Result<Vec<DenseRange>, LedgerError> {
         let query = sqlx::query_as!(
             DenseRange,
@@ -51,7 +51,9 @@ impl Ledger {
                 select s.* from unnest($1::text[]) c(name) cross join lateral (
                     select channel, recipient collate "C", accepted_at from (
                         select e.* from (
-                            select at from minutes where channel = c.name order by total > own * $2::bigint, at desc) m
+                            select at from minutes where channel = c.name
+                                and at >= all(select at from acknowledgement where code = 'pumping' and channel = c.name)
+                            order by total > own * $2::bigint, at desc) m
                         cross join lateral (
                             select channel, recipient, accepted_at, phase, send_at from entry
                             where accepted_at >= m.at and accepted_at < m.at + interval '1 minute'

@@ -231,7 +231,13 @@ fn every_message_is_in_one_class_and_only_a_healthy_day_has_no_finding() {
         let sent = volume.saturating_sub(lost + refused);
         day.end(rng, &[(Sent, "sent"), (Sent, "30005")], sent);
         day.end(rng, &INTENDED, stopped);
-        day.end(rng, &LIMITS, limited);
+        let foreign = if rng.bool() {
+            limited
+        } else {
+            rng.u64(..=limited)
+        };
+        day.end(rng, &LIMITS[..1], limited - foreign);
+        day.end(rng, &LIMITS[1..], foreign);
         day.end(rng, &LOSSES, lost);
         day.end(rng, &REFUSALS, refused);
         day.status.health.outcomes[0].peak_hour = peak;
@@ -257,16 +263,14 @@ fn every_message_is_in_one_class_and_only_a_healthy_day_has_no_finding() {
         ];
         assert_eq!(classes, expected, "seed {seed}");
         let reaches = |count, percent| count >= 3 && count * 100 >= (sent + all_lost) * percent;
-        let is_lossy = reaches(lost + dropped, 1)
-            || reaches(refused, 10)
+        let is_lossy = reaches(lost, 1)
+            || (refused >= 5 && reaches(refused, 10))
+            || (foreign >= 5 && foreign * 10 >= sent + lost + refused + dropped.max(foreign))
+            || dropped > foreign
             || (policy == AtLeastOnce && peak >= 10);
         let is_loss = |code: &FindingCode| [Unsent, Dropped].contains(code);
         let has_loss = codes.iter().any(is_loss);
-        // `dropped` has lower thresholds.
-        assert!(
-            has_loss == is_lossy || has_loss && dropped > 0,
-            "seed {seed}: {codes:?}"
-        );
+        assert_eq!(has_loss, is_lossy, "seed {seed}: {codes:?}");
         assert_eq!(
             !codes.iter().all(is_loss),
             late > 0,
@@ -292,9 +296,12 @@ fn losses_are_reported_from_their_thresholds() {
         (AtLeastOnce, 900, refused, 100, 0, Some(Unsent)),
         (AtLeastOnce, 901, refused, 100, 0, None),
         (AtLeastOnce, 100_000, LIMITS[0], 1, 0, Some(Dropped)),
-        (AtLeastOnce, 100_000, LIMITS[1], 9, 0, None),
-        (AtLeastOnce, 100, LIMITS[1], 9, 0, Some(Unsent)),
-        (AtLeastOnce, 100, LIMITS[1], 10, 0, Some(Dropped)),
+        (AtLeastOnce, 0, refused, 4, 0, None),
+        (AtLeastOnce, 0, LIMITS[1], 4, 0, None),
+        (AtLeastOnce, 45, LIMITS[1], 5, 0, Some(Dropped)),
+        (AtLeastOnce, 46, LIMITS[1], 5, 0, None),
+        (AtMostOnce, 45, LIMITS[1], 5, 0, Some(Dropped)),
+        (AtMostOnce, 46, LIMITS[1], 5, 0, None),
         (
             AtMostOnce,
             0,

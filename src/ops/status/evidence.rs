@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 
 use super::OVERDUE_AFTER;
 use super::findings::{HealthFinding, age};
-use crate::domain::health::rates::Cohort;
+use super::health::HealthData;
 use crate::domain::health::{FindingCode, Level};
 use crate::ledger::control::log_controls::MissingControl;
 use crate::ledger::status::evidence::EvidenceStatus;
@@ -13,12 +13,18 @@ use crate::output::format::{self, number};
 /// A warning even if receipts are rejected, because anyone can cause rejections.
 pub(super) fn missing_receipts(
     status: &EvidenceStatus,
-    cohorts: &[Cohort],
+    health: &HealthData,
     now: DateTime<Utc>,
 ) -> Option<HealthFinding> {
     let provider = &status.provider;
-    let own: Vec<&Cohort> = (cohorts.iter().filter(|one| one.provider == *provider)).collect();
-    let (code, missing) = status.receipts.evaluate(&own, now)?;
+    let own = Vec::from_iter(
+        health
+            .cohorts
+            .iter()
+            .filter(|one| one.provider == *provider),
+    );
+    let acknowledged_at = |code| health.acknowledged_at(code, None, Some(provider));
+    let (code, missing) = status.receipts.evaluate(&own, now, acknowledged_at)?;
     let (headline, cause) = match code == FindingCode::ReceiptsRejected {
         true => (
             format!("Receipts from {provider} are rejected"),

@@ -155,6 +155,7 @@ const fn runbook(code: FindingCode) -> &'static str {
             "runbook.md#task-a-channel-or-provider-is-not-configured-any-more"
         }
         FindingCode::DeadLetters => "runbook.md#task-messages-in-a-dead-letter-queue",
+        FindingCode::Silent => "runbook.md#task-a-channel-is-silent",
         FindingCode::Dropped => "runbook.md#task-a-limit-drops-messages",
         FindingCode::ReceiptsRejected => "runbook.md#task-receipts-are-missing",
         FindingCode::Paused | FindingCode::LongPause => "runbook.md#task-pause-a-channel",
@@ -184,7 +185,8 @@ impl StatusSnapshot {
         let posts_receipts = |provider: &str| {
             (names.capabilities.get(provider)).is_none_or(|of| of.receipts != ReceiptSupport::None)
         };
-        let rates = rates::evaluate(&self.health.cohorts, now, posts_receipts);
+        let acknowledgements = &self.health.acknowledgements;
+        let rates = rates::evaluate(&self.health.cohorts, acknowledgements, now, posts_receipts);
         let mut all: Vec<_> = rates.iter().map(|one| rate(one, now)).collect();
         let channels = names.channels.iter();
         all.extend(channels.filter_map(|channel| self.backlog(names, channel, now)));
@@ -192,23 +194,23 @@ impl StatusSnapshot {
         all.extend(budgets.filter_map(|(channel, quota, usage)| {
             self.budget(names, channel, *quota, *usage, now)
         }));
-        let outcomes = self.health.outcomes.iter();
-        all.extend(outcomes.flat_map(|one| losses::findings(one, self.health.day_start)));
+        for outcomes in &self.health.outcomes {
+            all.extend(losses::findings(&self.health, outcomes));
+            all.extend(self.silent(names, outcomes, now));
+        }
         for status in &self.health.evidence {
             all.extend(evidence::failing_lookups(status));
             if posts_receipts(&status.provider) {
-                all.extend(evidence::missing_receipts(
-                    status,
-                    &self.health.cohorts,
-                    now,
-                ));
+                all.extend(evidence::missing_receipts(status, &self.health, now));
             }
         }
         for provider in &names.providers {
-            let found = self.health.history_of(names, provider).evaluate(now);
-            all.extend(
-                found.map(|(code, level, run)| reconciliation(code, level, provider, run, now)),
-            );
+            for (code, level, run) in self.health.history_of(names, provider).evaluate(now) {
+                let acknowledged_at = self.health.acknowledged_at(code, None, Some(provider));
+                if run.is_none_or(|run| Some(runs::newest_affected(run)) > acknowledged_at) {
+                    all.push(reconciliation(code, level, provider, run, now));
+                }
+            }
         }
         let ranges = self.health.dense_ranges.iter();
         all.extend(ranges.map(|range| pumping::finding(range, now)));
@@ -219,7 +221,8 @@ impl StatusSnapshot {
                 .iter()
                 .map(evidence::unreliable_log),
         );
-        all.extend((self.health.intake_refusals.iter()).filter_map(intake_refusals::finding));
+        let refusals = self.health.unacknowledged_refusals.iter();
+        all.extend(refusals.filter_map(intake_refusals::finding));
         all.extend(self.health.is_prune_overdue.then(overdue_prune));
         // A process begins to collect them when it starts.
         let first_start = self.processes.iter().map(|one| one.started_at).min();

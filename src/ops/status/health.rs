@@ -8,11 +8,15 @@ use super::StatusSnapshot;
 use super::outages::Outages;
 use super::stalls::FAILING_AFTER;
 use crate::config::ConfiguredNames;
+use crate::domain::health::FindingCode::{self, Dropped, IntakeRefused, Silent, Unsent};
+use crate::domain::health::acknowledgement::{Acknowledgement, acknowledged_at};
 use crate::domain::health::backlog::{EXPIRY_HORIZON, Progress, WaitingMessages};
 use crate::domain::health::balance::ChannelOutcomes;
+use crate::domain::health::failure_run::LOOKBACK;
 use crate::domain::health::outbox::OutboxStatus;
 use crate::domain::health::rates::Cohort;
 use crate::domain::health::runs::ReconciliationHistory;
+use crate::domain::health::silence::{SendHistory, Silence};
 use crate::domain::quota::Quota;
 use crate::domain::reconciliation::Reconciliation;
 use crate::ledger::claim::quota::BudgetUsage;
@@ -57,6 +61,14 @@ pub(crate) struct HealthData {
     /// Only the channels that have any.
     pub intake_refusals: Vec<ChannelRefusals>,
     pub is_prune_overdue: bool,
+    /// Of the channels that may be silent.
+    pub send_histories: Vec<(String, SendHistory)>,
+    /// Those that still have an effect, newest first.
+    pub acknowledgements: Vec<Acknowledgement>,
+    /// What `unsent` or `dropped` counts after an acknowledgement, and since when. The balance keeps the whole day.
+    pub newer_outcomes: Vec<(FindingCode, ChannelOutcomes, DateTime<Utc>)>,
+    /// What `intake_refused` counts.
+    pub unacknowledged_refusals: Vec<ChannelRefusals>,
 }
 
 impl HealthData {
@@ -64,14 +76,17 @@ impl HealthData {
         ledger: &Ledger,
         names: &ConfiguredNames,
     ) -> Result<Self, LedgerError> {
-        let recent = ledger.cohorts(&names.channels, &names.providers).await?;
+        let acknowledgements = ledger.acknowledgements().await?;
+        let recent = ledger
+            .cohorts(&names.channels, &names.providers, &acknowledgements)
+            .await?;
         let mut reconciliations = ledger.last_reconciliations().await?;
         reconciliations.retain(|run| names.providers.contains(&run.provider));
         let usages = ledger.budget_usages(&names.budgets).await?;
         let budgets = names.budgets.iter().zip(usages);
         let budgets = budgets.map(|((channel, budget), usage)| (channel.clone(), *budget, usage));
         let day_start = day_start(recent.now);
-        Ok(Self {
+        let mut data = Self {
             budgets: budgets.collect(),
             evidence: ledger.evidence_statuses(&names.providers).await?,
             outcomes: ledger.outcomes_since(names, day_start).await?,
@@ -84,7 +99,7 @@ impl HealthData {
             broker_incidents: ledger.broker_incidents(&names.channels).await?,
             outboxes: ledger.outbox_statuses(&names.outboxes).await?,
             missing_controls: ledger.missing_controls(&names.providers).await?,
-            intake_refusals: ledger.intake_refusals(&names.channels).await?,
+            intake_refusals: ledger.intake_refusals(&names.channels, None).await?,
             is_prune_overdue: match names.keep {
                 Some(keep) => ledger.has_prunable(keep + PRUNE_GRACE).await?,
                 None => false,
@@ -96,7 +111,69 @@ impl HealthData {
             continuous: ledger.last_continuous_reconciliations().await?,
             contradictions: ledger.recent_contradictions().await?,
             unresolved: ledger.unresolved_reconciliations().await?,
-        })
+            send_histories: match recent.counted_until {
+                Some(until) => ledger.send_histories(&names.channels, until).await?,
+                None => Vec::new(),
+            },
+            ..Self::default()
+        };
+        let has_effect = |ack: &Acknowledgement| {
+            let channel = ack.channel.as_deref().filter(|_| ack.code == Silent);
+            let silence = channel.and_then(|channel| data.silence(channel));
+            recent.now - ack.at < LOOKBACK || silence.is_some_and(|one| one.detected_at <= ack.at)
+        };
+        data.acknowledgements = acknowledgements.into_iter().filter(has_effect).collect();
+        data.read_unacknowledged(ledger, names).await?;
+        Ok(data)
+    }
+
+    /// Reads the daily sums of acknowledged findings again, from the time of the acknowledgement.
+    async fn read_unacknowledged(
+        &mut self,
+        ledger: &Ledger,
+        names: &ConfiguredNames,
+    ) -> Result<(), LedgerError> {
+        for day in &self.intake_refusals {
+            let at = self.acknowledged_at(IntakeRefused, Some(&day.channel), None);
+            let newer = if at > Some(day.since) {
+                ledger
+                    .intake_refusals(std::slice::from_ref(&day.channel), at)
+                    .await?
+            } else {
+                vec![day.clone()]
+            };
+            self.unacknowledged_refusals.extend(newer);
+        }
+        for ack in &self.acknowledgements {
+            if !matches!(ack.code, Unsent | Dropped) || ack.at < self.day_start {
+                continue;
+            }
+            let (since, mut only) = (ack.next_minute(), names.clone());
+            only.channels = Vec::from_iter(ack.channel.clone());
+            for mut newer in ledger.outcomes_since(&only, since).await? {
+                // Until that minute begins, statistics return the current one.
+                newer.groups.retain(|_| Some(since) <= self.now);
+                self.newer_outcomes.push((ack.code, newer, since));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn acknowledged_at(
+        &self,
+        code: FindingCode,
+        channel: Option<&str>,
+        provider: Option<&str>,
+    ) -> Option<DateTime<Utc>> {
+        acknowledged_at(&self.acknowledgements, code, channel, provider)
+    }
+
+    pub(super) fn silence(&self, channel: &str) -> Option<Silence> {
+        let (_, history) = self
+            .send_histories
+            .iter()
+            .find(|(name, _)| name == channel)?;
+        history.evaluate()
     }
 
     /// When a channel's budget resets, if it is exhausted.

@@ -1,7 +1,7 @@
 //! The finding about messages that were refused over HTTP and SMTP.
 
 use super::findings::HealthFinding;
-use crate::domain::health::balance::is_notable_loss;
+use crate::domain::health::balance::has_too_many_refusals;
 use crate::domain::health::{FindingCode, Level};
 use crate::ledger::status::intake_refusals::ChannelRefusals;
 use crate::output::format::number;
@@ -9,7 +9,7 @@ use crate::output::format::number;
 pub(super) fn finding(refusals: &ChannelRefusals) -> Option<HealthFinding> {
     let (channel, count) = (&refusals.channel, refusals.refused());
     let total = count + refusals.accepted;
-    if !is_notable_loss(count, total) {
+    if !has_too_many_refusals(&refusals.reasons, refusals.accepted) {
         return None;
     }
     let reasons = refusals.reasons.iter();
@@ -17,7 +17,7 @@ pub(super) fn finding(refusals: &ChannelRefusals) -> Option<HealthFinding> {
     let text = [
         format!("{} refused at intake on {channel}", number(count)),
         format!(
-            "Of {} messages within the last day, these were refused over HTTP or SMTP and not stored: {}. Search the log of the intake processes for \"refused at intake\".",
+            "Of {} recent messages, these were refused over HTTP or SMTP and not stored: {}. Search the log of the intake processes for \"refused at intake\".",
             number(total),
             reasons.join(", ")
         ),
@@ -35,6 +35,14 @@ pub(super) fn finding(refusals: &ChannelRefusals) -> Option<HealthFinding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn invalid_recipients_are_reported_from_five_and_ten_percent() {
+        for (invalid, accepted, is_reported) in [(4, 0, false), (5, 43, true), (5, 44, false)] {
+            let reasons = [("bad_recipient".into(), invalid), ("bad_key".into(), 2)];
+            assert_eq!(has_too_many_refusals(&reasons, accepted), is_reported);
+        }
+    }
 
     #[test]
     fn refusals_are_reported_from_three_and_one_percent() {

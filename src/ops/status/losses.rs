@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 
 use super::findings::{HealthFinding, percent, timestamp};
+use super::health::HealthData;
 use crate::domain::failure::ATTEMPTS_EXHAUSTED;
 use crate::domain::health::FindingCode::{Dropped, Unsent};
 use crate::domain::health::Level::Warning;
@@ -14,31 +15,42 @@ use crate::output::format::{self, number};
 /// The causes that a finding names.
 const MAX_CAUSES: usize = 3;
 
-pub(super) fn findings(outcomes: &ChannelOutcomes, since: DateTime<Utc>) -> Vec<HealthFinding> {
-    let groups = outcomes.groups.iter();
-    let groups = groups.filter(|group| outcomes.is_dropped(group));
-    let dropped = groups.map(|group| dropped(&outcomes.channel, group, since));
-    dropped.chain(unsent(outcomes, since)).collect()
+pub(super) fn findings(health: &HealthData, day: &ChannelOutcomes) -> Vec<HealthFinding> {
+    let counted_by = |code| {
+        let mut newer = health.newer_outcomes.iter();
+        match newer.find(|(of, one, _)| *of == code && one.channel == day.channel) {
+            Some((_, outcomes, since)) => (outcomes, *since, "since the last acknowledgement"),
+            None => (day, health.day_start, "within the last day"),
+        }
+    };
+    let (outcomes, since, period) = counted_by(Dropped);
+    let groups = outcomes
+        .groups
+        .iter()
+        .filter(|group| outcomes.is_dropped(group));
+    let dropped = groups.map(|group| dropped(&day.channel, group, since, period));
+    let (outcomes, since, period) = counted_by(Unsent);
+    dropped.chain(unsent(outcomes, since, period)).collect()
 }
 
-fn dropped(channel: &str, group: &FinalGroup, since: DateTime<Utc>) -> HealthFinding {
+fn dropped(channel: &str, group: &FinalGroup, since: DateTime<Utc>, period: &str) -> HealthFinding {
     let (cause, count) = (&group.cause, number(group.count));
     let (headline, details) = if cause == NotSent::RangeBlocked.as_str() {
         (
             format!("{count} dropped by a block on {channel}"),
-            "Their numbers were in a blocked range within the last day. If a block is too wide or no longer needed, find it with `nuncio block list`.".to_owned(),
-        )
-    } else {
-        let setting = match cause == NotSent::OutsideRegions.as_str() {
-            true => "regions",
-            false => "per_recipient",
-        };
-        (
-            format!("{count} dropped by a limit on {channel}"),
             format!(
-                "`{setting}` suppressed them within the last day, although the channel is at-least-once."
+                "Their numbers were in a blocked range {period}. If a block is too wide or no longer needed, find it with `nuncio block list`."
             ),
         )
+    } else {
+        let details = if cause == NotSent::OutsideRegions.as_str() {
+            format!("`regions` suppressed them {period}: too many to be stray foreign numbers.")
+        } else {
+            format!(
+                "`per_recipient` suppressed them {period}, although the channel is at-least-once."
+            )
+        };
+        (format!("{count} dropped by a limit on {channel}"), details)
     };
     let command = format!(
         "nuncio list --channel {channel} --phase suppressed --error {cause} --ended-since {}",
@@ -52,7 +64,7 @@ fn dropped(channel: &str, group: &FinalGroup, since: DateTime<Utc>) -> HealthFin
     }
 }
 
-fn unsent(outcomes: &ChannelOutcomes, since: DateTime<Utc>) -> Option<HealthFinding> {
+fn unsent(outcomes: &ChannelOutcomes, since: DateTime<Utc>, period: &str) -> Option<HealthFinding> {
     let (channel, losses) = (&outcomes.channel, outcomes.losses());
     let main = losses.first().filter(|_| outcomes.has_too_many_losses())?;
     let (count, total) = (outcomes.count(FinalClass::Lost), outcomes.intended());
@@ -64,7 +76,7 @@ fn unsent(outcomes: &ChannelOutcomes, since: DateTime<Utc>) -> Option<HealthFind
     let text = [
         format!("{} ended unsent or unconfirmed on {channel}", number(count)),
         format!(
-            "That is {} of {} messages within the last day: {}.",
+            "That is {} of {} messages {period}: {}.",
             percent(count, total),
             number(total),
             causes.join(", ")
@@ -83,7 +95,7 @@ fn unsent(outcomes: &ChannelOutcomes, since: DateTime<Utc>) -> Option<HealthFind
 }
 
 /// "12 expired", "3 refused with 21211".
-fn describe(group: &FinalGroup) -> String {
+pub(super) fn describe(group: &FinalGroup) -> String {
     let (count, cause) = (number(group.count), format::name(&group.cause));
     match (group.phase, group.cause.as_str()) {
         (Phase::Failed, ATTEMPTS_EXHAUSTED) => format!("{count} ran out of attempts"),

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use nuncio::domain::health::acknowledgement::ACKNOWLEDGEABLE;
 use nuncio::domain::phase::Phase;
 use nuncio::ledger::Ledger;
 use serde_json::Value;
@@ -160,6 +161,32 @@ impl<'a> Stage<'a> {
         }
     }
 
+    /// Acknowledges every finding about the past, which must end it. Returns the stuck list after that.
+    async fn acknowledge_findings(&self) -> Value {
+        let commands = |list: &Value| {
+            let findings = list["health"]
+                .as_array()
+                .unwrap_or_else(|| panic!("{list}"));
+            let commands = findings.iter().filter_map(|one| {
+                let code = ACKNOWLEDGEABLE
+                    .iter()
+                    .find(|code| one["code"] == code.as_str())?;
+                let flags = ["channel", "provider"]
+                    .map(|flag| Some(format!(" --{flag} {}", one[flag].as_str()?)));
+                let flags = String::from_iter(flags.into_iter().flatten());
+                Some(format!("ack {code}{flags} --by ann --reason test"))
+            });
+            std::collections::BTreeSet::from_iter(commands)
+        };
+        let handled = commands(&self.nuncio("list --stuck").await.1);
+        for command in &handled {
+            self.nuncio(command).await;
+        }
+        let (_, list) = self.nuncio("list --stuck").await;
+        assert!(commands(&list).is_disjoint(&handled), "{}", list["health"]);
+        list
+    }
+
     /// Describes each channel whose balance disagrees with its rows. No worker may be running.
     pub async fn wrong_balances(&self) -> Vec<String> {
         let ledger = Ledger::open(self.world.database.url.as_str()).expect("the URL is valid");
@@ -168,7 +195,7 @@ impl<'a> Stage<'a> {
             .await
             .expect("statistics are collected");
         ledger.close().await;
-        let (rows, (_, output)) = (self.world.rows().await, self.nuncio("list --stuck").await);
+        let (rows, output) = (self.world.rows().await, self.acknowledge_findings().await);
         let balances = output["balance"]
             .as_array()
             .unwrap_or_else(|| panic!("{output}"));

@@ -7,7 +7,8 @@ use super::{ConsoleClient, address, config, token_config};
 use crate::harness::World;
 
 /// Every route that changes state or reveals content.
-const PRIVILEGED_ROUTES: [&str; 12] = [
+const PRIVILEGED_ROUTES: [&str; 13] = [
+    "/ack",
     "/quarantine/release",
     "/decisions",
     "/decisions/1",

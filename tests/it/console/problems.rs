@@ -101,3 +101,40 @@ async fn a_shrinking_resolver_backlog_shows_an_estimate_and_is_not_urgent() {
     );
     process.stop().await;
 }
+
+#[tokio::test]
+async fn a_finding_is_acknowledged_on_its_card_and_stays_visible() {
+    let world = World::new().await;
+    let config = config(&world, &token_config("ann", "act"));
+    let mut process = world.start_with_roles(&config, "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    let refused = sqlx::query("insert into intake_refusal values ('sms', 'too_large', now(), 3)");
+    refused
+        .execute(&world.database.pool)
+        .await
+        .expect("the row is inserted");
+    let fields = [
+        ("code", "intake_refused"),
+        ("channel", "sms"),
+        ("reason", "ticket 7"),
+    ];
+    let html = console.get("/", &ANN[..1]).await.text;
+    for (name, value) in &fields[..2] {
+        assert!(
+            html.contains(&format!(r#"name="{name}" value="{value}""#)),
+            "{html}"
+        );
+    }
+    assert_eq!(console.post("/ack", &ANN, &fields[..2]).await.status, 400);
+    assert_eq!(
+        problem_messages(&console.post("/ack", &ANN, &fields).await),
+        [""; 0]
+    );
+    for path in ["/", "/decisions"] {
+        assert!(
+            console.get(path, &ANN[..1]).await.text.contains("ticket 7"),
+            "{path}"
+        );
+    }
+    process.stop().await;
+}

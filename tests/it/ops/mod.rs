@@ -7,6 +7,7 @@
     reason = "a test should panic where it fails"
 )]
 
+mod ack;
 pub mod audit;
 mod balance;
 mod bounces;

@@ -13,7 +13,7 @@ async fn counts(world: &World) -> Vec<String> {
 }
 
 /// The sum of `count` in the lines that have this text.
-fn logged(log: &str, text: &str) -> u64 {
+pub(super) fn logged(log: &str, text: &str) -> u64 {
     let lines = log
         .lines()
         .filter(|line| line.contains("refused at intake") && line.contains(text));
@@ -134,7 +134,8 @@ async fn counts_share_a_row_per_hour_and_last_a_day() {
     let old = "insert into intake_refusal values
         ('sms', 'bad_key', now() - interval '24 hours', 10), ('sms', 'bad_key', now() - interval '25 hours', 100)";
     sqlx::query(old).execute(pool).await.unwrap();
-    let refused = async || ledger.intake_refusals(&["sms".into()]).await.unwrap()[0].refused();
+    let refused =
+        async || ledger.intake_refusals(&["sms".into()], None).await.unwrap()[0].refused();
     assert_eq!(refused().await, 10);
     for _ in 0..5 {
         let counts = [(("sms".into(), "bad_key"), 1)].into();

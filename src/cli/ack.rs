@@ -1,0 +1,89 @@
+//! `nuncio ack`.
+
+use clap::Args;
+use serde_json::json;
+
+use crate::cli::OperatorArg;
+use crate::cli::exit::{DONE, NOT_CHANGED};
+use crate::cli::terminal::Terminal;
+use crate::config::ConfiguredNames;
+use crate::domain::health::acknowledgement::{ACKNOWLEDGEABLE, Acknowledgement};
+use crate::domain::sanitize::sanitize;
+use crate::ledger::Ledger;
+use crate::ops::ack::AckRequest;
+use crate::ops::status::findings::HealthFinding;
+use crate::ops::{OpsError, operator};
+
+/// Acknowledge a finding that you have handled, which ends it and its alert.
+///
+/// From then on it counts only newer messages, and `silent` rests until the channel has sent again. A finding about a
+/// present state, such as `parked`, cannot be acknowledged. Exits with 3 if no current finding matches.
+#[derive(Clone, Debug, Args)]
+pub struct AckArgs {
+    /// The finding's code, such as bounces. `nuncio list --stuck` shows the whole command.
+    code: String,
+    /// The finding's channel.
+    #[arg(long, value_name = "NAME")]
+    channel: Option<String>,
+    /// The finding's provider.
+    #[arg(long, value_name = "NAME")]
+    provider: Option<String>,
+    /// What was done about it, for other operators and the audit log.
+    #[arg(long, value_name = "TEXT", value_parser = operator::text)]
+    reason: String,
+    #[command(flatten)]
+    operator: OperatorArg,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) async fn run(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    args: &AckArgs,
+    terminal: &mut Terminal<'_>,
+) -> Result<u8, OpsError> {
+    let request = AckRequest {
+        code: &args.code,
+        channel: args.channel.as_deref(),
+        provider: args.provider.as_deref(),
+        by: &args.operator.by,
+        reason: &args.reason,
+    };
+    let acknowledged = request.apply(ledger, names).await?;
+    if args.json {
+        terminal.print_json(&json!({ "acknowledged": acknowledged }))?;
+    } else if acknowledged.is_empty() {
+        terminal.print("No current finding matches. Give its --channel or --provider, as `nuncio list --stuck` shows.\n")?;
+    } else {
+        terminal.print(&String::from_iter(acknowledged.iter().map(render)))?;
+    }
+    Ok(if acknowledged.is_empty() {
+        NOT_CHANGED
+    } else {
+        DONE
+    })
+}
+
+pub(super) fn render(ack: &Acknowledgement) -> String {
+    let [headline, by, reason] =
+        [&ack.headline, &ack.by, &ack.reason].map(|text| sanitize(text, usize::MAX));
+    let at = ack.at.format("%F %R UTC");
+    format!("Acknowledged: {headline}\n  By {by} at {at}: {reason}\n")
+}
+
+/// The line that shows how to acknowledge a finding, if that is possible.
+pub(super) fn hint(finding: &HealthFinding) -> Option<String> {
+    let code = finding.code;
+    let flags: String = [
+        ("channel", &finding.channel),
+        ("provider", &finding.provider),
+    ]
+    .into_iter()
+    .filter_map(|(flag, name)| Some(format!(" --{flag} {}", name.as_ref()?)))
+    .collect();
+    ACKNOWLEDGEABLE
+        .contains(&code)
+        .then(|| format!("  Once handled: nuncio ack {code}{flags} --reason TEXT\n"))
+}

@@ -1,0 +1,74 @@
+//! Acknowledges findings that an operator has handled.
+
+use super::status::{StatusSection, StatusSnapshot};
+use super::{OpsError, names};
+use crate::config::ConfiguredNames;
+use crate::domain::health::FindingCode;
+use crate::domain::health::acknowledgement::{ACKNOWLEDGEABLE, Acknowledgement};
+use crate::ledger::Ledger;
+use crate::ledger::query::filter::Filter;
+
+/// Which findings to acknowledge, by whom and why.
+pub(crate) struct AckRequest<'a> {
+    pub code: &'a str,
+    pub channel: Option<&'a str>,
+    pub provider: Option<&'a str>,
+    pub by: &'a str,
+    pub reason: &'a str,
+}
+
+impl AckRequest<'_> {
+    /// Acknowledges the current findings that match. The result is empty if there are none.
+    pub(crate) async fn apply(
+        &self,
+        ledger: &Ledger,
+        names: &ConfiguredNames,
+    ) -> Result<Vec<Acknowledgement>, OpsError> {
+        let code = self.parse_code()?;
+        names::require_exist(ledger, names, self.channel, self.provider).await?;
+        let sections = [StatusSection::Outages, StatusSection::Health];
+        let status = StatusSnapshot::read(ledger, names, &Filter::default(), &sections).await?;
+        let mut acknowledged = Vec::new();
+        for finding in status.findings(names) {
+            if finding.code != code
+                || !self.matches(finding.channel.as_deref(), finding.provider.as_deref())
+            {
+                continue;
+            }
+            let ack = Acknowledgement {
+                code,
+                channel: finding.channel,
+                provider: finding.provider,
+                headline: finding.headline,
+                at: status.health.now.unwrap_or_default(),
+                by: self.by.to_owned(),
+                reason: self.reason.to_owned(),
+            };
+            ledger.acknowledge(&ack).await?;
+            acknowledged.push(ack);
+        }
+        Ok(acknowledged)
+    }
+
+    fn matches(&self, channel: Option<&str>, provider: Option<&str>) -> bool {
+        match (self.channel, self.provider) {
+            (Some(_), None) => self.channel == channel,
+            (None, Some(_)) => self.provider == provider,
+            both => both == (channel, provider),
+        }
+    }
+
+    fn parse_code(&self) -> Result<FindingCode, OpsError> {
+        let problem = match FindingCode::from_name(self.code) {
+            Some(code) if ACKNOWLEDGEABLE.contains(&code) => return Ok(code),
+            Some(code) => {
+                format!("{code} describes a present state, and ends when its cause is fixed")
+            }
+            None => format!("no finding has the code {:?}", self.code),
+        };
+        let codes = ACKNOWLEDGEABLE.map(FindingCode::as_str).join(", ");
+        Err(OpsError::Usage(format!(
+            "{problem}; these can be acknowledged: {codes}"
+        )))
+    }
+}
