@@ -339,6 +339,14 @@ groups:
           summary: "Provider {{ $labels.provider }} keeps refusing messages of channel {{ $labels.channel }}{{ with $labels.country }} to {{ . }}{{- end }}"
           runbook_url: runbook.md#task-most-messages-are-refused
 
+      - alert: NuncioSilent
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="silent"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Channel {{ $labels.channel }} sends less than a tenth of what it usually does"
+          runbook_url: runbook.md#task-a-channel-is-silent
+
       - alert: NuncioLongPause
         expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="long_pause"}) > 0
         labels: { severity: ticket }

@@ -551,10 +551,12 @@ tests:
       - { series: 'nuncio_health_finding{job="n",instance="a",code="channel_failing",level="critical",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="refusals",level="warning",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="long_pause",level="warning",channel="mail"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="silent",level="warning",channel="news"}', values: "1x20" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
-        eval_time: 3m
+        eval_time: 6m
         exp_samples:
           - { labels: '{alertname="NuncioChannelFailing",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioLongPause",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioRefusals",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioSilent",severity="ticket"}', value: 1 }
