@@ -147,7 +147,7 @@ impl Case {
     }
 
     /// The `doubt_age` at which it is resent without evidence. `resend.within` hastens only the first resend, so that an
-    /// outage does not use up the others. Those wait at most half of the remaining lifetime.
+    /// outage does not use up the others. One that would miss the expiry waits half of the remaining lifetime.
     #[must_use]
     pub fn deadline(&self) -> Option<Duration> {
         if !self.may_be_doubled() || self.in_gap {
@@ -157,13 +157,18 @@ impl Case {
             return self.resends.deadline(self.lifetime);
         }
         let end = self.lifetime?;
-        let last_request = self.doubt_age.saturating_sub(self.last_request_age);
+        // Replays must not postpone it. Where they are possible, each resend starts a send key.
+        let since_resend = match self.capability.dedupe.window() {
+            Some(_) => self.key_age,
+            None => self.last_request_age,
+        };
+        let last_resend = self.doubt_age.saturating_sub(since_resend);
         // No earlier than without a deadline, if that is in time: the resends then outlast the same outages.
         let usual = (0..=self.possible_duplicates)
             .map(|before| self.usual_resend(before))
             .take_while(|usual| *usual < end)
             .last();
-        usual.max(Some(last_request.saturating_add(end) / 2))
+        usual.max(Some(last_resend.saturating_add(end) / 2))
     }
 
     /// The earliest `doubt_age` of a resend that follows this many others, if there is no deadline.

@@ -158,3 +158,17 @@ fn absence_just_after_a_replay_in_doubt_is_no_proof() {
     });
     assert_eq!(decide(&case), Verdict::SendAgain { new_key: true });
 }
+
+#[test]
+fn failed_replays_do_not_postpone_a_later_resend() {
+    let case = Case {
+        lifetime: Some(10 * MINUTE),
+        possible_duplicates: 1,
+        key_age: 4 * MINUTE,
+        last_request_age: Duration::ZERO,
+        has_spare: true,
+        provider_is_failing: true,
+        ..aged(360, REPLAY, Lookup::None, unknown(Doubt::Timeout, None))
+    };
+    assert_eq!(decide(&case), Verdict::SendAgain { new_key: true });
+}
