@@ -470,13 +470,9 @@ groups:
           summary: "Receipts from provider {{ $labels.provider }} contradict the ledger: {{ $labels.result }}"
           runbook_url: runbook.md#task-a-receipt-contradicts-a-decision
 
-      # Anyone can fail authentication, so that counts only with its finding.
+      # Scanners occasionally hit every public URL. There is no finding while some receipts still arrive.
       - alert: NuncioReceiptsRefused
-        expr: |
-          sum by (cluster, namespace, job, provider, reason) (increase(nuncio_receipts_refused_total{reason!="forged"}[1h])) > 10
-          or
-          sum by (cluster, namespace, job, provider, reason) (increase(nuncio_receipts_refused_total[1h])) > 10
-          and on (cluster, namespace, job, provider) nuncio_health_finding{code="receipts_rejected"} > 0
+        expr: sum by (cluster, namespace, job, provider, reason) (increase(nuncio_receipts_refused_total[1h])) > 10
         labels: { severity: ticket }
         annotations:
           summary: "Receipts for provider {{ $labels.provider }} are being rejected: {{ $labels.reason }}"

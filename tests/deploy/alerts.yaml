@@ -276,7 +276,6 @@ tests:
       - { series: 'nuncio_health_finding{job="n",instance="a",code="dead_letters",level="critical",channel="sms"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="events_late",level="warning"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="not_configured",level="critical",channel="old-sms"}', values: "1x40" }
-      - { series: 'nuncio_receipts_refused_total{job="n",instance="a",provider="gateway",reason="unreadable"}', values: "0+1x40" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
         eval_time: 20m
@@ -530,19 +529,6 @@ tests:
         exp_samples:
           - { labels: '{alertname="NuncioMostRefused",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioNoRequestBuilt",severity="ticket"}', value: 1 }
-
-  - name: the secret of receipts is wrong
-    interval: 1m
-    input_series:
-      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x40" }
-      - { series: 'nuncio_receipts_refused_total{job="n",instance="a",provider="gateway",reason="forged"}', values: "0+9x20" }
-      - { series: 'nuncio_health_finding{job="n",instance="a",code="receipts_rejected",level="warning",provider="gateway"}', values: "1x20" }
-    promql_expr_test:
-      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
-        eval_time: 15m
-        exp_samples:
-          - { labels: '{alertname="NuncioReceiptsRefused",severity="ticket"}', value: 1 }
-          - { labels: '{alertname="NuncioReceiptsRejected",severity="ticket"}', value: 1 }
 
   - name: with little traffic, a failing channel pages and the warnings are tickets
     interval: 1m

@@ -103,7 +103,7 @@ macro_rules! matching {
                 and ($30::text is null or case $30
                     when 'due' then due_at <= now()
                     when 'retrying' then due_at > now()
-                        and (sends > 0 or attempt > 1 and (select true from error_detail d
+                        and (sends > 0 or attempt > 1 and (select true from failed_request d
                             where d.notification_id = n.id and d.attempt = n.attempt limit 1))
                         and greatest(accepted_at, send_at) < now() - interval '15 minutes'
                     when 'resolving' then doubt_since is not null or lease_end(due_at, last_request_at) <= now()

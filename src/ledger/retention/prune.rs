@@ -201,8 +201,8 @@ impl Ledger {
         self.fetch_one(query).await
     }
 
-    /// Deletes up to `limit` error details and as many receipt codes of pruned notifications. Returns whether there
-    /// may be more.
+    /// Deletes up to `limit` each of the error details, failed requests and receipt codes of pruned notifications.
+    /// Returns whether there may be more.
     pub async fn prune_error_details(
         &self,
         age: Duration,
@@ -217,6 +217,13 @@ impl Ledger {
                         and not exists (select from entry where id = d.notification_id)
                     limit $2))
                 returning 1
+             ), requests as (
+                delete from failed_request where notification_id = any(array(
+                    select notification_id from failed_request r
+                    where last_at < now() - make_interval(secs => $1)
+                        and not exists (select from entry where id = r.notification_id)
+                    limit $2))
+                returning 1
              ), codes as (
                 delete from receipt_code where ctid = any(array(
                     select ctid from receipt_code c
@@ -225,7 +232,8 @@ impl Ledger {
                     limit $2))
                 returning 1
              )
-             select greatest((select count(*) from details), (select count(*) from codes)) as "deleted!""#,
+             select greatest((select count(*) from details), (select count(*) from codes),
+                (select count(*) from requests)) as "deleted!""#,
             seconds(age),
             i64::from(limit),
         );

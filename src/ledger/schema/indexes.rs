@@ -19,7 +19,7 @@ struct ConcurrentIndex {
     statement: &'static str,
 }
 
-static INDEXES: [ConcurrentIndex; 8] = [
+static INDEXES: [ConcurrentIndex; 7] = [
     ConcurrentIndex {
         name: "entry_tried",
         statement: include_str!("../../../migrations/long/entry_tried.sql"),
@@ -47,10 +47,6 @@ static INDEXES: [ConcurrentIndex; 8] = [
     ConcurrentIndex {
         name: BY_END,
         statement: include_str!("../../../migrations/long/entry_unsent.sql"),
-    },
-    ConcurrentIndex {
-        name: "error_detail_open",
-        statement: include_str!("../../../migrations/long/error_detail_open.sql"),
     },
 ];
 

@@ -78,7 +78,7 @@ impl Ledger {
                     count(*) filter (where phase = 'queued' and due_at > now()
                         and greatest(accepted_at, send_at) < now() - interval '15 minutes'
                         -- A failed connection is no send. `attempt` spares the lookup for a closed send window.
-                        and (sends > 0 or attempt > 1 and (select true from error_detail d
+                        and (sends > 0 or attempt > 1 and (select true from failed_request d
                             where d.notification_id = n.id and d.attempt = n.attempt limit 1))) as retrying,
                     count(*) filter (where phase = 'parked') as parked,
                     count(*) filter (where phase = 'sending' and due_at > now()) as later,

@@ -23,8 +23,8 @@ pub struct FailedRequests {
 }
 
 impl Ledger {
-    /// The failed requests of the last day, for each of these channels that had one after `active_since`. Omits
-    /// notifications that were already failing while another was accepted.
+    /// The failures that began within the last day, for each of these channels that still retries one, or had one after
+    /// `active_since`. Omits notifications that were already failing while another was accepted.
     pub async fn failed_requests(
         &self,
         channels: &[String],
@@ -33,24 +33,24 @@ impl Ledger {
         let query = sqlx::query_as!(
             FailedRequests,
             r#"with active as materialized (
-                select name, coalesce((select max(at) from stats_rollup
+                -- Statistics have only the minute of the last acceptance, so failures count from its end.
+                select name, coalesce((select max(at) + interval '1 minute' from stats_rollup
                     where seconds = 60 and detail = 0 and at > now() - interval '1 day' and channel = name and count > 0
                         and status in ('sent', 'forwarded', 'delivered', 'undelivered', 'bounced', 'complained')
-                    ), '-infinity') as accepted
+                    ), now() - interval '1 day') as since
                 from unnest($1::text[]) name
-                where (select max(at) from error_detail where channel = name and status in ('queued', 'sending')) > $2
+                where (select max(first_at) from failed_request where channel = name) > now() - interval '1 day'
              )
-             select name as "channel!", min(began) as "first_at!", max(d.at) as "last_at!",
-                (array_agg(d.reason order by d.at desc))[1] as "reason!",
-                (array_agg(e.key order by d.at desc))[1] as "key!", count(distinct e.id) as "messages!",
-                count(distinct e.id) filter (where e.phase = 'queued' and e.due_at > now()) as "retrying!"
+             select name as "channel!", min(first_at) as "first_at!", max(last_at) as "last_at!",
+                (array_agg(reason order by last_at desc))[1] as "reason!",
+                (array_agg(e.key order by last_at desc))[1] as "key!", count(*) as "messages!",
+                count(*) filter (where e.phase = 'queued' and e.due_at > now()) as "retrying!"
              from active cross join lateral (
-                with failed as not materialized (select * from error_detail where channel = name
-                    and status in ('queued', 'sending') and at >= greatest(accepted, now() - interval '1 day'))
-                (table failed order by at limit $3) union (table failed order by at desc limit $3)) d
-             cross join lateral (select * from entry where id = d.notification_id and phase <> 'sent' limit 1) e
-             join lateral (select min(at) as began from error_detail where notification_id = e.id) b on began >= accepted
-             group by name"#,
+                with failed as not materialized (select * from failed_request where channel = name and first_at >= since)
+                (table failed order by first_at limit $3) union (table failed order by first_at desc limit $3)) f
+             cross join lateral (select * from entry where id = f.notification_id and phase <> 'sent' limit 1) e
+             group by name
+             having bool_or(last_at > $2 or e.phase = 'sending' or e.phase = 'queued' and e.attempt = f.attempt)"#,
             channels,
             active_since,
             MAX_REQUESTS,

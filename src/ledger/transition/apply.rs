@@ -157,14 +157,15 @@ impl Ledger {
                     select provider_id, id, now() from done
                     where provider_id is not null and has_send_key_reference is not true
                 ), explained as (
-                    insert into error_detail (notification_id, attempt, status, at, reason, code, channel)
-                    select id, attempt, becomes, now(), reason, error_code, channel from done where reason is not null
-                ), replaced as (
-                    -- Retries can be endless, so only the first and the latest failed request are kept.
-                    delete from error_detail where ctid = any(array(select d.ctid from done, lateral (
-                        select ctid from error_detail where notification_id = done.id
-                            and (status in ('queued', 'sending')) is true order by at offset 1) d
-                        where reason is not null and becomes in ('queued', 'sending')))
+                    insert into error_detail (notification_id, attempt, status, at, reason, code)
+                    select id, attempt, becomes, now(), reason, error_code from done
+                    where reason is not null and becomes not in ('queued', 'sending')
+                ), failing as (
+                    insert into failed_request (notification_id, channel, attempt, reason)
+                    select distinct on (id) id, channel, attempt, reason from done
+                    where reason is not null and becomes in ('queued', 'sending')
+                    on conflict (notification_id) do update set
+                        last_at = now(), attempt = excluded.attempt, reason = excluded.reason
                 ), restarted as (
                     -- An operator's resend tries every provider again.
                     delete from refusal where notification_id = any(array(

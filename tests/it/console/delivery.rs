@@ -207,7 +207,7 @@ async fn the_overview_has_one_row_per_active_channel_and_its_figures_are_links()
     assert_eq!(html.matches(">sms</a>").count(), 1);
     assert!(!active.contains(">unused</a>") && idle.contains(">unused</a>"));
     for (label, shown) in [
-        ("Sent", "8 notifications"),
+        ("Sent", ">8</a>"),
         ("Undelivered", "3 notifications"),
         ("Refused at intake", "2 <code>too_large"),
     ] {

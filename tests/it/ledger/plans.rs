@@ -144,7 +144,6 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
     let by_key: BTreeSet<String> = set(&["entry_pkey"]);
     let by_key_record_or_line: BTreeSet<String> = set(&[
         "entry_pkey",
-        "error_detail_of_notification",
         "history_of_notification",
         "provider_message_id",
         "refusal_pkey",

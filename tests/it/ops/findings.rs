@@ -138,9 +138,6 @@ async fn one_message_that_cannot_connect_is_critical_until_another_is_accepted()
     })
     .await;
     worker.stop().await;
-    let kept = sqlx::query_scalar("select reason from error_detail").fetch_all(&h.pool);
-    let kept: Vec<String> = kept.await.unwrap();
-    assert_eq!(kept, ["unreachable"; 2]);
     // On a slow machine, there were enough failures to trip the breaker.
     execute(&h, "delete from closed_provider").await;
     assert_eq!(findings(&list(&world, &config).await), NONE);
@@ -152,7 +149,7 @@ async fn one_message_that_cannot_connect_is_critical_until_another_is_accepted()
     .await;
     execute(
         &h,
-        "update error_detail set at = now() - interval '16 min' where attempt = 1",
+        "update failed_request set first_at = now() - interval '20 min', last_at = now() - interval '11 min'",
     )
     .await;
     let both = ["critical channel_failing - 1", "warning retrying - 1"];
@@ -161,6 +158,10 @@ async fn one_message_that_cannot_connect_is_critical_until_another_is_accepted()
         collect(&h).await;
         assert_eq!(findings(&list(&world, &config).await), expected);
     }
+    let same_minute = "update failed_request set last_at = now(),
+        first_at = (select date_trunc('minute', max(settled_at)) from entry)";
+    execute(&h, same_minute).await;
+    assert_eq!(findings(&list(&world, &config).await), both[1..]);
     assert!(h.list(&["--phase", "retrying"]).await.contains("code/1"));
 }
 

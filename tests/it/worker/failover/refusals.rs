@@ -227,7 +227,7 @@ async fn unsupported_destinations_fail_over_or_fail_without_tripping_the_breaker
         (second.state().accepted.len() == 19).then_some(())
     })
     .await;
-    let codes = "select reason || ' ' || code from error_detail where status <> 'queued'";
+    let codes = "select reason || ' ' || code from error_detail";
     let codes: Vec<String> = sqlx::query_scalar(codes)
         .fetch_all(&world.database.pool)
         .await
