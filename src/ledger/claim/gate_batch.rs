@@ -193,24 +193,24 @@ impl Ledger {
                 provider_paused as "provider_paused!", range_blocked as "range_blocked!", now() as "now!",
                 quota_states[n] as quota, states[n] as budget, charged_period
             from facts, limits order by n"#,
-            &*terms.channel,
-            terms.provider.as_deref(),
-            terms.suppression.map(Kind::as_str),
-            terms.category.as_deref(),
+            &*terms.channel,                                // $1
+            terms.provider.as_deref(),                      // $2
+            terms.suppression.map(Kind::as_str),            // $3
+            terms.category.as_deref(),                      // $4
             &column(queries, |it| it.request.notification), // $5
-            &column(queries, |it| key.hash(&it.to)),
-            &column(queries, |it| Some(&*it.to).filter(|to| !to.contains('@'))) as _,
-            &column(queries, |it| it.position.as_ref().map(|it| &*it.0)) as _,
-            &column(queries, |it| it.position.as_ref().map(|it| it.1)) as _,
-            &column(queries, |it| it.reserves), // $10
-            &column(queries, |it| it.units.map(i64::from)) as _,
-            &column(queries, |it| i64::from(it.request.sends)),
-            &column(queries, |it| i64::from(it.request.attempt)),
-            terms.per_recipient.map(|it| i64::from(it.limit)),
+            &column(queries, |it| key.hash(&it.to)),        // $6
+            &column(queries, |it| Some(&*it.to).filter(|to| !to.contains('@'))) as _, // $7
+            &column(queries, |it| it.position.as_ref().map(|it| &*it.0)) as _, // $8
+            &column(queries, |it| it.position.as_ref().map(|it| it.1)) as _, // $9
+            &column(queries, |it| it.reserves),             // $10
+            &column(queries, |it| it.units.map(i64::from)) as _, // $11
+            &column(queries, |it| i64::from(it.request.sends)), // $12
+            &column(queries, |it| i64::from(it.request.attempt)), // $13
+            terms.per_recipient.map(|it| i64::from(it.limit)), // $14
             terms.per_recipient.map(|it| seconds(it.period)), // $15
-            terms.budget.map(|it| i64::from(it.limit)),
-            terms.budget.map(period_seconds),
-            seconds(terms.keep_charge),
+            terms.budget.map(|it| i64::from(it.limit)),     // $16
+            terms.budget.map(period_seconds),               // $17
+            seconds(terms.keep_charge),                     // $18
         );
         let read = self.run(async |connection| {
             let read_at = Instant::now();

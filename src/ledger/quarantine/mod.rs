@@ -240,20 +240,20 @@ impl Ledger {
              group by queue, reason order by queue, reason
              on conflict (queue, reason) do update set bytes = k.bytes + excluded.bytes)
              select queue, reason from kept where digest = $14 and is_new",
-            &rows.queues,
-            &rows.reasons,
-            &rows.details,
-            &rows.bodies,
-            &rows.sizes,
-            &rows.hashes,
-            &rows.message_ids as &[Option<String>],
-            &rows.content_types as &[Option<String>],
-            &rows.sources as &[Option<String>],
-            &rows.event_ids as &[Option<String>],
-            &rows.digests,
-            &rows.occurrence_times as &[Option<DateTime<Utc>>],
-            &rows.seen,
-            &OVERFLOW_DIGEST[..],
+            &rows.queues, // $1
+            &rows.reasons, // $2
+            &rows.details, // $3
+            &rows.bodies, // $4
+            &rows.sizes, // $5
+            &rows.hashes, // $6
+            &rows.message_ids as &[Option<String>], // $7
+            &rows.content_types as &[Option<String>], // $8
+            &rows.sources as &[Option<String>], // $9
+            &rows.event_ids as &[Option<String>], // $10
+            &rows.digests, // $11
+            &rows.occurrence_times as &[Option<DateTime<Utc>>], // $12
+            &rows.seen, // $13
+            &OVERFLOW_DIGEST[..], // $14
         );
         let others = self.fetch_all(query).await?.into_iter();
         Ok(others.map(|kind| (kind.queue, kind.reason)).collect())

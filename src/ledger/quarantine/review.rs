@@ -133,17 +133,17 @@ impl Ledger {
                 and in_period(last_at, $5, $6, $7, $8)
                 and ($11::bigint is null or (last_at, id) < ($10::timestamptz, $11))
              order by last_at desc, id desc limit $9"#,
-            ids,
-            &filter.reasons,
-            filter.queue,
-            filter.held,
-            since,
-            since_ago,
-            until,
-            until_ago,
-            limit.map(i64::from),
-            after.map(|(last_at, _)| last_at),
-            after.map(|(_, id)| id),
+            ids,                               // $1
+            &filter.reasons,                   // $2
+            filter.queue,                      // $3
+            filter.held,                       // $4
+            since,                             // $5
+            since_ago,                         // $6
+            until,                             // $7
+            until_ago,                         // $8
+            limit.map(i64::from),              // $9
+            after.map(|(last_at, _)| last_at), // $10
+            after.map(|(_, id)| id),           // $11
         );
         self.fetch_all(query).await
     }

@@ -48,28 +48,28 @@ macro_rules! filtered {
                     $20::timestamptz, id) > ($19, accepted_at, $21))
             order by case when $2 then coalesce(doubt_since, due_at, last_request_at) end, "
                 + $order + ", id limit $22",
-            $filter.ids.as_deref(),
-            $filter.stuck,
-            $filter.channel,
-            $filter.provider,
-            $filter.cause.map(Doubt::as_str),
-            since,
-            since_ago,
-            until,
-            until_ago,
-            send_from,
-            send_from_ago,
-            send_before,
-            send_before_ago,
-            $filter.to,
-            &$filter.recipient_patterns(),
-            $filter.stream,
-            $filter.key_prefix,
-            &metadata_patterns(&$filter.metadata),
-            $filter.after.map(|last| last.doubt_since),
-            $filter.after.map(|last| last.accepted_at),
-            $filter.after.map(|last| last.id),
-            i64::from($limit),
+            $filter.ids.as_deref(),                     // $1
+            $filter.stuck,                              // $2
+            $filter.channel,                            // $3
+            $filter.provider,                           // $4
+            $filter.cause.map(Doubt::as_str),           // $5
+            since,                                      // $6
+            since_ago,                                  // $7
+            until,                                      // $8
+            until_ago,                                  // $9
+            send_from,                                  // $10
+            send_from_ago,                              // $11
+            send_before,                                // $12
+            send_before_ago,                            // $13
+            $filter.to,                                 // $14
+            &$filter.recipient_patterns(),              // $15
+            $filter.stream,                             // $16
+            $filter.key_prefix,                         // $17
+            &metadata_patterns(&$filter.metadata),      // $18
+            $filter.after.map(|last| last.doubt_since), // $19
+            $filter.after.map(|last| last.accepted_at), // $20
+            $filter.after.map(|last| last.id),          // $21
+            i64::from($limit),                          // $22
             $($arguments)*
         )
     }};
@@ -123,16 +123,16 @@ macro_rules! matching {
             "case when $1 is null and cardinality($23) = 1 and 'sent' <> all($23) then entry_phase end desc,
              -- Keeps Postgres from scanning the time index when ids are given.
              case when $1 is null then accepted_at else accepted_at + interval '0' end desc",
-            &$filter.phases as &[Phase],
-            &$filter.deliveries as &[Delivery],
-            $filter.error,
-            $filter.error.as_deref().map(failure::code_pattern),
-            $filter.with_markers,
-            moment_params($filter.ended_since).0,
-            moment_params($filter.ended_since).1,
-            $filter.subset.map(Subset::as_str),
-            &$filter.lossy_limits,
-            &balance::lost_suppressions() as &[&str],
+            &$filter.phases as &[Phase],                         // $23
+            &$filter.deliveries as &[Delivery],                  // $24
+            $filter.error,                                       // $25
+            $filter.error.as_deref().map(failure::code_pattern), // $26
+            $filter.with_markers,                                // $27
+            moment_params($filter.ended_since).0,                // $28
+            moment_params($filter.ended_since).1,                // $29
+            $filter.subset.map(Subset::as_str),                  // $30
+            &$filter.lossy_limits,                               // $31
+            &balance::lost_suppressions() as &[&str],            // $32
         )
     };
 }

@@ -186,17 +186,17 @@ impl Ledger {
             )
             select exists (select from ended) as "is_valid!"
             "#,
-            claim.id,
-            claim.owner,
-            report.as_deref(),
-            findings.as_deref(),
-            result.is_some_and(|it| it.is_continuous),
-            result.and_then(|it| it.scan_from),
-            discrepancies.map(|(from, _)| from),
-            discrepancies.map(|(_, until)| until),
-            complete.map(|it| it.report.since),
-            complete.map(|it| it.report.until),
-            complete.is_some_and(|it| it.report.totals.iter().any(|it| it.log_segments.is_some())),
+            claim.id,                                  // $1
+            claim.owner,                               // $2
+            report.as_deref(),                         // $3
+            findings.as_deref(),                       // $4
+            result.is_some_and(|it| it.is_continuous), // $5
+            result.and_then(|it| it.scan_from),        // $6
+            discrepancies.map(|(from, _)| from),       // $7
+            discrepancies.map(|(_, until)| until),     // $8
+            complete.map(|it| it.report.since),        // $9
+            complete.map(|it| it.report.until),        // $10
+            complete.is_some_and(|it| it.report.totals.iter().any(|it| it.log_segments.is_some())), // $11
         );
         self.fetch_one(query).await
     }

@@ -214,24 +214,24 @@ impl Ledger {
                 and ($16::text is null or domain = $16) and ($17::text is null or prefix = $17)
             group by 1, 2, 3, 4, 5, 6, 7, 8 having sum(count) <> 0 or sum(segments) <> 0
             "#,
-            &seconds,
-            &since,
-            &until,
-            detail,
-            channel,
-            provider,
-            country,
-            error,
-            step,
-            query.scope.channel,
-            query.scope.provider,
-            query.scope.country,
-            query.scope.error,
-            domain,
-            prefix,
-            query.scope.domain,
-            query.scope.prefix,
-            with_destinations,
+            &seconds,             // $1
+            &since,               // $2
+            &until,               // $3
+            detail,               // $4
+            channel,              // $5
+            provider,             // $6
+            country,              // $7
+            error,                // $8
+            step,                 // $9
+            query.scope.channel,  // $10
+            query.scope.provider, // $11
+            query.scope.country,  // $12
+            query.scope.error,    // $13
+            domain,               // $14
+            prefix,               // $15
+            query.scope.domain,   // $16
+            query.scope.prefix,   // $17
+            with_destinations,    // $18
         );
         let mut sums = Sums::new();
         for row in self.fetch_all(statement).await? {

@@ -112,17 +112,17 @@ impl Ledger {
             )
             select version as "version!" from fence
             "#,
-            cursor.version,
-            cursor.counted_from,
-            cursor.counted_until,
-            rows,
-            &changed,
-            &positions,
-            &ids,
-            &accepted,
-            &providers as &[&str],
-            &prefixes as &[Option<&str>],
-            PRECEDENCE_SECONDS,
+            cursor.version,               // $1
+            cursor.counted_from,          // $2
+            cursor.counted_until,         // $3
+            rows,                         // $4
+            &changed,                     // $5
+            &positions,                   // $6
+            &ids,                         // $7
+            &accepted,                    // $8
+            &providers as &[&str],        // $9
+            &prefixes as &[Option<&str>], // $10
+            PRECEDENCE_SECONDS,           // $11
         );
         self.fetch_optional(query).await
     }

@@ -225,21 +225,21 @@ impl Ledger {
                 select id, 2 * position as position from urgent
                 union all select id, 2 * position + case when $12 then -1 else 1 end from fresh) merged
              order by position limit 2 * $11"#,
-            &names as &[&str],
-            &paused,
-            &within,
-            selection.provider,
-            step,
-            selection.replay_window.map(seconds),
-            selection.retention.map(seconds),
-            seconds(selection.log_failing_for),
-            selection.due_by,
-            EMPTY_READS.cast_signed(),
-            i64::from(limit),
-            newest_first,
-            &resends,                         // $13
-            &resend_within as &[Option<f64>], // $14
-            &has_spare,                       // $15
+            &names as &[&str],                    // $1
+            &paused,                              // $2
+            &within,                              // $3
+            selection.provider,                   // $4
+            step,                                 // $5
+            selection.replay_window.map(seconds), // $6
+            selection.retention.map(seconds),     // $7
+            seconds(selection.log_failing_for),   // $8
+            selection.due_by,                     // $9
+            EMPTY_READS.cast_signed(),            // $10
+            i64::from(limit),                     // $11
+            newest_first,                         // $12
+            &resends,                             // $13
+            &resend_within as &[Option<f64>],     // $14
+            &has_spare,                           // $15
         );
         let mut ids = self.fetch_all(query).await?;
         let mut seen = HashSet::new();

@@ -287,18 +287,18 @@ impl Ledger {
                     > ($10 /* after.doubt_since */, accepted_at, $12 /* after.id */))
             order by coalesce(doubt_since, accepted_at), accepted_at desc, id limit $7
             "#,
-            channels,
-            filter.provider,
-            since,
-            since_ago,
-            until,
-            until_ago,
-            i64::from(limit),
-            MAX_ORPHANS,
-            ids.as_deref(),
-            filter.after.map(|last| last.doubt_since),
-            filter.after.map(|last| last.accepted_at),
-            filter.after.map(|last| last.id),
+            channels,                                  // $1
+            filter.provider,                           // $2
+            since,                                     // $3
+            since_ago,                                 // $4
+            until,                                     // $5
+            until_ago,                                 // $6
+            i64::from(limit),                          // $7
+            MAX_ORPHANS,                               // $8
+            ids.as_deref(),                            // $9
+            filter.after.map(|last| last.doubt_since), // $10
+            filter.after.map(|last| last.accepted_at), // $11
+            filter.after.map(|last| last.id),          // $12
         );
         self.fetch_all(query).await
     }

@@ -63,17 +63,17 @@ impl Ledger {
              ) as "is_reader!"
              -- A report is not worth a wait for the disk or a standby.
              from set_config('synchronous_commit', 'off', true)"#,
-            outbox,
-            self.process.text(),
-            scope,
-            is_eligible,
-            seconds(report.poll_interval),
-            waiting.map(|rows| rows.count.cast_signed()),
-            waiting.map(|rows| seconds(rows.oldest)),
-            report.is_restricted,
-            report.error.as_deref(),
-            seconds(READER_TIMEOUT),
-            seconds(PROCESS_RETENTION),
+            outbox,                                       // $1
+            self.process.text(),                          // $2
+            scope,                                        // $3
+            is_eligible,                                  // $4
+            seconds(report.poll_interval),                // $5
+            waiting.map(|rows| rows.count.cast_signed()), // $6
+            waiting.map(|rows| seconds(rows.oldest)),     // $7
+            report.is_restricted,                         // $8
+            report.error.as_deref(),                      // $9
+            seconds(READER_TIMEOUT),                      // $10
+            seconds(PROCESS_RETENTION),                   // $11
         );
         self.fetch_one(query).await
     }

@@ -187,19 +187,19 @@ impl Ledger {
             )
             select id, phase as "phase: Phase" from dequeued
             "#,
-            channel,
-            &names as &[&str],
-            &holders as &[Option<Uuid>],
-            &check_times as _,
-            &ids as &[Option<Uuid>],
-            &seqs as &[Option<i64>],
-            &leaves,
-            &takes,
-            &delays as &[Option<f64>],
-            &details as &[Option<&str>],
-            known.heartbeat.identity,
-            FENCE,
-            transition!(Queued => Sending) as Phase,
+            channel,                                 // $1
+            &names as &[&str],                       // $2
+            &holders as &[Option<Uuid>],             // $3
+            &check_times as _,                       // $4
+            &ids as &[Option<Uuid>],                 // $5
+            &seqs as &[Option<i64>],                 // $6
+            &leaves,                                 // $7
+            &takes,                                  // $8
+            &delays as &[Option<f64>],               // $9
+            &details as &[Option<&str>],             // $10
+            known.heartbeat.identity,                // $11
+            FENCE,                                   // $12
+            transition!(Queued => Sending) as Phase, // $13
         );
         let left = self.fetch_all(query).await?;
         Ok(left.into_iter().map(|row| (row.id, row.phase)).collect())

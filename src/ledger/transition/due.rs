@@ -294,23 +294,23 @@ impl Ledger {
                     (first_request_at = now()) is true as "starts_window!",
                     extract(epoch from expires_at - now())::float8 as expires_in
                 from claimed"#,
-                &**of.channel,
-                i64::try_from(of.limit).unwrap_or(i64::MAX),
-                of.token,
-                of.unavailable as &[&str],
-                seconds(of.lease),
-                of.suppression.map(Kind::as_str),
-                list.inner(),
-                list.outer(),
-                of.in_order,
-                known.heartbeat.identity,
-                of.only,
-                transition!(Queued => Sending) as Phase,
-                transition!(Queued => Unconfirmed) as Phase,
-                transition!(Queued => Expired) as Phase,
-                transition!(Queued => Superseded) as Phase,
-                transition!(Queued => Suppressed) as Phase,
-                of.skips_reschedulable,
+                &**of.channel, // $1
+                i64::try_from(of.limit).unwrap_or(i64::MAX), // $2
+                of.token, // $3
+                of.unavailable as &[&str], // $4
+                seconds(of.lease), // $5
+                of.suppression.map(Kind::as_str), // $6
+                list.inner(), // $7
+                list.outer(), // $8
+                of.in_order, // $9
+                known.heartbeat.identity, // $10
+                of.only, // $11
+                transition!(Queued => Sending) as Phase, // $12
+                transition!(Queued => Unconfirmed) as Phase, // $13
+                transition!(Queued => Expired) as Phase, // $14
+                transition!(Queued => Superseded) as Phase, // $15
+                transition!(Queued => Suppressed) as Phase, // $16
+                of.skips_reschedulable, // $17
             )
             .fetch_all(connection)
             .await?;
