@@ -13,21 +13,21 @@
 //! | step | module | what happens |
 //! |---|---|---|
 //! | read | [`broker::consumer`], [`broker::session`] | deliveries are batched, each with a send slot |
-//! | decode | [`intake::decode`] | bytes become a [`domain::notification::Notification`], or are quarantined |
+//! | decode | [`intake::decode`] | bytes become a [`domain::message::notification::Notification`], or are quarantined |
 //! | render | [`provider`] | the adapter builds the request, and its bytes are hashed |
 //! | claim | [`ledger::claim`] | one committed statement finds it claimed, queued, a duplicate or a conflict |
 //! | ack | [`broker::session`] | one frame acknowledges the batch, after the commit and before any request |
 //! | send | [`worker::send`], `worker::admission` | the circuit breaker ([`worker::breakers`]), the limiter ([`worker::limiter`]) and the gate ([`domain::gate`]) admit one request through [`provider::client`] |
-//! | decide | [`domain::settle`] | a pure function of attempt and outcome, after [`domain::attribution`] has separated account faults from message faults |
+//! | decide | [`domain::send::settle`] | a pure function of attempt and outcome, after [`domain::send::attribution`] has separated account faults from message faults |
 //! | settle | [`worker::settler`], [`ledger::transition`] | a batched compare-and-set, checked against the table in [`domain::phase`] |
 //!
 //! Everything else joins this path:
 //!
 //! - [`api`], [`submission`] (SMTP) and [`outbox`] enter at "decode" through [`intake::submit`], and respond after the claim.
-//! - Retries and scheduled rows ([`worker::due`]) enter at "render", for the provider that [`domain::route`] selects.
+//! - Retries and scheduled rows ([`worker::due`]) enter at "render", for the provider that [`domain::send::route`] selects.
 //! - Ordered channels claim only the newest message of a stream ([`ledger::stream::latest`]), or one at a time
 //!   ([`worker::strict_order`]).
-//! - The [`resolver`] takes over rows whose lease has expired, gathers evidence, and decides with [`domain::resolve`].
+//! - The [`resolver`] takes over rows whose lease has expired, gathers evidence, and decides with [`domain::evidence::resolve`].
 //!   Its replays take the step "send". [`resolver::reconcile`] compares a provider's whole log with the ledger.
 //! - [`receipts`] records delivery reports, which are evidence too. [`events`] reports results to the application.
 //! - Operators decide the rest through [`ops`], from the [`cli`] or the [`console`]. [`import`] reads their files.

@@ -18,7 +18,7 @@ static DATABASE: LazyLock<ZoneDatabase> = LazyLock::new(|| {
 
 static UTC_RULES: Rules = Rules::UTC;
 
-/// A named time zone. [`crate::domain::wall_clock`] converts times with it.
+/// A named time zone. [`crate::domain::gate::wall_clock`] converts times with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeZone {
     name: &'static str,

@@ -3,11 +3,11 @@
 //! An input is a line `channel|message id|content type|event source|event id|time|content encoding`, then the body.
 
 use nuncio::config::Channel;
-use nuncio::domain::identity::notification_id;
-use nuncio::domain::mailbox::{address, breaks_header, mailbox};
-use nuncio::domain::notification::{Kind, Notification};
+use nuncio::domain::message::identity::notification_id;
+use nuncio::domain::message::notification::{Kind, Notification};
+use nuncio::domain::message::segments::segments;
+use nuncio::domain::recipient::mailbox::{address, breaks_header, mailbox};
 use nuncio::domain::recipient::phone;
-use nuncio::domain::segments::segments;
 use nuncio::intake::decode::{MAX_BODY_BYTES, MAX_NAME_BYTES, Rejection, decode};
 use nuncio::intake::envelope::Envelope;
 use nuncio::provider::Message;

@@ -1,7 +1,7 @@
 //! The evidence that a lookup needs for "found" or "absent".
 
 use chrono::{DateTime, Utc};
-use nuncio::domain::outcome::LookupResult;
+use nuncio::domain::send::outcome::LookupResult;
 use nuncio::provider::{LookupQuery, Response};
 use serde_json::Value;
 

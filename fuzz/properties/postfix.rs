@@ -3,7 +3,7 @@
 //! The corpus was written by Postfix 3.7, one case per file.
 
 use chrono::DateTime;
-use nuncio::domain::receipt::Delivery;
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::import::postfix::read_all;
 
 /// Panics if a property is violated. Returns the result of each record.

@@ -8,8 +8,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use nuncio::config::{self, Channel};
-use nuncio::domain::error_code;
-use nuncio::domain::outcome::{LookupResult, Outcome};
+use nuncio::domain::send::error_code;
+use nuncio::domain::send::outcome::{LookupResult, Outcome};
 use nuncio::provider::listing::PageQuery;
 use nuncio::provider::{LookupQuery, Response, WebhookAction, WebhookError, WebhookRequest};
 

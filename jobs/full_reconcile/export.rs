@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::FullReport;
 use super::text::utc;
-use crate::domain::reconciliation::Finding;
+use crate::domain::evidence::reconciliation::Finding;
 use crate::output::{csv, workbook};
 
 const HEADER: [&str; 12] = [

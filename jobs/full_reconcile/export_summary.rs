@@ -1,6 +1,6 @@
 //! Renders what became of an export's lines.
 
-use crate::domain::export_summary::{CellCounts, ExportSummary};
+use crate::domain::evidence::export_summary::{CellCounts, ExportSummary};
 use crate::output::format::number;
 
 pub(super) fn render(summary: &ExportSummary) -> String {

@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::cli::exit::{COULD_NOT_RUN, DONE, USAGE};
 use crate::cli::resolve::ExportFormatArgs;
 use crate::config::Config;
-use crate::domain::reconciliation::{Finding, Reconciliation, ReconciliationStatus};
+use crate::domain::evidence::reconciliation::{Finding, Reconciliation, ReconciliationStatus};
 use crate::ledger::query::filter::Moment;
 use crate::ops::time;
 use crate::output::progress::Progress;

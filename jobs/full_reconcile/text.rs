@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use chrono::{DateTime, Utc};
 
 use super::{FullReport, ProviderReport};
-use crate::domain::reconciliation::{
+use crate::domain::evidence::reconciliation::{
     Finding, FindingKind, Reconciliation, ReconciliationStatus, ReconciliationTotal,
 };
 use crate::output::format::{self, number};

@@ -139,7 +139,7 @@ mod tests {
     use flate2::write::GzEncoder;
 
     use super::*;
-    use crate::domain::attachment::{MAX_TOTAL_BYTES, max_body_bytes};
+    use crate::domain::message::attachment::{MAX_TOTAL_BYTES, max_body_bytes};
 
     fn gzip(text: &[u8]) -> Bytes {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode};
 
 use super::problem::Problem;
 use crate::config::intake::Caller;
-use crate::domain::rate::Rate;
+use crate::domain::limit::rate::Rate;
 use crate::http::auth::{TokenHash, bearer_token_hash, hash_token, is_loopback_host};
 use crate::lock::Mutex;
 

@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, StatusCode};
 use percent_encoding::percent_decode_str;
 
 use super::problem::Problem;
-use crate::domain::trace::{self, TRACEPARENT};
+use crate::domain::message::trace::{self, TRACEPARENT};
 use crate::intake::decode::times::instant;
 use crate::intake::envelope::Envelope;
 

@@ -9,7 +9,7 @@ use super::Api;
 use super::callers::ApiCaller;
 use super::problem::Problem;
 use super::request_body::resolve_channel;
-use crate::domain::identity::notification_id;
+use crate::domain::message::identity::notification_id;
 use crate::intake::decode::MAX_NAME_BYTES;
 
 #[derive(Deserialize)]

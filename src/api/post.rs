@@ -22,7 +22,7 @@ use super::problem::Problem;
 use super::refusals::Problems;
 use super::request_body::{self, ParsedBody, PostedMessage};
 use super::{Api, headers};
-use crate::domain::copies::rank;
+use crate::domain::message::copies::rank;
 use crate::intake::batch::{IngestResult, Ingested};
 use crate::intake::submit::SubmitError;
 use crate::ledger::claim::Claim;

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::Api;
 use super::callers::ApiCaller;
 use super::problem::Problem;
-use crate::domain::identity::notification_id;
+use crate::domain::message::identity::notification_id;
 use crate::intake::decode::recipients::MAX_RECIPIENTS;
 use crate::intake::envelope::Envelope;
 use crate::intake::peek::PeekedFields;

@@ -12,7 +12,7 @@ use super::Api;
 use super::callers::ApiCaller;
 use super::key_query::KeyQuery;
 use super::problem::Problem;
-use crate::domain::identity::{notification_id, notification_of};
+use crate::domain::message::identity::{notification_id, notification_of};
 use crate::domain::phase::Phase;
 use crate::ledger::LedgerError;
 use crate::ledger::query::row::Row;

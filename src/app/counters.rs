@@ -4,9 +4,9 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::config::Config;
-use crate::domain::outcome;
+use crate::domain::ordering::stream::Ordering;
 use crate::domain::phase::Phase;
-use crate::domain::stream::Ordering;
+use crate::domain::send::outcome;
 use crate::intake::{REASONS, batch};
 use crate::receipts;
 use crate::resolver;

@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 
-use crate::domain::trace;
+use crate::domain::message::trace;
 use crate::intake::decode::{body, times};
 use crate::intake::envelope::{Envelope, NEW_SINCE};
 use crate::intake::peek::PeekedFields;

@@ -21,7 +21,7 @@ use super::pool::close_connection;
 use super::publisher::Publisher;
 use super::topology::find_queue;
 use crate::config::{Broker, Channel};
-use crate::domain::identity::notification_id;
+use crate::domain::message::identity::notification_id;
 use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::consumer::QueueConsumer;
 use super::subscription::{ReceivedDelivery, Subscription};
-use crate::domain::breaker::Availability;
+use crate::domain::send::breaker::Availability;
 use crate::intake::batch::MAX_BATCH_BYTES;
 use crate::intake::peek::PeekedFields;
 use crate::intake::raw::RawMessage;

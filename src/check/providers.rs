@@ -8,9 +8,9 @@ use uuid::Uuid;
 
 use super::CheckReport;
 use crate::config::{Channel, Config};
-use crate::domain::capability::Lookup;
-use crate::domain::notification::{Content, Kind, Notification};
-use crate::domain::outcome::LookupResult;
+use crate::domain::evidence::capability::Lookup;
+use crate::domain::message::notification::{Content, Kind, Notification};
+use crate::domain::send::outcome::LookupResult;
 use crate::provider::client::Client;
 use crate::provider::{LookupQuery, Message, Provider, log};
 

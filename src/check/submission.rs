@@ -1,7 +1,7 @@
 //! Warnings about channels that would refuse ordinary email from SMTP.
 
 use crate::config::{Channel, Config};
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::provider::Provider;
 
 pub(super) fn warnings(config: &Config) -> Vec<String> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::CheckReport;
 use crate::config::Config;
-use crate::domain::mailbox::sender_key;
+use crate::domain::recipient::mailbox::sender_key;
 
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();

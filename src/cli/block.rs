@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::cli::OperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::domain::{country, destination};
+use crate::domain::recipient::{country, destination};
 use crate::ledger::Ledger;
 use crate::ledger::control::blocks::BLOCKS_MIGRATION;
 use crate::ledger::query::filter::{Filter, Moment};

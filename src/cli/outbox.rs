@@ -4,7 +4,7 @@ use anyhow::Context as _;
 
 use crate::config::outbox::SCHEMA;
 use crate::config::{Config, ConfigErrors};
-use crate::domain::attachment::{max_body_bytes, parse_max_total};
+use crate::domain::message::attachment::{max_body_bytes, parse_max_total};
 use crate::intake::decode::MAX_BODY_BYTES;
 use crate::outbox;
 use crate::section::values::unknown_name;

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::config::{Channel, parse_with};
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::provider::SERVICES;
 use crate::section::RequiredSecrets::Names;
 

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::domain::gap::GapSignal;
+use crate::domain::evidence::gap::GapSignal;
 use crate::ledger::Ledger;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::query::filter::Moment;

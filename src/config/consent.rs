@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::types::{Channel, Config, ReceiptsConfig};
-use crate::domain::consent::{ChannelConsent, Consent, ConsentRules, Keyword};
-use crate::domain::notification::Kind;
+use crate::domain::gate::consent::{ChannelConsent, Consent, ConsentRules, Keyword};
+use crate::domain::message::notification::Kind;
 use crate::section::Section;
 use crate::section::values::{boolean, choice, name, one_or_more, string};
 

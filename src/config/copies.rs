@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::types::Channel;
-use crate::domain::capability::Capability;
-use crate::domain::controls::AbsenceTrust;
+use crate::domain::evidence::capability::Capability;
+use crate::domain::evidence::controls::AbsenceTrust;
 use crate::domain::policy::Policy;
 use crate::provider::Provider;
 use crate::section::values::format_duration;

@@ -9,7 +9,7 @@ use toml_span::value::ValueInner;
 use super::process::address;
 use super::smtp::{self, SmtpConfig};
 use super::types::Channel;
-use crate::domain::rate::Rate;
+use crate::domain::limit::rate::Rate;
 use crate::section::Section;
 use crate::section::values::{boolean, name, one_or_more, rate, string, unknown_name};
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 use chrono::{NaiveDate, Weekday};
 use toml_span::value::ValueInner;
 
-use crate::domain::notification::Kind;
-use crate::domain::quota::Quota;
-use crate::domain::regions::Regions;
-use crate::domain::send_window::{SendWindow, parse_hours};
+use crate::domain::gate::quota::Quota;
+use crate::domain::gate::send_window::{SendWindow, parse_hours};
+use crate::domain::message::notification::Kind;
+use crate::domain::recipient::regions::Regions;
 use crate::duration;
 use crate::provider::Provider;
 use crate::section::Section;

@@ -8,13 +8,13 @@ use toml_span::Value;
 
 use super::limits::parse_quota;
 use super::process::queue_of;
-use crate::domain::capability::Capability;
 use crate::domain::event::Destination;
-use crate::domain::only_to::OnlyTo;
-use crate::domain::quota::Quota;
-use crate::domain::rate::Rate;
+use crate::domain::evidence::capability::Capability;
+use crate::domain::gate::only_to::OnlyTo;
+use crate::domain::gate::quota::Quota;
+use crate::domain::limit::rate::Rate;
 use crate::domain::recipient;
-use crate::domain::regions::Regions;
+use crate::domain::recipient::regions::Regions;
 use crate::provider::listing::LISTABLE;
 use crate::section::Section;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::intake::NEEDS_TOKENS;
 use super::process::address;
 use super::types::Channel;
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::section::Section;
 use crate::section::values::{boolean, string, unknown_name};
 

@@ -14,13 +14,13 @@ use super::events::EventsConfig;
 use super::intake::IntakeConfig;
 use super::names::ConfiguredNames;
 use super::outbox::Outbox;
-use crate::domain::attachment::max_body_bytes;
+use crate::domain::gate::only_to::OnlyTo;
 use crate::domain::limit::Priority;
-use crate::domain::notification::{Kind, Notification};
-use crate::domain::only_to::OnlyTo;
+use crate::domain::message::attachment::max_body_bytes;
+use crate::domain::message::notification::{Kind, Notification};
+use crate::domain::ordering::stream::Ordering;
 use crate::domain::policy::Policy;
-use crate::domain::schedule::{Resends, Schedule};
-use crate::domain::stream::Ordering;
+use crate::domain::send::schedule::{Resends, Schedule};
 use crate::provider::{Message, Provider};
 
 /// The contents of `nuncio.toml`.
@@ -203,7 +203,7 @@ pub struct Channel {
     /// Limits on regions, volume and time of day.
     pub limits: super::limits::SendLimits,
     /// Its category, and the scope of opt-outs.
-    pub consent: crate::domain::consent::Consent,
+    pub consent: crate::domain::gate::consent::Consent,
     /// Email: the maximum bytes of a message's attachments. `None` rejects attachments.
     pub max_attachments: Option<usize>,
     /// Email: whether providers may track opens and clicks.

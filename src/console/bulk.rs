@@ -20,7 +20,7 @@ use super::forms::retry;
 use super::list::{self, ListRow};
 use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
 use super::render::paging::{PageQuery, Pager, Paging};
-use crate::domain::outcome::describe_doubt;
+use crate::domain::send::outcome::describe_doubt;
 use crate::import::proof::{DateOrder, ProofOptions, parse_status_definition, role, zone};
 use crate::import::region::region;
 use crate::import::sheet::lines::encoding;

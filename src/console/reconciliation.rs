@@ -12,7 +12,9 @@ use super::Console;
 use super::render::links::Tab;
 use super::render::page::{ConsoleError, ConsolePage, is_json};
 use super::render::paging::{FETCH, Pager, Paging};
-use crate::domain::reconciliation::{Finding, FindingKind, Reconciliation, ReconciliationStatus};
+use crate::domain::evidence::reconciliation::{
+    Finding, FindingKind, Reconciliation, ReconciliationStatus,
+};
 use crate::output::format;
 use crate::section::values::unknown_name;
 

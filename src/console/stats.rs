@@ -18,7 +18,7 @@ use super::render::links::{self, Tab};
 use super::render::page::{ConsoleError, ConsolePage, is_json};
 use super::render::paging::{Pager, Paging};
 use super::render::period::Period;
-use crate::domain::destination::OTHER;
+use crate::domain::recipient::destination::OTHER;
 use crate::domain::stats::{Dimension, GroupKey, Totals};
 use crate::ledger::LedgerError;
 use crate::ledger::query::filter::{Filter, Moment};

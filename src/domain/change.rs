@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use super::outcome::Doubt;
 use super::phase::Phase;
-use super::resolve::Verdict;
-use super::settle::Source;
+use crate::domain::evidence::resolve::Verdict;
+use crate::domain::send::outcome::Doubt;
+use crate::domain::send::settle::Source;
 
 /// The retry delay for a row whose replay or lookup could not be made.
 const RETRY_DELAY: Duration = Duration::from_secs(1);

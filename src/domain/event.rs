@@ -6,8 +6,8 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::phase::Phase;
-use super::receipt::Delivery;
-use crate::domain::outcome::codes;
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::send::outcome::codes;
 
 codes! {
     /// Where events go. Each has a queue of its own in the ledger. Its name is used in the ledger and the metrics.

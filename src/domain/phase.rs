@@ -4,7 +4,7 @@ use std::fmt;
 
 use thiserror::Error;
 
-use crate::domain::outcome::codes;
+use crate::domain::send::outcome::codes;
 
 codes! {
     /// The state of a notification: the `phase` enum in the migrations.

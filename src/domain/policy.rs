@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::domain::outcome::codes;
+use crate::domain::send::outcome::codes;
 
 codes! {
     /// What to do with a notification in doubt that no evidence can settle.

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::cmp::Reverse;
 
-use super::notification::Content;
+use crate::domain::message::notification::Content;
 
 /// Shorter runs of digits than this are codes, not telephone numbers.
 const MIN_NUMBER_DIGITS: usize = 7;

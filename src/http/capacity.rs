@@ -4,7 +4,7 @@ use std::fmt;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::domain::outcome::codes;
+use crate::domain::send::outcome::codes;
 
 codes! {
     /// One of the listeners of a process. Its name is used in logs and metrics.

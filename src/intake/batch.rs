@@ -14,7 +14,7 @@ use super::place::{Candidate, ChannelState, Placement, place};
 use super::prepare::{Prepared, PreparedMessage, prepare, quarantined};
 use super::raw::RawMessage;
 use crate::domain::gate::Path;
-use crate::domain::notification::Notification;
+use crate::domain::message::notification::Notification;
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::claim::{Claim, ClaimTerms, NewClaim};
 use crate::ledger::{Ledger, LedgerError};

@@ -14,7 +14,7 @@ use super::decode::{DecodedMessage, Rejection, decode_message};
 use super::envelope::Envelope;
 use super::prepare::body_too_large;
 use crate::config::Channel;
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::provider::attachments::Base64;
 use crate::section::values::unknown_name;
 

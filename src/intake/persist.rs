@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::batch::Ingester;
-use crate::domain::stream::Ordering;
+use crate::domain::ordering::stream::Ordering;
 use crate::ledger::claim::copies::{CopyClaim, NewMessage};
 use crate::ledger::claim::reschedule::RequestedTimes;
 use crate::ledger::claim::{Claim, ClaimTerms, NewClaim};

@@ -11,7 +11,7 @@ use super::decode::{DecodedMessage, MAX_BODY_BYTES, decode_message};
 use super::peek::PeekedFields;
 use super::raw::RawMessage;
 use crate::config::Channel;
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::domain::recipient;
 
 /// The filterable fields of a message, normalized as intake would store them.

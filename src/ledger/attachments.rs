@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::claim::NewClaim;
 use super::{Ledger, LedgerError, to_usize};
-use crate::domain::attachment::Attachment;
+use crate::domain::message::attachment::Attachment;
 
 /// Notifications whose rows one statement compares with their files.
 const SCAN_PAGE: i64 = 2000;

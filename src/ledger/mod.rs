@@ -57,7 +57,7 @@ use chrono::{DateTime, Utc};
 use futures_util::future::BoxFuture;
 use sqlx::{PgConnection, PgPool};
 
-use crate::domain::consent::ConsentRules;
+use crate::domain::gate::consent::ConsentRules;
 use crate::lock::Mutex;
 use claim::batch::FinishedBatches;
 use claim::gate_batch::GateQueues;

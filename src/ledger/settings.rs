@@ -7,7 +7,7 @@ use secrecy::SecretString;
 
 use super::SegmentCounter;
 use crate::config::{Config, Outline, UrlFile};
-use crate::domain::consent::ConsentRules;
+use crate::domain::gate::consent::ConsentRules;
 
 /// The settings of a ledger handle. Only those from a [`Config`] are complete enough to claim and send.
 #[derive(Default)]

@@ -6,7 +6,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::config::ConfiguredNames;
-use crate::domain::identity::notification_id;
+use crate::domain::message::identity::notification_id;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::pauses::PauseTarget;

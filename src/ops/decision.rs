@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::config::ConfiguredNames;
-use crate::domain::outcome::Doubt;
 use crate::domain::phase::{IllegalTransition, Phase};
-use crate::domain::settle::Source;
+use crate::domain::send::outcome::Doubt;
+use crate::domain::send::settle::Source;
 use crate::ledger::control::decisions::Action;
 use crate::ledger::query::row::Row;
 use crate::ledger::transition::{DoubtAfter, Move};

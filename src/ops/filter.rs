@@ -5,10 +5,11 @@
 
 use super::{OpsError, time};
 use crate::config::ConfiguredNames;
-use crate::domain::outcome::Doubt;
+use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
-use crate::domain::{country, destination, failure};
+use crate::domain::recipient::{country, destination};
+use crate::domain::send::failure;
+use crate::domain::send::outcome::Doubt;
 use crate::import::region::Regions;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::query::filter::{Filter, Moment, Subset};

@@ -4,8 +4,8 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::domain::outcome::Doubt;
-use crate::domain::receipt::Delivery;
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::send::outcome::Doubt;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::output::format;
 

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::OpsError;
 use crate::config::ConfiguredNames;
-use crate::domain::identity::{notification_id, notification_of};
+use crate::domain::message::identity::{notification_id, notification_of};
 use crate::import::keys::{KeyFile, KnownKeys, spellings};
 use crate::import::sheet::rows::is_rounded;
 use crate::ledger::{Ledger, LedgerError};

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use crate::domain::identity::{notification_id, notification_of};
+use crate::domain::message::identity::{notification_id, notification_of};
 use crate::ledger::query::row::Row;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;

@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 
 use super::OpsError;
-use crate::domain::gap::{GapSignal, RestoreCheck};
+use crate::domain::evidence::gap::{GapSignal, RestoreCheck};
 use crate::ledger::Ledger;
 use crate::ledger::query::filter::Moment;
 use crate::ledger::restore::gaps::ByChannel;

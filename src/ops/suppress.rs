@@ -8,7 +8,7 @@ use rlibphonenumber::Region;
 use serde::Serialize;
 
 use super::OpsError;
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::import::recipients::addresses::{AddressBatch, AddressParser, canonical};
 use crate::import::recipients::reader::RecipientFile;
 use crate::ledger::control::bulk_action::{BulkAction, BulkKind};

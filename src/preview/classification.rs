@@ -3,13 +3,13 @@
 use serde::Serialize;
 
 use crate::config::Channel;
-use crate::domain::attribution::{Attribution, Hint, RUN_LENGTH};
-use crate::domain::breaker::{Availability, HealthSignal, TripCause, health_signal};
-use crate::domain::outcome::{Doubt, NotSent, Outcome, describe, label};
 use crate::domain::phase::Phase;
 use crate::domain::policy::Policy;
-use crate::domain::route;
-use crate::domain::settle::{Attempt, settle};
+use crate::domain::send::attribution::{Attribution, Hint, RUN_LENGTH};
+use crate::domain::send::breaker::{Availability, HealthSignal, TripCause, health_signal};
+use crate::domain::send::outcome::{Doubt, NotSent, Outcome, describe, label};
+use crate::domain::send::route;
+use crate::domain::send::settle::{Attempt, settle};
 use crate::provider::guarantees::settlement_steps;
 use crate::provider::{Provider, Response};
 use crate::section::values::format_duration;

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::config::{Channel, Config};
 use crate::domain::gate::NOT_IN_ONLY_TO;
-use crate::domain::notification::Notification;
+use crate::domain::message::notification::Notification;
 use crate::intake::manual;
 use crate::intake::prepare::{render, unrenderable};
 

@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use reqwest::header::HeaderValue;
 use serde::{Serialize, Serializer};
 
-use crate::domain::notification::{Content, Kind};
-use crate::domain::segments::{is_gsm, segments};
+use crate::domain::message::notification::{Content, Kind};
+use crate::domain::message::segments::{is_gsm, segments};
 use crate::provider::{Credentials, Request};
 use crate::section::secret::with_names;
 

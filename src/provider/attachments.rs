@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Serialize, Serializer};
 
 use super::{Message, Provider, RenderError};
-use crate::domain::attachment::Attachment;
-use crate::domain::notification::Content;
+use crate::domain::message::attachment::Attachment;
+use crate::domain::message::notification::Content;
 
 /// An estimate for the headers of an email or of one MIME part, in bytes.
 const HEADER_BYTES: usize = 1000;

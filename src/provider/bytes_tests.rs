@@ -4,8 +4,8 @@ use chrono::{DateTime, Utc};
 
 use super::settings::parse;
 use super::{Message, SERVICES};
-use crate::domain::identity::send_key;
-use crate::domain::notification::{Content, Kind};
+use crate::domain::message::identity::send_key;
+use crate::domain::message::notification::{Content, Kind};
 
 /// One provider of each kind, with every key that affects its requests. Every secret contains "hush".
 pub(crate) const EVERY_KIND: &str = r#"

@@ -20,7 +20,7 @@ use super::base_url::is_loopback;
 use super::settings::REQUEST_TIMEOUT;
 use super::token::HadNoEffect;
 use super::{Credentials, Request, Response};
-use crate::domain::outcome::{Doubt, NotSent, Outcome};
+use crate::domain::send::outcome::{Doubt, NotSent, Outcome};
 use crate::lock::Mutex;
 
 /// The maximum size of a response body, in bytes. Real ones have a few hundred.

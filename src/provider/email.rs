@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use super::attachments::encoded_size;
 use super::{Message, NamedAddress, Provider, RenderError, mime};
-use crate::domain::attachment::Attachment;
-use crate::domain::email::{ExtendedEmail, ShownRecipients};
-use crate::domain::email_headers::MAX_LINE;
-use crate::domain::mailbox;
-use crate::domain::notification::Content;
+use crate::domain::message::attachment::Attachment;
+use crate::domain::message::email::{ExtendedEmail, ShownRecipients};
+use crate::domain::message::email_headers::MAX_LINE;
+use crate::domain::message::notification::Content;
+use crate::domain::recipient::mailbox;
 
 /// Brevo refuses a longer recipient name, in characters. Names are best effort, so such a name is omitted.
 const MAX_NAME_CHARS: usize = 70;

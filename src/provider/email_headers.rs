@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::Message;
-use crate::domain::email_headers::find;
+use crate::domain::message::email_headers::find;
 
 /// Marks an email as automated, which suppresses out-of-office and other automatic replies (RFC 3834).
 const AUTO_SUBMITTED: (&str, &str) = ("Auto-Submitted", "auto-generated");
@@ -48,8 +48,8 @@ mod tests {
     use uuid::Uuid;
 
     use super::Message;
-    use crate::domain::email_headers;
-    use crate::domain::notification::{Content, Kind};
+    use crate::domain::message::email_headers;
+    use crate::domain::message::notification::{Content, Kind};
     use crate::provider::bytes_tests::EVERY_KIND;
     use crate::provider::settings::parse;
     use crate::provider::{Provider, SERVICES};

@@ -3,8 +3,8 @@
 use serde::Serialize;
 
 use super::service::Service;
-use crate::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
-use crate::domain::notification::Kind;
+use crate::domain::evidence::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
+use crate::domain::message::notification::Kind;
 use crate::domain::policy::Policy;
 
 use crate::section::values::format_duration;

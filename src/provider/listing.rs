@@ -6,8 +6,8 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 
 use super::{Request, Response};
-use crate::domain::consent::InboundText;
-use crate::domain::log_record::LogRecord;
+use crate::domain::evidence::log_record::LogRecord;
+use crate::domain::gate::consent::InboundText;
 
 /// The services that have a [`LogListing`], for commands that lack a provider's secret and so have no adapter.
 pub const LISTABLE: [&str; 9] = [

@@ -9,9 +9,9 @@ use uuid::Uuid;
 use super::client::Client;
 use super::response::clean_id;
 use super::{Credentials, LookupQuery, Message, Provider, Request, Response};
-use crate::domain::notification::{Content, Kind};
-use crate::domain::outcome::LookupResult;
-use crate::domain::scope_header::ScopeHeader;
+use crate::domain::evidence::scope_header::ScopeHeader;
+use crate::domain::message::notification::{Content, Kind};
+use crate::domain::send::outcome::LookupResult;
 
 /// The maximum of requests per lookup: pages, or a list and its details. A lookup that needs more fails.
 const MAX_REQUESTS: usize = 20;

@@ -36,15 +36,15 @@ use serde::Serialize;
 use thiserror::Error;
 use uuid::Uuid;
 
-use crate::domain::capability::Capability;
-use crate::domain::controls::AbsenceTrust;
-use crate::domain::mailbox;
-use crate::domain::notification::{Content, Kind, Notification};
-use crate::domain::outcome::{LookupResult, Outcome};
-use crate::domain::rate::Rate;
-use crate::domain::regions::Regions;
+use crate::domain::evidence::capability::Capability;
+use crate::domain::evidence::controls::AbsenceTrust;
+use crate::domain::evidence::scope_header::ScopeHeader;
+use crate::domain::limit::rate::Rate;
+use crate::domain::message::notification::{Content, Kind, Notification};
+use crate::domain::recipient::mailbox;
+use crate::domain::recipient::regions::Regions;
 use crate::domain::sanitize::{redact, sanitize};
-use crate::domain::scope_header::ScopeHeader;
+use crate::domain::send::outcome::{LookupResult, Outcome};
 
 pub use adapters::SERVICES;
 pub use client::Transport;

@@ -7,9 +7,9 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue, SET_COOKIE};
 use serde::Deserialize;
 
 use super::retry_after::retry_after;
-use crate::domain::attribution::names_recipient;
-use crate::domain::outcome::{Blame, Doubt, NotSent, Outcome, UnclassifiedResponse};
 use crate::domain::sanitize::{sanitize, sanitize_lines};
+use crate::domain::send::attribution::names_recipient;
+use crate::domain::send::outcome::{Blame, Doubt, NotSent, Outcome, UnclassifiedResponse};
 use crate::domain::stored_text;
 
 /// In characters. Real ids are shorter; this bounds what a hostile response can store.

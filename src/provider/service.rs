@@ -1,8 +1,8 @@
 //! The description of a supported service.
 
 use super::settings::{AdapterSetup, CommonSettings};
-use crate::domain::capability::Capability;
-use crate::domain::notification::Kind;
+use crate::domain::evidence::capability::Capability;
+use crate::domain::message::notification::Kind;
 use crate::section::Section;
 
 /// An SMS or email service: the `kind` of a `[providers.NAME]` table.

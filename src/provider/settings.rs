@@ -9,12 +9,12 @@ use url::Url;
 use super::listing::ReconcileSchedule;
 use super::template::{RequestTemplate, as_json};
 use super::{Adapter, Provider, SERVICES};
-use crate::domain::attachment::parse_size;
-use crate::domain::capability::Capability;
-use crate::domain::controls::AbsenceTrust;
-use crate::domain::mailbox;
-use crate::domain::notification::Kind;
-use crate::domain::regions::Regions;
+use crate::domain::evidence::capability::Capability;
+use crate::domain::evidence::controls::AbsenceTrust;
+use crate::domain::message::attachment::parse_size;
+use crate::domain::message::notification::Kind;
+use crate::domain::recipient::mailbox;
+use crate::domain::recipient::regions::Regions;
 use crate::section::values::{
     boolean, choice, duration, format_duration, line, name as check_name, one_or_more, rate,
     regions, string,

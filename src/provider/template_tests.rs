@@ -3,8 +3,8 @@
 use chrono::{DateTime, Utc};
 use serde_json::Value;
 
-use crate::domain::identity::send_key;
-use crate::domain::notification::{Content, Kind};
+use crate::domain::message::identity::send_key;
+use crate::domain::message::notification::{Content, Kind};
 use crate::provider::bytes_tests::{EVERY_KIND, text};
 use crate::provider::settings::parse;
 use crate::provider::{Credentials, Message, Provider, Request};

@@ -20,8 +20,8 @@ use super::adapters::aws::credentials::IamRole;
 use super::client::{Client, RequestFailure};
 use super::response::MAX_TEXT_CHARS;
 use super::{Credentials, Request, Response};
-use crate::domain::outcome::NotSent;
 use crate::domain::sanitize::sanitize;
+use crate::domain::send::outcome::NotSent;
 
 /// A token is renewed this long before it expires, or in the last fifth of its lifetime if that is shorter, to allow
 /// for clock skew.

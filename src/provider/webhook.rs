@@ -13,7 +13,7 @@ use url::Url;
 
 use super::settings::CommonSettings;
 use super::{Credentials, Request, Response};
-use crate::domain::receipt::Receipt;
+use crate::domain::evidence::receipt::Receipt;
 use crate::section::Section;
 
 /// A webhook request that is not yet authenticated.

@@ -1,6 +1,6 @@
 //! A receipt's metric label, and whether it belongs in the history.
 
-use crate::domain::receipt::{Delivery, ReceiptEffect};
+use crate::domain::evidence::receipt::{Delivery, ReceiptEffect};
 use crate::ledger::receipt::IncomingReceipt;
 
 /// The `result` label values of receipts.

@@ -17,7 +17,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::parse::{ReceiptError, ReceiptParser};
 use super::writer::{ReceiptWriteError, ReceiptWriter};
-use crate::domain::receipt::ReceiptScope;
+use crate::domain::evidence::receipt::ReceiptScope;
 use crate::http::limits::{BodyError, BodyReader, ClientRateLimit, timeout_layer};
 use crate::ledger::Ledger;
 use crate::ledger::receipt::IncomingReceipt;

@@ -8,8 +8,8 @@ use axum::routing::get;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::domain::capability::Capability;
-use crate::domain::outcome::Outcome;
+use crate::domain::evidence::capability::Capability;
+use crate::domain::send::outcome::Outcome;
 use crate::provider::{Adapter, Message, RenderError, Request};
 
 /// Fetches the URL in the query as many times as the body says.
@@ -60,7 +60,7 @@ async fn set_up() -> (ReceiptParser, Url, Arc<AtomicUsize>) {
         private_copies: true,
         rate: None,
         lookup_rate: None,
-        trust_absence: crate::domain::controls::AbsenceTrust::Checked,
+        trust_absence: crate::domain::evidence::controls::AbsenceTrust::Checked,
         reconcile: None,
         other_senders: Arc::default(),
         template: Arc::default(),

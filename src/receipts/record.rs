@@ -8,10 +8,10 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::describe;
-use crate::domain::identity::{generation_of, notification_of};
+use crate::domain::evidence::receipt::{Delivery, ReceiptEffect, ReceiptScope};
+use crate::domain::message::identity::{generation_of, notification_of};
 use crate::domain::phase::Phase;
-use crate::domain::receipt::{Delivery, ReceiptEffect, ReceiptScope};
-use crate::domain::settle::Source;
+use crate::domain::send::settle::Source;
 use crate::domain::stored_text;
 use crate::ledger::receipt::{DeliveryUpdate, IncomingReceipt, ReceiptHistoryEntry, ReceiptTarget};
 use crate::ledger::suppression::{ReceiptSuppression, SuppressionReason};

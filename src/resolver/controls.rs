@@ -1,4 +1,4 @@
-//! Looks up [controls](crate::domain::controls) around the lookup of a row, and shares the results among the rows of a
+//! Looks up [controls](crate::domain::evidence::controls) around the lookup of a row, and shares the results among the rows of a
 //! queue.
 //!
 //! The rows pass in rounds. A round's opening controls are looked up once. Rows that are absent then wait for the end
@@ -15,9 +15,9 @@ use uuid::Uuid;
 use super::SCAN_SHARE;
 use super::lookup::{Interrupted, LogSession, Priority};
 use crate::config::Channel;
-use crate::domain::controls::{Control, ControlGroups, ControlResult};
-use crate::domain::outcome::LookupResult;
-use crate::domain::resolve::Case;
+use crate::domain::evidence::controls::{Control, ControlGroups, ControlResult};
+use crate::domain::evidence::resolve::Case;
+use crate::domain::send::outcome::LookupResult;
 use crate::ledger::control::log_controls::{ControlCandidates, ControlQuery};
 use crate::ledger::transition::takeover::StaleRow;
 use crate::lock::Mutex;

@@ -14,7 +14,7 @@ use super::listing_cost::ListingOption;
 use super::queue::CheckQueue;
 use super::reconcile::{LISTING_MARGIN, ReconcileError};
 use super::{Resolver, ResolverReport, joined};
-use crate::domain::reconciliation::LimitationReason;
+use crate::domain::evidence::reconciliation::LimitationReason;
 use crate::ledger::LedgerError;
 use crate::lock::Mutex;
 use crate::provider::Provider;

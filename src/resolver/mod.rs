@@ -14,8 +14,8 @@ use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Channel, ConfiguredNames};
-use crate::domain::resolve::{Evidence, Verdict, hold_back, resolve};
-use crate::domain::stream::Ordering;
+use crate::domain::evidence::resolve::{Evidence, Verdict, hold_back, resolve};
+use crate::domain::ordering::stream::Ordering;
 use crate::ledger::query::filter::Filter;
 use crate::ledger::receipt::IncomingReceipt;
 use crate::ledger::status::backlog::Backlog;

@@ -19,7 +19,7 @@ use super::listing_cost::MIN_ROWS;
 use super::lookup::{MAX_PAUSE, ProviderLog};
 use super::verdict::CheckResult;
 use super::{Lease, Resolver, ResolverReport, SCAN_SHARE, joined, rows_for_rate};
-use crate::domain::capability::Capability;
+use crate::domain::evidence::capability::Capability;
 use crate::domain::policy::Policy;
 use crate::ledger::LedgerError;
 use crate::ledger::status::backlog::{BacklogSelection, ResolverStep, SelectedChannel};

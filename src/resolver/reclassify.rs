@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 
 use super::Resolver;
 use crate::domain::change::{Change, DoubtAfter};
-use crate::domain::outcome::{Outcome, describe};
 use crate::domain::phase::{IllegalTransition, Phase};
-use crate::domain::settle::Source;
+use crate::domain::send::outcome::{Outcome, describe};
+use crate::domain::send::settle::Source;
 use crate::ledger::LedgerError;
 use crate::ledger::suppression::{ReceiptSuppression, SuppressionReason};
 use crate::ledger::transition::Move;

@@ -4,11 +4,11 @@ use std::time::Instant;
 
 use super::{Lease, RATE_LIMIT_WAIT, Resolver};
 use crate::config::Channel;
-use crate::domain::attachment::total_size;
-use crate::domain::breaker::Availability;
+use crate::domain::evidence::resolve::{Case, PAUSED_RECHECK};
 use crate::domain::gate::final_phase;
-use crate::domain::outcome::{Doubt, Outcome, UnclassifiedResponse};
-use crate::domain::resolve::{Case, PAUSED_RECHECK};
+use crate::domain::message::attachment::total_size;
+use crate::domain::send::breaker::Availability;
+use crate::domain::send::outcome::{Doubt, Outcome, UnclassifiedResponse};
 use crate::ledger::LedgerError;
 use crate::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 use crate::ledger::transition::takeover::StaleRow;

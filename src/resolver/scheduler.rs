@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::queue::CheckQueue;
 use super::{Resolver, ResolverReport, SCAN_SHARE, WORKER_GRACE, joined};
-use crate::domain::capability::Capability;
+use crate::domain::evidence::capability::Capability;
 use crate::ledger::LedgerError;
 use crate::ledger::status::backlog::ResolverStep;
 use crate::lock::Mutex;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::domain::change::Change;
-use crate::domain::controls::{AbsenceTrust, ControlResult};
-use crate::domain::outcome::{
-    Doubt, LookupResult, NotSent, Outcome, describe as describe_outcome, describe_doubt,
-};
+use crate::domain::evidence::controls::{AbsenceTrust, ControlResult};
+use crate::domain::evidence::resolve::{Case, Evidence, Verdict};
 use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::policy::Policy;
-use crate::domain::resolve::{Case, Evidence, Verdict};
+use crate::domain::send::outcome::{
+    Doubt, LookupResult, NotSent, Outcome, describe as describe_outcome, describe_doubt,
+};
 use crate::domain::stored_text::{self, RESENT_ON_ABSENCE};
 use crate::ledger::transition::Move;
 use crate::ledger::transition::takeover::StaleRow;

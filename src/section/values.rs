@@ -9,9 +9,9 @@ use toml_span::value::ValueInner;
 use super::inner;
 use super::secret::{placeholder, variable};
 use super::secret_file;
-use crate::domain::country;
-use crate::domain::rate::{InvalidRate, Rate};
-use crate::domain::regions::Regions;
+use crate::domain::limit::rate::{InvalidRate, Rate};
+use crate::domain::recipient::country;
+use crate::domain::recipient::regions::Regions;
 use crate::duration;
 use crate::duration::DurationError;
 

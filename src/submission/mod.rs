@@ -34,7 +34,7 @@ use self::reply::Reply;
 use self::session::{Session, Step};
 use crate::api::Api;
 use crate::config::{Channel, Config};
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::http::connections::Connections;
 use crate::http::server::ListeningSocket;
 use crate::telemetry::metrics::smtp::SmtpMetrics;

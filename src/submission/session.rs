@@ -13,7 +13,7 @@ use super::reply::Reply;
 use super::{SmtpServer, data};
 use crate::api::callers::ApiCaller;
 use crate::config::Channel;
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::domain::recipient;
 use crate::intake::copies::max_smtp_recipients;
 use crate::intake::refusals::Refusal;

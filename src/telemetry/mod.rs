@@ -19,7 +19,7 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::config::LogFormat;
-use crate::domain::notification::Notification;
+use crate::domain::message::notification::Notification;
 
 /// Initializes logging, including of panics. `RUST_LOG` sets nuncio's level (default `info`). Libraries are limited to
 /// warnings regardless, because they log payloads at finer levels.

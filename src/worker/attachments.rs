@@ -11,8 +11,8 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout_at;
 
-use crate::domain::attachment::{Attachment, MAX_TOTAL_BYTES, total_size};
-use crate::domain::outcome::{NotSent, Outcome};
+use crate::domain::message::attachment::{Attachment, MAX_TOTAL_BYTES, total_size};
+use crate::domain::send::outcome::{NotSent, Outcome};
 use crate::ledger::{Ledger, LedgerError};
 use crate::provider::Request;
 

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::due::MAX_CLAIM;
 use super::lane::Lane;
-use crate::domain::send_window::SendWindow;
+use crate::domain::gate::send_window::SendWindow;
 use crate::ledger::LedgerError;
 use crate::time_zone::TimeZone;
 

@@ -11,7 +11,7 @@ use super::due::{MAX_CLAIM, POLL_INTERVAL};
 use super::lane::Lane;
 use super::limiter::Upload;
 use crate::domain::limit::MIN_UPLOAD_BYTES;
-use crate::domain::route;
+use crate::domain::send::route;
 use crate::ledger::attachments::DueSize;
 use crate::ledger::{Ledger, LedgerError};
 

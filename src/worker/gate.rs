@@ -11,11 +11,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::breakers::Breakers;
 use crate::config::Channel;
+use crate::domain::gate::quota::budget_units;
 use crate::domain::gate::{Blocked, Facts, Path, evaluate};
-use crate::domain::notification::Notification;
-use crate::domain::outcome::NotSent;
-use crate::domain::quota::budget_units;
-use crate::domain::regions::RegionFault;
+use crate::domain::message::notification::Notification;
+use crate::domain::recipient::regions::RegionFault;
+use crate::domain::send::outcome::NotSent;
 use crate::ledger::claim::gate::{BudgetState, SameText, Snapshot};
 use crate::ledger::claim::gate_batch::{GateQuery, GateTerms};
 use crate::ledger::claim::quota::{RecipientQuota, RequestId};

@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use futures_util::FutureExt as _;
 
-use crate::domain::notification::Notification;
-use crate::domain::outcome::{Blame, Doubt, Outcome, UnclassifiedResponse};
+use crate::domain::message::notification::Notification;
 use crate::domain::sanitize::{redact_message, sanitize};
+use crate::domain::send::outcome::{Blame, Doubt, Outcome, UnclassifiedResponse};
 use crate::ledger::suppression::SuppressionReason;
 use crate::provider::client::Client;
 use crate::provider::response::MAX_TEXT_CHARS;

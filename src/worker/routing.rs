@@ -1,12 +1,12 @@
-//! Applies [`crate::domain::route`] to a channel's providers as they are now.
+//! Applies [`crate::domain::send::route`] to a channel's providers as they are now.
 
 use std::time::Duration;
 
 use super::lane::Lane;
-use crate::domain::breaker::Availability;
-use crate::domain::notification::Notification;
-use crate::domain::route;
+use crate::domain::message::notification::Notification;
 use crate::domain::send::avoidance::{TRIAL_PENALTY, trial_delay};
+use crate::domain::send::breaker::Availability;
+use crate::domain::send::route;
 use crate::ledger::transition::due::DueRow;
 
 /// Where a channel's next claims go.

@@ -15,7 +15,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::ledger::receipt::IncomingReceipt;
 use crate::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 use crate::ledger::transition::Move;

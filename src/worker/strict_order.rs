@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::lane::Lane;
+use crate::domain::ordering::stream::{Gaps, Ordering};
+use crate::domain::ordering::strict_order::{Dispatch, STREAM_POLL_INTERVAL, dispatch};
 use crate::domain::phase::Phase;
-use crate::domain::stream::{Gaps, Ordering};
-use crate::domain::strict_order::{Dispatch, STREAM_POLL_INTERVAL, dispatch};
 use crate::ledger::stream::strict::{StreamSnapshot, StreamStep};
 use crate::ledger::{Ledger, LedgerError};
 use crate::reconnect::Reconnect;

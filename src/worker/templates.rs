@@ -13,8 +13,8 @@ use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Channel;
-use crate::domain::capability::Dedupe;
-use crate::domain::notification::Notification;
+use crate::domain::evidence::capability::Dedupe;
+use crate::domain::message::notification::Notification;
 use crate::ledger::transition::templates::StoredTemplate;
 use crate::ledger::{Ledger, LedgerError};
 use crate::periodic::repeat;

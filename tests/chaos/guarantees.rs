@@ -1,7 +1,7 @@
 //! The guarantees of each channel, which depend on its policy and its provider's capabilities.
 
-use nuncio::domain::gap::FENCE;
-use nuncio::domain::identity::send_key;
+use nuncio::domain::evidence::gap::FENCE;
+use nuncio::domain::message::identity::send_key;
 use nuncio::domain::phase::Phase;
 
 use crate::action::Action;

@@ -1,9 +1,9 @@
 //! A lookup between its controls, as in `src/resolver/controls.rs`. The controls are not rows of the model: they may
 //! have any age that puts one after the message's record and one before it.
 
-use nuncio::domain::controls::ControlResult;
-use nuncio::domain::outcome::LookupResult;
-use nuncio::domain::resolve::Case;
+use nuncio::domain::evidence::controls::ControlResult;
+use nuncio::domain::evidence::resolve::Case;
+use nuncio::domain::send::outcome::LookupResult;
 
 use crate::scenario::{LogFault, Mutation, SETTLE, Scenario, ticks};
 use crate::state::State;

@@ -1,14 +1,15 @@
 //! The product's real decision functions, wrapped so that mutations can be applied.
 
-use nuncio::domain::capability::Lookup;
 use nuncio::domain::change::Change;
-use nuncio::domain::controls::{AbsenceTrust, ControlResult};
+use nuncio::domain::evidence::capability::Lookup;
+use nuncio::domain::evidence::controls::{AbsenceTrust, ControlResult};
+use nuncio::domain::evidence::resolve as resolving;
+use nuncio::domain::evidence::resolve::{Case, Evidence, Verdict};
 use nuncio::domain::gate::{self, Facts, Path};
-use nuncio::domain::outcome::{Doubt, LookupResult, NotSent, Outcome};
 use nuncio::domain::policy::Policy;
-use nuncio::domain::resolve::{Case, Evidence, Verdict};
-use nuncio::domain::settle::Attempt;
-use nuncio::domain::{resolve as resolving, settle as settling};
+use nuncio::domain::send::outcome::{Doubt, LookupResult, NotSent, Outcome};
+use nuncio::domain::send::settle as settling;
+use nuncio::domain::send::settle::Attempt;
 
 use crate::provider::Observed;
 use crate::scenario::{Mutation, SCHEDULE, SETTLE, Scenario, TIMEOUT, ticks};

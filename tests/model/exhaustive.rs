@@ -1,6 +1,6 @@
 //! Without mutations, every property holds in every reachable state.
 
-use nuncio::domain::controls::AbsenceTrust::{Always, Checked, Never};
+use nuncio::domain::evidence::controls::AbsenceTrust::{Always, Checked, Never};
 use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 
 use crate::check::check;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nuncio::domain::change::{Change, DoubtAfter};
 use nuncio::domain::phase::Phase;
-use nuncio::domain::settle::Source;
+use nuncio::domain::send::settle::Source;
 
 use crate::process::Operator;
 use crate::row::Row;

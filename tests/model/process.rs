@@ -2,7 +2,7 @@
 
 use nuncio::domain::change::Change;
 use nuncio::domain::phase::Phase;
-use nuncio::domain::route::Resend;
+use nuncio::domain::send::route::Resend;
 
 use crate::provider::{Flight, Observed};
 use crate::row::Takeover;

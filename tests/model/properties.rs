@@ -1,8 +1,8 @@
 //! The named invariants that must hold in every state.
 
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy;
+use nuncio::domain::send::outcome::Doubt;
 use stateright::Property;
 
 use crate::Protocol;

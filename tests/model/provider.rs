@@ -1,7 +1,7 @@
 //! The provider, or both providers if the channel has two: stored idempotency keys, delivered messages and possible
 //! responses.
 
-use nuncio::domain::outcome::{Blame, Doubt, LookupResult, NotSent, Outcome};
+use nuncio::domain::send::outcome::{Blame, Doubt, LookupResult, NotSent, Outcome};
 
 use crate::scenario::{
     Assumption, Deduplication, Log, MAX_TRANSIT, MAX_TRANSIT_ABANDONED, Scenario,

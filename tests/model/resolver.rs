@@ -1,14 +1,14 @@
 //! A resolver's steps, as in `src/resolver/mod.rs`: take over, gather evidence, decide, write.
 
 use nuncio::domain::change::Change;
-use nuncio::domain::controls::ControlResult;
+use nuncio::domain::evidence::controls::ControlResult;
+use nuncio::domain::evidence::receipt::Delivery;
+use nuncio::domain::evidence::resolve::{Case, Evidence, Verdict};
 use nuncio::domain::gate::{Path, final_phase};
-use nuncio::domain::outcome::{Doubt, LookupResult, NotSent};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy;
-use nuncio::domain::receipt::Delivery;
-use nuncio::domain::resolve::{Case, Evidence, Verdict};
-use nuncio::domain::settle::Source;
+use nuncio::domain::send::outcome::{Doubt, LookupResult, NotSent};
+use nuncio::domain::send::settle::Source;
 
 use crate::controls::lookups;
 use crate::decisions::{blocked, resolve as decide};

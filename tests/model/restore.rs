@@ -1,7 +1,7 @@
 //! Backup and restore. All processes end at the restore; their requests may still arrive.
 
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::send::outcome::Doubt;
 
 use crate::process::{Resolver, Worker};
 use crate::row::{InDoubt, Lease, Row};

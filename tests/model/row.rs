@@ -3,9 +3,9 @@
 //! Columns that affect no modelled decision are omitted.
 
 use nuncio::domain::change::{Change, DoubtAfter};
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
-use nuncio::domain::settle::Source;
+use nuncio::domain::send::outcome::Doubt;
+use nuncio::domain::send::settle::Source;
 
 use crate::restore::IN_GAP;
 use crate::scenario::{LEASE, LEASE_GRACE, Mutation, Scenario, in_ticks};

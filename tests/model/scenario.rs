@@ -5,11 +5,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use nuncio::domain::breaker::Availability;
-use nuncio::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
-use nuncio::domain::controls::AbsenceTrust;
+use nuncio::domain::evidence::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
+use nuncio::domain::evidence::controls::AbsenceTrust;
 use nuncio::domain::policy::Policy;
-use nuncio::domain::schedule::{Resends, Schedule};
+use nuncio::domain::send::breaker::Availability;
+use nuncio::domain::send::schedule::{Resends, Schedule};
 
 pub const TICK: Duration = Duration::from_secs(60);
 /// The request timeout.

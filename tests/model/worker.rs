@@ -1,14 +1,14 @@
 //! A worker's steps: delivery, claim, request, outcome, settling.
 
-use nuncio::domain::attribution::Attribution;
-use nuncio::domain::breaker::Availability;
 use nuncio::domain::change::Change;
 use nuncio::domain::gate::Path;
-use nuncio::domain::outcome::{Doubt, NotSent, Outcome};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy;
-use nuncio::domain::route::{self, Resend};
-use nuncio::domain::settle::Attempt;
+use nuncio::domain::send::attribution::Attribution;
+use nuncio::domain::send::breaker::Availability;
+use nuncio::domain::send::outcome::{Doubt, NotSent, Outcome};
+use nuncio::domain::send::route::{self, Resend};
+use nuncio::domain::send::settle::Attempt;
 
 use crate::decisions;
 use crate::process::{Held, Worker};

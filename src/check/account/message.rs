@@ -6,8 +6,8 @@ use uuid::Uuid;
 
 use crate::config::{Channel, Config};
 use crate::domain::gate::{Blocked, Facts, Path, evaluate};
-use crate::domain::notification::{Kind, Notification};
-use crate::domain::outcome::NotSent;
+use crate::domain::message::notification::{Kind, Notification};
+use crate::domain::send::outcome::NotSent;
 use crate::intake::manual;
 use crate::ledger::claim::gate_batch::{GateQuery, GateTerms};
 use crate::ledger::{Ledger, LedgerError};

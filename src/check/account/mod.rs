@@ -27,7 +27,7 @@ pub(crate) use self::message::TestMessage;
 use self::probe::Probe;
 use self::watch::Watcher;
 use crate::config::Config;
-use crate::domain::capability::ReceiptSupport;
+use crate::domain::evidence::capability::ReceiptSupport;
 use crate::http::capacity::ListenerKind;
 use crate::http::server::ListeningSocket;
 use crate::ledger::Ledger;
@@ -38,7 +38,7 @@ use crate::telemetry::metrics::Metrics;
 use crate::worker::limiter::Limiters;
 
 /// The result of `nuncio check --send-to`. Its JSON is meant to be shared, so it has no text from outside nuncio but the
-/// names of providers and channels, and [error codes](crate::domain::error_code::clean).
+/// names of providers and channels, and [error codes](crate::domain::send::error_code::clean).
 #[derive(Serialize)]
 pub(crate) struct AccountReport {
     /// Every assumption that the configuration makes is confirmed.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::assessment::{Assessment, Assumption, Verdict};
 use super::watch::Observation;
-use crate::domain::capability::{Dedupe, ReceiptSupport};
-use crate::domain::outcome::{Doubt, NotSent, Outcome, describe, label};
-use crate::domain::receipt::Delivery;
+use crate::domain::evidence::capability::{Dedupe, ReceiptSupport};
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::send::outcome::{Doubt, NotSent, Outcome, describe, label};
 use crate::section::values::format_duration;
 
 /// The error of a listing that could be read, but not to its end.

@@ -2,7 +2,7 @@
 
 use super::providers::SANDBOX;
 use super::{EDIT_MARK, InitArgs};
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 
 struct ChannelTemplate {
     purpose: &'static str,

@@ -14,8 +14,8 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use self::providers::{PROVIDERS, ProviderTemplate, SANDBOX, WITHOUT_DEDUPE};
 use super::exit::{COULD_NOT_RUN, NOT_CHANGED};
 use super::{fail, print};
-use crate::domain::country;
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
+use crate::domain::recipient::country;
 use crate::output::terminal::shell_quote;
 use crate::time_zone::TimeZone;
 
@@ -202,7 +202,7 @@ fn next_steps(path: &Path, args: &InitArgs, text: &str) -> String {
 mod tests {
     use super::*;
     use crate::config;
-    use crate::domain::email::ShownRecipients;
+    use crate::domain::message::email::ShownRecipients;
     use crate::intake::decode::decode;
     use crate::intake::envelope::Envelope;
     use crate::intake::prepare;

@@ -1,6 +1,6 @@
 //! The provider tables that `nuncio init` writes: only the required keys.
 
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 
 pub(super) const SANDBOX: &str = "sandbox";
 

@@ -7,7 +7,7 @@ use super::{ResolveArgs, ResolveReport, SharedArgs, report};
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::config::ConfiguredNames;
-use crate::domain::copies::rank;
+use crate::domain::message::copies::rank;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::query::row::Row;

@@ -19,7 +19,7 @@ use crate::cli::OperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::config::ConfiguredNames;
-use crate::domain::identity::{notification_id, notification_of};
+use crate::domain::message::identity::{notification_id, notification_of};
 use crate::ledger::Ledger;
 use crate::ledger::control::decisions::Action;
 use crate::ledger::query::row::Row;

@@ -11,11 +11,11 @@ use std::time::Duration;
 use secrecy::ExposeSecret;
 
 use super::*;
-use crate::domain::capability::Capability;
-use crate::domain::notification::Kind;
+use crate::domain::evidence::capability::Capability;
+use crate::domain::message::notification::Kind;
+use crate::domain::ordering::stream::Ordering;
 use crate::domain::policy::Policy;
-use crate::domain::schedule::{Resends, Schedule};
-use crate::domain::stream::Ordering;
+use crate::domain::send::schedule::{Resends, Schedule};
 use crate::provider::SERVICES;
 use crate::provider::guarantees::describe_capability;
 

@@ -1,9 +1,11 @@
 //! When "not found" in a log by reference is proof.
 
 use super::*;
-use crate::domain::controls::ControlResult::{Found, FoundEarlier, Incomplete, Missing, Young};
+use crate::domain::evidence::controls::ControlResult::{
+    Found, FoundEarlier, Incomplete, Missing, Young,
+};
+use crate::domain::evidence::scope_header::ScopeHeader;
 use crate::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use crate::domain::scope_header::ScopeHeader;
 
 const NONE_LATER: [ControlResult; 2] = [ControlResult::None, FoundEarlier];
 const REQUEUE: Verdict = Verdict::Requeue { new_key: false };

@@ -6,10 +6,10 @@ use super::capability::{Capability, Lookup};
 use super::controls::{AbsenceTrust, ControlResult};
 use super::receipt::Delivery;
 use super::scope_header::ScopeHeader;
-use crate::domain::outcome::{Doubt, LookupResult, NotSent, Outcome};
 use crate::domain::phase::Phase;
 use crate::domain::policy::Policy;
-use crate::domain::schedule::Resends;
+use crate::domain::send::outcome::{Doubt, LookupResult, NotSent, Outcome};
+use crate::domain::send::schedule::Resends;
 
 /// The evidence gathered in this pass.
 #[derive(Clone, Debug, PartialEq, Eq)]

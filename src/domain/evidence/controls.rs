@@ -12,7 +12,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::outcome::codes;
+use crate::domain::send::outcome::codes;
 
 /// The controls in a group. One missing record prevents proof, but only a missing group is an alarm.
 pub const GROUP_SIZE: usize = 3;

@@ -7,8 +7,8 @@ use std::fmt;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use crate::domain::notification::Notification;
-use crate::domain::outcome::codes;
+use crate::domain::message::notification::Notification;
+use crate::domain::send::outcome::codes;
 
 /// What a gap adds to a row's attempt number, so that a worker that still holds a lost attempt cannot change the row.
 pub const FENCE: i32 = 1000;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::domain::notification::Content;
+use crate::domain::message::notification::Content;
 
 const HERE: &str = "100/00000002";
 

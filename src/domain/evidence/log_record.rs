@@ -24,7 +24,7 @@ pub struct LogRecord {
     pub at: DateTime<Utc>,
     /// The delivery status, as a receipt would report it. `None` if the log has none, or an unknown one.
     pub delivery: Option<Delivery>,
-    /// See [`crate::domain::error_code`].
+    /// See [`crate::domain::send::error_code`].
     pub error_code: Option<String>,
     /// The recipient has opted out.
     pub opted_out: bool,

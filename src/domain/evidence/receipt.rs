@@ -5,9 +5,9 @@ use std::fmt;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::consent::{InboundText, SuppressionReason};
-use crate::domain::outcome::codes;
+use crate::domain::gate::consent::{InboundText, SuppressionReason};
 use crate::domain::phase::Phase;
+use crate::domain::send::outcome::codes;
 
 codes! {
     /// The delivery status of an accepted message. A later variant replaces an earlier one, never the reverse, whatever the
@@ -54,7 +54,7 @@ pub struct Receipt {
     pub at: Option<DateTime<Utc>>,
     /// The provider's message or code, sanitized and truncated; without the recipient.
     pub text: String,
-    /// Why the delivery failed: see [`crate::domain::error_code`].
+    /// Why the delivery failed: see [`crate::domain::send::error_code`].
     pub error_code: Option<String>,
     /// What it reports beyond this message.
     pub beyond: ReceiptScope,
@@ -96,7 +96,11 @@ impl Receipt {
             && self.reference.is_some()
             && self.beyond == ReceiptScope::Nothing
         {
-            self.beyond = ReceiptScope::SentTo(crate::domain::mailbox::split(address).1.to_owned());
+            self.beyond = ReceiptScope::SentTo(
+                crate::domain::recipient::mailbox::split(address)
+                    .1
+                    .to_owned(),
+            );
         }
         self
     }
@@ -110,7 +114,7 @@ pub enum ReceiptScope {
     Account,
     /// As above, because of the message's sender.
     Sender,
-    /// The provider cannot deliver from this sender to the recipient's country: see [`crate::domain::route::prefer`].
+    /// The provider cannot deliver from this sender to the recipient's country: see [`crate::domain::send::route::prefer`].
     Route,
     /// The status concerns an unidentified message to this address.
     Of(String),

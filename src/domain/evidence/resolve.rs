@@ -9,10 +9,10 @@ use super::capability::Lookup;
 pub use super::case::{Case, Evidence};
 use super::controls::ControlResult;
 use super::matching::Pairing;
-use crate::domain::outcome::{Doubt, LookupResult, Outcome};
 use crate::domain::policy::Policy;
-use crate::domain::schedule::Schedule;
-use crate::domain::settle::Source;
+use crate::domain::send::outcome::{Doubt, LookupResult, Outcome};
+use crate::domain::send::schedule::Schedule;
+use crate::domain::send::settle::Source;
 
 /// How many settled, empty lookups by recipient end the search.
 pub const EMPTY_READS: u32 = 2;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::*;
-use crate::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
-use crate::domain::controls::AbsenceTrust;
-use crate::domain::outcome::{Blame, NotSent};
-use crate::domain::receipt::Delivery;
-use crate::domain::schedule::Resends;
+use crate::domain::evidence::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
+use crate::domain::evidence::controls::AbsenceTrust;
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::send::outcome::{Blame, NotSent};
+use crate::domain::send::schedule::Resends;
 
 #[path = "absence_tests.rs"]
 mod absence;

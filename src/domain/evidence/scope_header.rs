@@ -5,8 +5,8 @@
 
 use std::fmt;
 
-use crate::domain::notification::Content;
-use crate::domain::outcome::codes;
+use crate::domain::message::notification::Content;
+use crate::domain::send::outcome::codes;
 
 codes! {
     /// A header that may hide a message from lookups.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use url::Url;
 
 pub use super::keyword::{InboundText, Keyword};
-use crate::domain::notification::Kind;
-use crate::domain::outcome::codes;
+use crate::domain::message::notification::Kind;
+use crate::domain::send::outcome::codes;
 
 codes! {
     /// Why a recipient is on the suppression list. Its name is stored in the ledger.

@@ -12,9 +12,9 @@ pub mod wall_clock;
 
 use std::time::Duration;
 
-use super::outcome::{NotSent, Outcome};
 use super::phase::Phase;
-use super::regions::RegionFault;
+use crate::domain::recipient::regions::RegionFault;
+use crate::domain::send::outcome::{NotSent, Outcome};
 use crate::domain::stored_text::{self, WINDOW_CLOSED};
 
 /// How a notification comes to a request.
@@ -261,8 +261,8 @@ fn when(blocks: bool, detail: &str) -> Option<String> {
 mod tests {
     use super::*;
     use crate::domain::change::DoubtAfter;
-    use crate::domain::schedule::Schedule;
-    use crate::domain::settle::{Attempt, settle};
+    use crate::domain::send::schedule::Schedule;
+    use crate::domain::send::settle::{Attempt, settle};
 
     #[test]
     fn a_guard_that_delays_never_hides_one_that_ends_the_notification() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rlibphonenumber::Region;
 
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::domain::recipient;
 
 /// A channel's `only_to`.

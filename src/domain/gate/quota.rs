@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use crate::domain::health::Level;
-use crate::domain::notification::{Kind, Notification};
-use crate::domain::segments::segments;
+use crate::domain::message::notification::{Kind, Notification};
+use crate::domain::message::segments::segments;
 
-/// At most `limit` in `period`. Unlike a [rate](crate::domain::rate::Rate), it may be used up at once.
+/// At most `limit` in `period`. Unlike a [rate](crate::domain::limit::rate::Rate), it may be used up at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Quota {
     /// 1 or more.

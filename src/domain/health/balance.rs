@@ -2,10 +2,10 @@
 
 use std::cmp::Reverse;
 
-use crate::domain::failure::ATTEMPTS_EXHAUSTED;
-use crate::domain::outcome::NotSent;
 use crate::domain::phase::Phase;
 use crate::domain::policy::Policy;
+use crate::domain::send::failure::ATTEMPTS_EXHAUSTED;
+use crate::domain::send::outcome::NotSent;
 
 /// The cause of an `unconfirmed` notification that was closed, cancelled or superseded.
 pub const CLOSED_ON_PURPOSE: &str = "closed";

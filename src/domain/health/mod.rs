@@ -19,7 +19,7 @@ use std::fmt;
 
 use serde::{Serialize, Serializer};
 
-use super::outcome::codes;
+use crate::domain::send::outcome::codes;
 
 codes! {
     /// What a finding is about. Findings of one level are listed in this order.

@@ -3,7 +3,7 @@
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::{FindingCode, Level};
-use crate::domain::reconciliation::{Limitation, LimitationReason, Reconciliation};
+use crate::domain::evidence::reconciliation::{Limitation, LimitationReason, Reconciliation};
 
 /// How long a reconciliation's discrepancies are reported, unless a later run covers them.
 const DISCREPANCY_WINDOW: TimeDelta = TimeDelta::hours(24);

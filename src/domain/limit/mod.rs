@@ -25,7 +25,7 @@ use std::time::Duration;
 pub use self::rate_control::{RateControl, Sample};
 pub use self::uplink::{MIN_UPLOAD_BYTES, Uplink};
 pub use self::window::{Window, WindowTicket};
-use super::outcome::{NotSent, Outcome};
+use crate::domain::send::outcome::{NotSent, Outcome};
 
 /// A learned limit is dropped after this long without a rejection. Learning it again costs one burst of rejections.
 pub const FORGET_AFTER: Duration = Duration::from_secs(300);

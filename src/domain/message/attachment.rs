@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use super::email::calendar_method;
 use super::notification::Body;
-use crate::domain::mailbox::breaks_header;
+use crate::domain::recipient::mailbox::breaks_header;
 
 /// The highest `max_attachments`, in bytes. No supported service accepts a larger email.
 pub const MAX_TOTAL_BYTES: usize = 40_000_000;

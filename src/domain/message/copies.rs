@@ -4,8 +4,8 @@ use uuid::Uuid;
 
 use super::email::ShownRecipients;
 use super::notification::Notification;
-use crate::domain::mailbox;
 use crate::domain::phase::Phase;
+use crate::domain::recipient::mailbox;
 
 /// One addressee of a message.
 #[derive(Clone, PartialEq, Eq)]

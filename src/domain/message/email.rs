@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::domain::mailbox;
+use crate::domain::recipient::mailbox;
 
 pub const CALENDAR_START: &str = "BEGIN:VCALENDAR";
 

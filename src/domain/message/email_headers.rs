@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use url::Url;
 
-use crate::domain::mailbox::breaks_header;
+use crate::domain::recipient::mailbox::breaks_header;
 
 /// Several times what GitLab sends. Providers may accept fewer.
 const MAX_HEADERS: usize = 100;

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::attachment::{Attachment, max_body_bytes};
 use super::email::ExtendedEmail;
 use super::{email_headers, identity, trace};
-use crate::domain::outcome::codes;
+use crate::domain::send::outcome::codes;
 
 /// The bytes that a large body keeps in its row, for operators to recognize it.
 const BODY_START_BYTES: usize = 4096;

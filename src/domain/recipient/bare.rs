@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::domain::sanitize::is_invisible;
 
 /// Of German, English, French and typewritten texts.

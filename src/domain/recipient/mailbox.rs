@@ -3,8 +3,8 @@
 use email_address::{EmailAddress, Options};
 use idna::uts46::{AsciiDenyList, DnsLength, Hyphens, Uts46};
 
-use crate::domain::consent::normalize_sender;
-use crate::domain::notification::Kind;
+use crate::domain::gate::consent::normalize_sender;
+use crate::domain::message::notification::Kind;
 use crate::domain::sanitize::is_invisible;
 
 /// A display name with one of these must be in quotes.

@@ -12,7 +12,7 @@ pub mod regions;
 
 use rlibphonenumber::Region;
 
-use super::notification::Kind;
+use crate::domain::message::notification::Kind;
 
 use bare::{bare, bare_for};
 pub use phone::{

@@ -2,7 +2,7 @@
 
 use super::ProviderEvent::{Failed, Served, TestFailed, TestPassed, TestStarted, TrialStarted};
 use super::*;
-use crate::domain::outcome::Doubt;
+use crate::domain::send::outcome::Doubt;
 
 const SECOND: Duration = Duration::from_secs(1);
 const OUTAGE: std::ops::Range<u32> = 300..3900;

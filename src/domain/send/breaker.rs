@@ -130,7 +130,7 @@ pub fn pause(times: u32, retry_after: Option<Duration>, schedule: &Schedule) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::outcome::Blame;
+    use crate::domain::send::outcome::Blame;
 
     fn not_sent(cause: NotSent) -> HealthSignal {
         health_signal(&Outcome::NotSent {

@@ -6,8 +6,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::domain::capability::Dedupe;
-use crate::domain::notification::Notification;
+use crate::domain::evidence::capability::Dedupe;
+use crate::domain::message::notification::Notification;
 use crate::domain::sanitize::redact_message;
 use crate::domain::stored_text;
 
@@ -180,7 +180,7 @@ codes! {
         ReplayedFailure = "replayed_failure",
         /// The worker that held the claim never reported an outcome.
         WorkerLost = "worker_lost",
-        /// The ledger was restored, and it may have been sent in the gap: see [`crate::domain::gap`].
+        /// The ledger was restored, and it may have been sent in the gap: see [`crate::domain::evidence::gap`].
         LedgerRestored = "ledger_restored",
     }
 }

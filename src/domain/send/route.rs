@@ -20,7 +20,7 @@ pub const MAX_AVOIDED_FOR: Duration = Duration::from_secs(6 * 3600);
 pub struct CountryRoute {
     pub channel: String,
     pub provider: String,
-    /// See [`crate::domain::country`].
+    /// See [`crate::domain::recipient::country`].
     pub country: String,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::outcome::{Doubt, NotSent, Outcome, codes};
 use super::schedule::Schedule;
 use crate::domain::change::{Change, DoubtAfter};
-use crate::domain::gap::FENCE;
+use crate::domain::evidence::gap::FENCE;
 use crate::domain::gate::final_phase;
 use crate::domain::limit::Feedback;
 use crate::domain::phase::Phase;
@@ -180,7 +180,7 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::outcome::Blame;
+    use crate::domain::send::outcome::Blame;
 
     fn attempt(sends: u32, in_doubt: bool) -> Attempt {
         Attempt {

@@ -9,10 +9,10 @@ use std::fmt;
 use serde::Serialize;
 
 pub use self::histogram::Histogram;
-use super::failure::{ATTEMPTS_EXHAUSTED, DEFERRED};
 use super::phase::Phase;
-use super::receipt::Delivery;
-use crate::domain::outcome::codes;
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::send::failure::{ATTEMPTS_EXHAUSTED, DEFERRED};
+use crate::domain::send::outcome::codes;
 
 codes! {
     /// What statistics can be grouped by. Its name is used on the command line and in JSON.
@@ -20,13 +20,13 @@ codes! {
         Channel = "channel",
         /// The provider of the last attempt.
         Provider = "provider",
-        /// See [`super::country`].
+        /// See [`crate::domain::recipient::country`].
         Country = "country",
-        /// Of an email address: one of the largest, or [`super::destination::OTHER`].
+        /// Of an email address: one of the largest, or [`crate::domain::recipient::destination::OTHER`].
         Domain = "domain",
         /// Up to seven digits of a phone number, likewise.
         Prefix = "prefix",
-        /// The provider's error code, or else the reason: see [`super::failure`].
+        /// The provider's error code, or else the reason: see [`crate::domain::send::failure`].
         Error = "error",
     }
 }

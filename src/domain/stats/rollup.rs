@@ -7,9 +7,9 @@ use chrono::{DateTime, Utc};
 
 use super::period::{MINUTE, RESOLUTIONS, floor};
 use super::{ACCEPTED, Histogram, status};
-use crate::domain::failure::DEFERRED;
+use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
+use crate::domain::send::failure::DEFERRED;
 
 /// The state of a notification, as far as statistics depend on it.
 #[derive(Clone, Copy, Debug)]

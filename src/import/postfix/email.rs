@@ -6,10 +6,10 @@
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::event::{Attempt, Event};
-use crate::domain::error_code;
-use crate::domain::failure::DEFERRED;
-use crate::domain::log_record::LogRecord;
-use crate::domain::receipt::Delivery;
+use crate::domain::evidence::log_record::LogRecord;
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::send::error_code;
+use crate::domain::send::failure::DEFERRED;
 use crate::import::proof::{normalize_recipient, send_key};
 
 /// An email that returns from a filter has grown by a Received header, which a second copy has not. In bytes.

@@ -5,7 +5,7 @@
 use chrono::TimeDelta;
 
 use super::syslog::SyslogLine;
-use crate::domain::receipt::Delivery;
+use crate::domain::evidence::receipt::Delivery;
 use crate::provider::adapters::smtp::blames_recipient;
 
 /// The longest queue id, in bytes. Postfix's long ones have about 15.

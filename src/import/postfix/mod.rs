@@ -28,8 +28,8 @@ use self::queue::Queue;
 use self::syslog::Clock;
 use super::proof::{Zone, normalize_recipient};
 use super::sheet::lines::Lines;
+use crate::domain::evidence::export_summary::ExportSummary;
 use crate::domain::evidence::receipt::Delivery;
-use crate::domain::export_summary::ExportSummary;
 
 /// Lines per page.
 const PAGE_LINES: usize = 10_000;

@@ -1,6 +1,6 @@
 //! Parses the prices and segment counts of an export, also as a spreadsheet writes them. Pure.
 
-use crate::domain::log_record::Cost;
+use crate::domain::evidence::log_record::Cost;
 
 /// The ISO 4217 code for "no currency".
 const UNKNOWN_CURRENCY: &str = "XXX";

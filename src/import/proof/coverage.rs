@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::recipients::normalize_recipient;
 use super::verdicts::request_period;
 use super::{ProofFile, ProofOptions};
-use crate::domain::matching::MAX_CLOCK_SKEW;
+use crate::domain::evidence::matching::MAX_CLOCK_SKEW;
 use crate::ledger::query::row::Row;
 
 /// A file's sort order, which shows where it may be truncated.

@@ -42,8 +42,8 @@ use self::times::{TimeParts, order_of, parse_time_parts};
 pub(crate) use self::verdicts::{
     ExportVerdict, ExportVerdicts, LedgerContext, RequestedNotification, request_period, verdicts,
 };
-use crate::domain::matching::MAX_CLOCK_SKEW;
-pub(crate) use crate::domain::matching::Period;
+use crate::domain::evidence::matching::MAX_CLOCK_SKEW;
+pub(crate) use crate::domain::evidence::matching::Period;
 use crate::import::postfix::{self, Detected};
 use crate::import::sheet::lines::Lines;
 use crate::ledger::query::row::Row;

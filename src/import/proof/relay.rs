@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use super::verdicts::{ExportVerdict, ExportVerdicts, LedgerContext};
 use super::{ExportLine, ExportStatus, Period, ProofFile, ProofOptions, normalize_recipient};
-use crate::domain::identity::notification_of;
-use crate::domain::matching::MAX_CLOCK_SKEW;
+use crate::domain::evidence::matching::MAX_CLOCK_SKEW;
+use crate::domain::message::identity::notification_of;
 use crate::import::postfix::{Owner, PostfixLog, RelayMatcher, RelayRecord, RelayedEmail};
 use crate::ledger::query::row::Row;
 

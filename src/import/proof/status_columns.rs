@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 use super::statuses::{ExportStatus, is_status_heading, is_status_word, parse_status};
 use super::table::ExportTable;
 use super::{ColumnRole, ProofOptions};
-use crate::domain::matching::plain;
+use crate::domain::evidence::matching::plain;
 use crate::import::sheet::rows::SheetRow;
 use crate::output::format;
 

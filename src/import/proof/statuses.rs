@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::domain::matching::plain;
+use crate::domain::evidence::matching::plain;
 
 /// The status of a message in an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::*;
-use crate::domain::log_record::Cost;
+use crate::domain::evidence::log_record::Cost;
 
 const HEADER: &str = "Sid;To;Status;Sent;NumSegments;Price;PriceUnit\n";
 const TIME: &str = "2026-12-24T04:10:00Z";

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::statuses::is_status_heading;
 use super::times::{TimeParts, Zone, parse_time_parts, zone_in};
-use crate::domain::identity::{GENERATIONS, generation_of};
+use crate::domain::message::identity::{GENERATIONS, generation_of};
 use crate::import::sheet::columns::{ColumnSet, TableHead};
 use crate::import::sheet::headings::squash;
 use crate::import::sheet::lines::Lines;

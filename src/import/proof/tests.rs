@@ -2,7 +2,7 @@ use chrono::TimeDelta;
 
 use super::coverage::{Coverage, Covers};
 use super::*;
-use crate::domain::identity::{notification_id, send_key};
+use crate::domain::message::identity::{notification_id, send_key};
 use crate::domain::phase::Phase;
 
 fn utc(text: &str) -> DateTime<Utc> {

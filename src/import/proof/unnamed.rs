@@ -12,7 +12,7 @@ use super::verdicts::{
     request_period, verdict,
 };
 use super::{ExportLine, ExportStatus, Period, ProofFile};
-use crate::domain::matching::{Candidate, Pairing, Senders, UnnamedRecord, by_recipient};
+use crate::domain::evidence::matching::{Candidate, Pairing, Senders, UnnamedRecord, by_recipient};
 use crate::ledger::query::row::Row;
 use crate::ledger::reconcile::pages::ComparedRow;
 

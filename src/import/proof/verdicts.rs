@@ -1,4 +1,4 @@
-//! What an export shows about each notification in doubt, by the rules of [`crate::domain::matching`]. Pure.
+//! What an export shows about each notification in doubt, by the rules of [`crate::domain::evidence::matching`]. Pure.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -7,8 +7,8 @@ use uuid::Uuid;
 
 use super::relay::RelayVerdicts;
 use super::{ExportLine, ExportStatus, ProofFile, unnamed};
-use crate::domain::identity::{generation_of, notification_of};
-use crate::domain::matching::identify;
+use crate::domain::evidence::matching::identify;
+use crate::domain::message::identity::{generation_of, notification_of};
 use crate::domain::phase::Phase;
 use crate::ledger::query::row::Row;
 use crate::ledger::reconcile::pages::ComparedRow;

@@ -6,7 +6,7 @@ use rlibphonenumber::Region;
 use sha2::{Digest as _, Sha256};
 
 use super::stray::{STRAY_TEXT, has_stray_text};
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::domain::recipient;
 
 /// Positions listed for each cause of error.

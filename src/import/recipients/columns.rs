@@ -3,7 +3,7 @@
 use rlibphonenumber::Region;
 
 use super::addresses::canonical;
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::domain::recipient::is_mobile_number;
 use crate::import::sheet::columns::{Column, TableHead};
 use crate::import::sheet::headings::{is_date, is_digits, is_heading};

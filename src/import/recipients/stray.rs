@@ -3,7 +3,7 @@
 
 use rlibphonenumber::Region;
 
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::domain::recipient::{is_mobile_number, phone};
 
 pub(crate) const STRAY_TEXT: &str = "seems to include a bullet, a label or a trailing id: remove that, or put the address in <angle brackets> if it is right";

@@ -12,8 +12,8 @@ use super::json::parse;
 use super::references::References;
 use super::{Rejection, reject_field};
 use crate::config::Channel;
-use crate::domain::attachment::{Attachment, InvalidAttachment, MAX_COUNT, total_size};
-use crate::domain::notification::{Content, Kind};
+use crate::domain::message::attachment::{Attachment, InvalidAttachment, MAX_COUNT, total_size};
+use crate::domain::message::notification::{Content, Kind};
 
 const FIELD: &str = "attachments";
 

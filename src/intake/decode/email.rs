@@ -3,9 +3,10 @@
 use super::validate::read_headers;
 use super::{Rejection, reject_field};
 use crate::config::Channel;
-use crate::domain::email::{CALENDAR_START, is_calendar};
-use crate::domain::notification::Content;
-use crate::domain::{email_headers, mailbox};
+use crate::domain::message::email::{CALENDAR_START, is_calendar};
+use crate::domain::message::email_headers;
+use crate::domain::message::notification::Content;
+use crate::domain::recipient::mailbox;
 use crate::intake::envelope::Envelope;
 
 /// Makes the addresses canonical, checks the calendar, and moves Sender and Message-ID out of the headers.

@@ -20,10 +20,10 @@ use serde_json::value::RawValue;
 use self::json::parse;
 use super::envelope::Envelope;
 use crate::config::Channel;
-use crate::domain::attachment::max_body_bytes;
-use crate::domain::copies::Recipients;
-use crate::domain::notification::{Kind, Notification};
-use crate::domain::trace;
+use crate::domain::message::attachment::max_body_bytes;
+use crate::domain::message::copies::Recipients;
+use crate::domain::message::notification::{Kind, Notification};
+use crate::domain::message::trace;
 
 /// The maximum body size without attachments, in bytes.
 pub const MAX_BODY_BYTES: usize = max_body_bytes(0);

@@ -10,9 +10,11 @@ use serde_json::value::RawValue;
 use super::wire::Wire;
 use super::{Rejection, reject_field};
 use crate::config::Channel;
-use crate::domain::copies::{Addressee, Recipients};
-use crate::domain::notification::Kind;
-use crate::domain::{email_headers, mailbox, recipient};
+use crate::domain::message::copies::{Addressee, Recipients};
+use crate::domain::message::email_headers;
+use crate::domain::message::notification::Kind;
+use crate::domain::recipient;
+use crate::domain::recipient::mailbox;
 
 /// Distinct addresses in `to`, `cc` and `bcc` together, as at Amazon SES and Postmark.
 pub(crate) const MAX_RECIPIENTS: usize = 50;

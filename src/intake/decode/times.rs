@@ -3,7 +3,7 @@
 use chrono::{DateTime, NaiveDateTime, Utc};
 
 use super::{Rejection, reject_field};
-use crate::domain::wall_clock;
+use crate::domain::gate::wall_clock;
 use crate::time_zone::TimeZone;
 
 /// Zero values, which count as absent: Go's and .NET's (also when converted from a zone east of UTC), and the Unix

@@ -7,10 +7,11 @@ use super::times::TimeFields;
 use super::wire::{Wire, newer};
 use super::{MAX_NAME_BYTES, Rejection, VERSION, reject, reject_field, stream_key};
 use crate::config::Channel;
-use crate::domain::copies::Recipients;
-use crate::domain::notification::{Content, Kind, Notification};
-use crate::domain::segments::segments;
-use crate::domain::{control_headers, email_headers, identity, mailbox};
+use crate::domain::message::copies::Recipients;
+use crate::domain::message::notification::{Content, Kind, Notification};
+use crate::domain::message::segments::segments;
+use crate::domain::message::{control_headers, email_headers, identity};
+use crate::domain::recipient::mailbox;
 
 /// The notification, without attachments and not yet addressed. `fallback_key` applies if the message has no `key` field.
 pub(super) fn accept(

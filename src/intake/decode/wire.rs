@@ -7,8 +7,8 @@ use super::json::parse;
 use super::recipients::Mailboxes;
 use super::string_map::{Scalar, StringMap};
 use super::{Rejection, VERSION, reject};
-use crate::domain::email::ExtendedEmail;
-use crate::domain::notification::Content;
+use crate::domain::message::email::ExtendedEmail;
+use crate::domain::message::notification::Content;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

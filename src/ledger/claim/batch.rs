@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use crate::domain::route::Resend;
+use crate::domain::send::route::Resend;
 use crate::ledger::restore::detection::VerifiedLedger;
 use crate::ledger::transition::Move;
 use crate::ledger::{Ledger, LedgerError};

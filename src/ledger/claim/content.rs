@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use sha2::{Digest, Sha256};
 
-use crate::domain::email_headers;
-use crate::domain::notification::Content;
-use crate::domain::segments::segments;
+use crate::domain::message::email_headers;
+use crate::domain::message::notification::Content;
+use crate::domain::message::segments::segments;
 use crate::ledger::retention::tombstone::{ErasedContent, Tombstone};
 use crate::time_zone::TimeZone;
 

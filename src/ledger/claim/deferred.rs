@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::insert::{ClaimColumns, Inserted, InsertedBatch, insert_query};
 use super::{Claim, ClaimTerms, NewClaim};
-use crate::domain::gap::FENCE;
+use crate::domain::evidence::gap::FENCE;
 use crate::domain::phase::Phase;
 use crate::ledger::restore::detection::VerifiedLedger;
 use crate::ledger::statement::Rows;

@@ -8,7 +8,7 @@ use std::time::Instant;
 use uuid::Uuid;
 
 use super::insert::{ClaimColumns, ClaimTerms, InsertedBatch, insert_query};
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 impl Ledger {

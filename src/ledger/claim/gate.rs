@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 
 use super::content::hash;
 use super::quota::{BudgetCharge, RecipientQuota};
-use crate::domain::notification::Notification;
+use crate::domain::message::notification::Notification;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// The ledger's facts about one notification.

@@ -11,8 +11,8 @@ use tokio::sync::oneshot;
 
 use super::gate::{BudgetState, Snapshot};
 use super::quota::{BudgetCharge, RecipientQuota, RequestId, period_seconds};
-use crate::domain::notification::{Kind, Notification};
-use crate::domain::quota::Quota;
+use crate::domain::gate::quota::Quota;
+use crate::domain::message::notification::{Kind, Notification};
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// Queries per statement, which bounds how long it holds the budget's row.

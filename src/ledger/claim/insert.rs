@@ -9,7 +9,7 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::content::stored;
-use crate::domain::notification::{Kind, Notification};
+use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::phase::Phase;
 use crate::ledger::{Ledger, LedgerError, seconds, to_deadline, to_usize};
 

@@ -27,7 +27,7 @@ use self::submission::NO_RECIPIENT;
 use super::retention::tombstone::Tombstone;
 use super::suppression::key::ListKey;
 use super::{Ledger, LedgerError, to_deadline};
-use crate::domain::notification::{Content, Notification};
+use crate::domain::message::notification::{Content, Notification};
 use crate::domain::phase::Phase;
 
 /// The result of a [`NewClaim`].

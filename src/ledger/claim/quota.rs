@@ -5,8 +5,8 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::notification::Notification;
-use crate::domain::quota::Quota;
+use crate::domain::gate::quota::Quota;
+use crate::domain::message::notification::Notification;
 use crate::ledger::retention::prune::delete_in_order;
 use crate::ledger::{Ledger, LedgerError, seconds};
 

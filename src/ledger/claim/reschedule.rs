@@ -9,7 +9,7 @@ use std::time::Duration;
 use chrono::{DateTime, SecondsFormat, Utc};
 use uuid::Uuid;
 
-use crate::domain::notification::Notification;
+use crate::domain::message::notification::Notification;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// The times that a message requests for a notification that may already exist.

@@ -4,8 +4,8 @@ use chrono::{DateTime, Utc};
 use sqlx::Connection as _;
 use uuid::Uuid;
 
-use crate::domain::identity::notification_id;
-use crate::domain::notification::Content;
+use crate::domain::message::identity::notification_id;
+use crate::domain::message::notification::Content;
 use crate::domain::phase::Phase;
 use crate::ledger::claim::content::stored;
 use crate::ledger::{Ledger, LedgerError};

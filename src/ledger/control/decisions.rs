@@ -8,7 +8,7 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::bulk_action::BulkAction;
-use crate::domain::outcome::codes;
+use crate::domain::send::outcome::codes;
 use crate::ledger::{Ledger, LedgerError, count, seconds};
 
 codes! {

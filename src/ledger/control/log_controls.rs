@@ -1,4 +1,4 @@
-//! Finds [controls](crate::domain::controls), and records the providers whose log lacks one.
+//! Finds [controls](crate::domain::evidence::controls), and records the providers whose log lacks one.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -8,8 +8,8 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::controls::{Control, GROUP_SIZE};
-use crate::domain::notification::{Content, Notification};
+use crate::domain::evidence::controls::{Control, GROUP_SIZE};
+use crate::domain::message::notification::{Content, Notification};
 use crate::ledger::claim::content::read_content;
 use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 

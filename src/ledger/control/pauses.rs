@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 
-use crate::domain::outcome::codes;
+use crate::domain::send::outcome::codes;
 use crate::domain::stored_text::PAUSED_DETAIL;
 use crate::ledger::{Ledger, LedgerError, seconds};
 

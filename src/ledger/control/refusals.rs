@@ -1,10 +1,10 @@
-//! The evidence for [`crate::domain::attribution`], shared by all workers.
+//! The evidence for [`crate::domain::send::attribution`], shared by all workers.
 
 use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 
-use crate::domain::attribution::{Hint, RefusalHistory, WINDOW};
+use crate::domain::send::attribution::{Hint, RefusalHistory, WINDOW};
 use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 
 /// How a candidate for a probe compares with the run of refusals that made the provider unavailable.

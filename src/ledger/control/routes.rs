@@ -1,13 +1,13 @@
-//! The evidence for [`crate::domain::route::prefer`], shared by all workers.
+//! The evidence for [`crate::domain::send::route::prefer`], shared by all workers.
 
 use std::collections::BTreeSet;
 
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::attribution::RUN_LENGTH;
-use crate::domain::route::{AVOIDED_FOR, CountryRoute, MAX_AVOIDED_FOR};
+use crate::domain::send::attribution::RUN_LENGTH;
 use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord, WAIT_GROWTH};
+use crate::domain::send::route::{AVOIDED_FOR, CountryRoute, MAX_AVOIDED_FOR};
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// A provider's record, as of `now` by the database's clock.

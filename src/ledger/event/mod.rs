@@ -14,8 +14,8 @@ use uuid::Uuid;
 use super::claim::content::read_metadata;
 use super::{Ledger, LedgerError, age, count, seconds};
 use crate::domain::event::{Destination, StatusChange};
+use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
 use crate::domain::sanitize::redact;
 
 /// Rows per read. Each may cover hundreds of notifications.

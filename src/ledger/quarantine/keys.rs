@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{BodyDigest, Quarantined, digest};
 use crate::domain::event::Destination;
-use crate::domain::identity::notification_id;
+use crate::domain::message::identity::notification_id;
 use crate::domain::phase::Phase;
 use crate::ledger::{Ledger, LedgerError};
 

@@ -9,10 +9,10 @@ use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
 use super::row::Row;
-use crate::domain::outcome::{Doubt, codes};
+use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
-use crate::domain::{country, destination};
+use crate::domain::recipient::{country, destination};
+use crate::domain::send::outcome::{Doubt, codes};
 use crate::ledger::seconds;
 
 /// An absolute or relative time. Queries resolve relative times with the database's clock.

@@ -6,13 +6,13 @@ use uuid::Uuid;
 
 use super::filter::{Filter, SortKey, Subset, moment_params};
 use super::row::{HistoryEntry, Row};
-use crate::domain::failure;
+use crate::domain::evidence::receipt::Delivery;
 use crate::domain::health::balance;
-use crate::domain::notification::Content;
-use crate::domain::outcome::Doubt;
+use crate::domain::message::notification::Content;
 use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
 use crate::domain::sanitize::redact;
+use crate::domain::send::failure;
+use crate::domain::send::outcome::Doubt;
 use crate::ledger::claim::content::{metadata_patterns, read_content};
 use crate::ledger::{Ledger, LedgerError, count};
 

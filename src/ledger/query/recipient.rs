@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::filter::Moment;
 use super::search::IndexedConditions;
 use super::time_ranges::TimeRangeCursor;
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::domain::phase::Phase;
 use crate::ledger::claim::content::read_content;
 use crate::ledger::schema::indexes::BY_RECIPIENT;

@@ -3,11 +3,11 @@
 use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
-use crate::domain::failure::DEFERRED;
-use crate::domain::identity;
-use crate::domain::outcome::{Doubt, NotSent};
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::message::identity;
 use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
+use crate::domain::send::failure::DEFERRED;
+use crate::domain::send::outcome::{Doubt, NotSent};
 use crate::domain::stored_text;
 use crate::ledger::claim::submission::NO_RECIPIENT;
 
@@ -78,7 +78,7 @@ pub struct Row {
     pub delivery: Option<Delivery>,
     /// When, by the provider's clock.
     pub delivery_at: Option<DateTime<Utc>>,
-    /// Why it failed, did not arrive, or is left in doubt: see [`crate::domain::failure`].
+    /// Why it failed, did not arrive, or is left in doubt: see [`crate::domain::send::failure`].
     pub reason: Option<String>,
     /// The provider's code for that.
     pub error_code: Option<String>,

@@ -9,8 +9,8 @@ use super::filter::{Filter, Moment, SortKey, Subset, moment_params};
 use super::row::Row;
 use super::stuck::MAX_DETAIL_MATCHES;
 use super::time_ranges::{TimeRange, TimeRangeCursor};
+use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
 use crate::domain::stored_text::ERASED_DETAIL;
 use crate::ledger::claim::content::metadata_probes;
 use crate::ledger::schema::indexes::{

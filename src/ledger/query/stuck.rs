@@ -7,8 +7,8 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::filter::{Filter, moment_params};
-use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
+use crate::domain::send::outcome::Doubt;
 use crate::ledger::{Ledger, LedgerError};
 
 /// At most this many open notifications are matched against a filter's details.

@@ -9,8 +9,8 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::{Ledger, LedgerError, count};
+use crate::domain::evidence::receipt::{Delivery, Receipt};
 use crate::domain::phase::Phase;
-use crate::domain::receipt::{Delivery, Receipt};
 use crate::domain::stored_text::ERASED_DETAIL;
 
 /// A receipt and its provider.

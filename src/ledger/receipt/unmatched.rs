@@ -7,8 +7,8 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::IncomingReceipt;
-use crate::domain::identity::notification_of;
-use crate::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use crate::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
+use crate::domain::message::identity::notification_of;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 impl Ledger {

@@ -6,9 +6,9 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::runs::RunClaim;
-use crate::domain::matching::{DueTimes, Period};
+use crate::domain::evidence::matching::{DueTimes, Period};
+use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
 use crate::domain::stored_text::RESENT_ON_ABSENCE;
 use crate::ledger::claim::content::{read_content, read_segments};
 use crate::ledger::{Ledger, LedgerError, count};
@@ -102,7 +102,7 @@ impl ComparedRow {
 #[derive(Clone, Debug, Default)]
 pub struct StagedRecord {
     pub provider_id: Option<String>,
-    /// See [`crate::domain::log_record::LogRecord::rejected`].
+    /// See [`crate::domain::evidence::log_record::LogRecord::rejected`].
     pub is_rejected: bool,
     /// The send key.
     pub reference: Option<Uuid>,

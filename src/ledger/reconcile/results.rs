@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 use serde::de::DeserializeOwned;
 
-use crate::domain::reconciliation::{Finding, FindingKind, Reconciliation};
+use crate::domain::evidence::reconciliation::{Finding, FindingKind, Reconciliation};
 use crate::ledger::{Ledger, LedgerError};
 
 /// Where the last continuous run left off.

@@ -6,8 +6,8 @@ use chrono::{DateTime, Utc};
 use sqlx::Connection as _;
 use uuid::Uuid;
 
+use crate::domain::evidence::reconciliation::{Finding, Reconciliation};
 use crate::domain::health::runs::limitation;
-use crate::domain::reconciliation::{Finding, Reconciliation};
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// How long a run belongs to its process after the last renewal.

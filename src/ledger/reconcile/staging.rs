@@ -11,7 +11,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::runs::RunClaim;
-use crate::domain::receipt::Delivery;
+use crate::domain::evidence::receipt::Delivery;
 use crate::ledger::{Ledger, LedgerError};
 
 /// Entries scanned per statement.
@@ -46,7 +46,7 @@ pub struct NewRecord {
     /// It is from a relay's log, where an id does not identify a notification. Its recipient and text are kept, and the id
     /// only places a record that has no recipient.
     pub is_relayed: bool,
-    /// See [`crate::domain::log_record::LogRecord::rejected`].
+    /// See [`crate::domain::evidence::log_record::LogRecord::rejected`].
     pub is_rejected: bool,
     /// The send key.
     pub reference: Option<Uuid>,

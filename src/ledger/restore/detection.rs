@@ -1,7 +1,7 @@
 //! Restore detection.
 //!
 //! Every process writes a heartbeat about once a second and compares it with its last one. If [the
-//! comparison](crate::domain::gap::detect) shows that the ledger went back in time, one process records the gap.
+//! comparison](crate::domain::evidence::gap::detect) shows that the ledger went back in time, one process records the gap.
 //! Nothing is claimed until all that may have been sent in it is [in doubt](super::gaps), because every claim
 //! statement checks the ledger identity that its process knows.
 
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 
 use super::heartbeat::{Witness, detect_gap};
-use crate::domain::gap::{Gap, Heartbeat};
+use crate::domain::evidence::gap::{Gap, Heartbeat};
 use crate::ledger::claim::NewClaim;
 use crate::ledger::{Ledger, LedgerError, seconds};
 use crate::lock::Mutex;

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::detection::VerifiedLedger;
 use super::report::RecordedGap;
-use crate::domain::gap::{FENCE, Gap, Heartbeat};
+use crate::domain::evidence::gap::{FENCE, Gap, Heartbeat};
 use crate::domain::phase::{Phase, transition};
 use crate::ledger::claim::batch::end_overdue;
 use crate::ledger::transition::due::DuePage;

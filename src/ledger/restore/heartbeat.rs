@@ -6,7 +6,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use sqlx::{Connection, PgConnection};
 
 use super::switchover;
-use crate::domain::gap::{
+use crate::domain::evidence::gap::{
     GapSignal, HEARTBEAT_SLACK, Heartbeat, RestoreCheck, StoredHeartbeat, detect, end, survived,
 };
 use crate::ledger::{age, seconds};

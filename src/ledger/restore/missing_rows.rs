@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 
 use super::detection::VerifiedLedger;
-use crate::domain::gap::Gap;
+use crate::domain::evidence::gap::Gap;
 use crate::ledger::claim::NewClaim;
 use crate::ledger::{Ledger, LedgerError};
 

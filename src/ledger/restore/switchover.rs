@@ -7,7 +7,7 @@
 
 use sqlx::PgConnection;
 
-use crate::domain::gap::Heartbeat;
+use crate::domain::evidence::gap::Heartbeat;
 use crate::ledger::error::has_sqlstate;
 use crate::ledger::{Ledger, LedgerError};
 

@@ -5,7 +5,7 @@ use sqlx::Connection as _;
 use uuid::Uuid;
 
 use super::tombstone::Tombstone;
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 use crate::domain::sanitize::redact;
 use crate::domain::stored_text::ERASED_DETAIL;
 use crate::ledger::claim::content::read_content;

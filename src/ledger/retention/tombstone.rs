@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::domain::consent::normalize_sender;
-use crate::domain::notification::{Content, Kind};
-use crate::domain::scope_header::ScopeHeader;
-use crate::domain::segments::segments;
+use crate::domain::evidence::scope_header::ScopeHeader;
+use crate::domain::gate::consent::normalize_sender;
+use crate::domain::message::notification::{Content, Kind};
+use crate::domain::message::segments::segments;
 use crate::ledger::claim::content::{ERASED_SENDER, HEADERS};
 use crate::ledger::suppression::key::ListKey;
 

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::country;
+use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
+use crate::domain::recipient::country;
 use crate::domain::stats::rollup::Snapshot;
 use crate::ledger::claim::content::read_segments;
 use crate::ledger::{Ledger, LedgerError};

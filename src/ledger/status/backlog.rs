@@ -8,7 +8,7 @@ use chrono::{DateTime, Utc};
 use serde::{Serialize, Serializer};
 use uuid::Uuid;
 
-use crate::domain::resolve::EMPTY_READS;
+use crate::domain::evidence::resolve::EMPTY_READS;
 use crate::ledger::{Ledger, LedgerError, age, seconds, to_usize};
 use crate::output::format;
 
@@ -80,7 +80,7 @@ impl Serialize for Backlog {
     }
 }
 
-/// What a row probably needs next. This only schedules it: [`crate::domain::resolve`] decides.
+/// What a row probably needs next. This only schedules it: [`crate::domain::evidence::resolve`] decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ResolverStep {
     /// A replay, limited by the provider's send rate.

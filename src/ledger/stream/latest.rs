@@ -11,8 +11,8 @@ use std::collections::HashSet;
 use uuid::Uuid;
 
 use crate::domain::change::Change;
+use crate::domain::ordering::stream::Gaps;
 use crate::domain::phase::Phase;
-use crate::domain::stream::Gaps;
 use crate::ledger::claim::insert::ClaimColumns;
 use crate::ledger::claim::{Claim, ClaimTerms, NewClaim};
 use crate::ledger::transition::Move;

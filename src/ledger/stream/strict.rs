@@ -1,7 +1,7 @@
 //! `strict` ordering: a stream's notifications wait in line and are sent one at a time. Any worker can advance a
 //! line.
 //!
-//! A waiting row has no due time, so due-row queries skip it. [`turn`](crate::domain::strict_order::dispatch()) decides the next
+//! A waiting row has no due time, so due-row queries skip it. [`turn`](crate::domain::ordering::strict_order::dispatch()) decides the next
 //! step from a snapshot of the stream, and the step is written only if the stream is unchanged.
 
 use std::collections::HashMap;
@@ -10,9 +10,9 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::gap::FENCE;
+use crate::domain::evidence::gap::FENCE;
+use crate::domain::ordering::strict_order::{Predecessor, StreamHead};
 use crate::domain::phase::{Phase, transition};
-use crate::domain::strict_order::{Predecessor, StreamHead};
 use crate::ledger::{Ledger, LedgerError, age, seconds};
 
 #[derive(Clone, Debug)]

@@ -6,8 +6,8 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::{NewEntry, SuppressionCause, SuppressionList, SuppressionReason};
-use crate::domain::consent::ReportOrigin;
-use crate::domain::notification::Kind;
+use crate::domain::gate::consent::ReportOrigin;
+use crate::domain::message::notification::Kind;
 use crate::ledger::claim::submission::NO_RECIPIENT;
 use crate::ledger::{Ledger, LedgerError};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::consent::{InboundText, Keyword};
+use crate::domain::gate::consent::{InboundText, Keyword};
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// How long a redelivery is recognized. Providers retry for days, and Amazon SNS for 23 days at most.

@@ -19,9 +19,9 @@ pub use self::from_receipts::{ReceiptSuppression, RecipientReport};
 use super::control::bulk_action::BulkAction;
 use super::query::row::Row;
 use super::{Ledger, LedgerError};
-use crate::domain::consent::ConsentRules;
-pub use crate::domain::consent::SuppressionReason;
-use crate::domain::notification::Kind;
+use crate::domain::gate::consent::ConsentRules;
+pub use crate::domain::gate::consent::SuppressionReason;
+use crate::domain::message::notification::Kind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SuppressionList<'a> {

@@ -1,6 +1,6 @@
 //! Finds the channels that texted someone from a number other than their default.
 
-use crate::domain::consent::normalize_sender;
+use crate::domain::gate::consent::normalize_sender;
 use crate::ledger::claim::content::{ERASED_SENDER, read_content};
 use crate::ledger::query::filter::moment_params;
 use crate::ledger::query::time_ranges::TimeRangeCursor;

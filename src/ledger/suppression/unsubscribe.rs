@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::key::ListKey;
 use super::{NewEntry, SuppressionCause, SuppressionList, SuppressionReason};
-use crate::domain::notification::{Kind, Notification};
+use crate::domain::message::notification::{Kind, Notification};
 use crate::ledger::{Ledger, LedgerError};
 
 /// A truncated HMAC-SHA256.

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::domain::notification::{Kind, Notification};
-use crate::domain::outcome::Doubt;
+use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::phase::{Phase, transition};
-use crate::domain::route::Resend;
+use crate::domain::send::outcome::Doubt;
+use crate::domain::send::route::Resend;
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::claim::content::{Undecodable, read_for_sending};
 use crate::ledger::{Ledger, LedgerError, age, count, seconds, to_deadline, to_usize};

@@ -25,11 +25,11 @@ use super::receipt::IncomingReceipt;
 use super::seconds;
 use crate::domain::change::Change;
 pub use crate::domain::change::DoubtAfter;
-use crate::domain::failure::Failure;
-use crate::domain::outcome::Outcome;
+use crate::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
 use crate::domain::phase::{IllegalTransition, Phase};
-use crate::domain::receipt::{Delivery, Receipt, ReceiptScope};
-use crate::domain::settle::Source;
+use crate::domain::send::failure::Failure;
+use crate::domain::send::outcome::Outcome;
+use crate::domain::send::settle::Source;
 
 /// A line of a notification's history.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use uuid::Uuid;
 
-use crate::domain::notification::Content;
+use crate::domain::message::notification::Content;
 use crate::domain::phase::{Phase, transition};
 use crate::ledger::claim::content::read_for_sending;
 use crate::ledger::control::bulk_action::BulkAction;

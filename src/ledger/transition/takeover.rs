@@ -8,10 +8,10 @@ use chrono::{DateTime, Utc};
 use sqlx::{Connection, PgConnection};
 use uuid::Uuid;
 
-use crate::domain::notification::{Kind, Notification};
-use crate::domain::outcome::Doubt;
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::phase::{Phase, transition};
-use crate::domain::receipt::Delivery;
+use crate::domain::send::outcome::Doubt;
 use crate::ledger::claim::batch::end_overdue;
 use crate::ledger::claim::content::{Undecodable, read_for_sending};
 use crate::ledger::suppression::key::ListKey;

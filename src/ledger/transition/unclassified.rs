@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::domain::notification::Content;
-use crate::domain::outcome::UnclassifiedResponse;
+use crate::domain::message::notification::Content;
 use crate::domain::phase::Phase;
+use crate::domain::send::outcome::UnclassifiedResponse;
 use crate::ledger::claim::content::read_content;
 use crate::ledger::{Ledger, LedgerError, count};
 

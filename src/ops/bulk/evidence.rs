@@ -6,7 +6,7 @@ use chrono::TimeDelta;
 use uuid::Uuid;
 
 use super::BulkRequest;
-use crate::domain::identity::notification_of;
+use crate::domain::message::identity::notification_of;
 use crate::domain::phase::Phase;
 use crate::import::postfix::MESSAGE_ID_FIELD;
 use crate::import::proof::{

@@ -6,8 +6,8 @@ use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
 use serde::Serialize;
 
 use super::{BulkPlan, PlannedChange, ProofReport, RestAction};
-use crate::domain::outcome::Doubt;
 use crate::domain::phase::Phase;
+use crate::domain::send::outcome::Doubt;
 use crate::ledger::control::decisions::Action;
 use crate::ledger::query::row::Row;
 use crate::ops::decision::{FAILED_RESEND_WARNING, Remedy};

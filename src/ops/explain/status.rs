@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
-use crate::domain::outcome::{Doubt, NotSent, describe_doubt};
 use crate::domain::phase::Phase;
+use crate::domain::send::outcome::{Doubt, NotSent, describe_doubt};
 use crate::ledger::query::row::Row;
 use crate::ops::{lookup, operator};
 use crate::output::format;

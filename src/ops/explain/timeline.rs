@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
-use crate::domain::receipt::Delivery;
+use crate::domain::evidence::receipt::Delivery;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};

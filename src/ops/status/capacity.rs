@@ -6,9 +6,9 @@ use super::StatusSnapshot;
 use super::findings::{HealthFinding, percent};
 use super::stalls::notifications;
 use crate::config::ConfiguredNames;
+use crate::domain::gate::quota::Quota;
 use crate::domain::health::backlog::Progress;
 use crate::domain::health::{FindingCode, Level};
-use crate::domain::quota::Quota;
 use crate::ledger::claim::quota::BudgetUsage;
 use crate::output::format::{self, number};
 

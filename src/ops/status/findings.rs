@@ -6,11 +6,11 @@ use serde::Serialize;
 
 use super::{StatusSnapshot, database, evidence, intake_refusals, losses, outboxes, pumping};
 use crate::config::ConfiguredNames;
-use crate::domain::capability::ReceiptSupport;
+use crate::domain::evidence::capability::ReceiptSupport;
+use crate::domain::evidence::reconciliation::Reconciliation;
 use crate::domain::health::rates::{self, RateFinding, Sample};
 use crate::domain::health::runs::{self, STATS_STALE_AFTER};
 use crate::domain::health::{FindingCode, Level};
-use crate::domain::reconciliation::Reconciliation;
 use crate::output::format::{self, number};
 use crate::output::rich_text::RichText;
 

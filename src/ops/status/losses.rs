@@ -4,12 +4,12 @@ use chrono::{DateTime, Utc};
 
 use super::findings::{HealthFinding, percent, timestamp};
 use super::health::HealthData;
-use crate::domain::failure::ATTEMPTS_EXHAUSTED;
 use crate::domain::health::FindingCode::{Dropped, Unsent};
 use crate::domain::health::Level::Warning;
 use crate::domain::health::balance::{ChannelOutcomes, FinalClass, FinalGroup};
-use crate::domain::outcome::NotSent;
 use crate::domain::phase::Phase;
+use crate::domain::send::failure::ATTEMPTS_EXHAUSTED;
+use crate::domain::send::outcome::NotSent;
 use crate::output::format::{self, number};
 
 /// The causes that a finding names.

@@ -4,9 +4,9 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use crate::config::ConfiguredNames;
-use crate::domain::breaker::TripCause;
-use crate::domain::outcome::NotSent;
 use crate::domain::sanitize::sanitize;
+use crate::domain::send::breaker::TripCause;
+use crate::domain::send::outcome::NotSent;
 use crate::domain::stored_text::{PAUSED_DETAIL, RUN_DETAIL};
 use crate::ledger::control::breakers::UnavailableProvider;
 use crate::ledger::control::pauses::{Pause, PauseTarget};
@@ -135,7 +135,7 @@ impl<'a> From<&'a UnavailableProvider> for ProviderOutage<'a> {
                 format!("it refuses the account ({detail}); check credentials, account and URL")
             }
             TripCause::Failing => format!("requests keep failing (last: {detail})"),
-            // It accepted its probe: see `domain::breaker::REPORTED_WITHIN`.
+            // It accepted its probe: see `domain::send::breaker::REPORTED_WITHIN`.
             TripCause::Throttled if provider.detail != NotSent::Throttled.as_str() => {
                 "it accepted a message, and may still refuse the account".to_owned()
             }

@@ -3,8 +3,8 @@
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::findings::HealthFinding;
-use crate::domain::country;
 use crate::domain::health::{FindingCode, Level};
+use crate::domain::recipient::country;
 use crate::ledger::status::ranges::DenseRange;
 use crate::output::format::{self, number};
 

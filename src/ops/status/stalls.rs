@@ -7,7 +7,7 @@ use super::{OVERDUE_AFTER, StatusSnapshot};
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode;
 use crate::domain::health::Level::{Critical, Warning};
-use crate::domain::outcome::{Doubt, describe_doubt};
+use crate::domain::send::outcome::{Doubt, describe_doubt};
 use crate::ledger::query::stuck::StuckGroup;
 use crate::ledger::status::channel_stats::{ChannelCounts, MAX_COUNTED};
 use crate::ledger::status::missing_template::MissingTemplate;

@@ -9,8 +9,8 @@ use url::Url;
 
 use super::prelude::*;
 pub(super) use super::status::{set_status, status_record};
-pub(super) use crate::domain::log_record::{Cost, LogRecord};
-use crate::domain::mailbox;
+pub(super) use crate::domain::evidence::log_record::{Cost, LogRecord};
+use crate::domain::recipient::mailbox;
 pub(super) use crate::provider::listing::{
     ExportCells, ExportedStatus, ListingProperties, LogPage, PageQuery,
 };

@@ -10,13 +10,13 @@ pub(super) use uuid::Uuid;
 pub(super) use super::status::{
     email_receipt, enhanced_code, hard_bounce, inbound, scalar, status_receipt,
 };
-pub(super) use crate::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
-pub(super) use crate::domain::consent::InboundText;
-pub(super) use crate::domain::notification::Kind;
-pub(super) use crate::domain::outcome::{Doubt, NotSent, Outcome};
-pub(super) use crate::domain::receipt::{Delivery, Receipt, ReceiptScope};
+pub(super) use crate::domain::evidence::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
+pub(super) use crate::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
+pub(super) use crate::domain::evidence::scope_header::ScopeHeader;
+pub(super) use crate::domain::gate::consent::InboundText;
+pub(super) use crate::domain::message::notification::Kind;
 pub(super) use crate::domain::sanitize::sanitize;
-pub(super) use crate::domain::scope_header::ScopeHeader;
+pub(super) use crate::domain::send::outcome::{Doubt, NotSent, Outcome};
 pub(super) use crate::provider::attachments::{AttachmentLimits, Base64};
 pub(super) use crate::provider::base_url::BaseUrl;
 pub(super) use crate::provider::email::EmailFeature;

@@ -3,11 +3,11 @@
 use chrono::{DateTime, Utc};
 use serde_json::Value;
 
-use crate::domain::consent::InboundText;
-use crate::domain::error_code;
-use crate::domain::failure::DEFERRED;
-use crate::domain::log_record::LogRecord;
-use crate::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use crate::domain::evidence::log_record::LogRecord;
+use crate::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
+use crate::domain::gate::consent::InboundText;
+use crate::domain::send::error_code;
+use crate::domain::send::failure::DEFERRED;
 use crate::provider::listing::ExportedStatus;
 
 /// A receipt with only a status. It has `code` if the delivery failed or is deferred.

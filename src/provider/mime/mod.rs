@@ -12,8 +12,8 @@ use lettre::message::{Mailbox, Mailboxes};
 use thiserror::Error;
 
 use super::{Message, RenderError};
-use crate::domain::email::ExtendedEmail;
-use crate::domain::mailbox::split;
+use crate::domain::message::email::ExtendedEmail;
+use crate::domain::recipient::mailbox::split;
 use parts::Part;
 
 /// In bytes, without the CRLF (RFC 5322, 2.1.1).

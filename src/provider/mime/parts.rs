@@ -7,7 +7,7 @@ use lettre::message::header::{
 use lettre::message::{Body, MultiPart, MultiPartBuilder, SinglePart};
 
 use super::{MAX_LINE_BYTES, encoded_words};
-use crate::domain::attachment::{Attachment, OCTET_STREAM};
+use crate::domain::message::attachment::{Attachment, OCTET_STREAM};
 use crate::provider::email::default_name;
 use crate::provider::{Message, RenderError};
 

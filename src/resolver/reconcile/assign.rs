@@ -6,13 +6,13 @@ use uuid::Uuid;
 
 use super::relay;
 use super::scope::Scope;
-use crate::domain::identity::generation_of;
-use crate::domain::matching::{
+use crate::domain::evidence::matching::{
     Candidate, MatchGroup, Pairing, Period, RecipientMatches, Senders, UnnamedRecord, by_recipient,
     identify, is_same_text,
 };
+use crate::domain::evidence::reconciliation::LimitationReason;
+use crate::domain::message::identity::generation_of;
 use crate::domain::phase::Phase;
-use crate::domain::reconciliation::LimitationReason;
 use crate::import::postfix::{Owner, RelayMatcher};
 use crate::ledger::reconcile::pages::{ComparedRow, StagedPage, StagedRecord};
 

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::scope::{LISTING_MARGIN, Scope, before};
 use super::{Purpose, ReconcileRequest, RecordSource};
-use crate::domain::export_summary::ExportSummary;
-use crate::domain::matching::{MAX_CLOCK_SKEW, Period};
+use crate::domain::evidence::export_summary::ExportSummary;
+use crate::domain::evidence::matching::{MAX_CLOCK_SKEW, Period};
 use crate::provider::Provider;
 
 /// The settle time of a provider that does not declare one, as for proof files.

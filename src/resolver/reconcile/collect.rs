@@ -8,11 +8,11 @@ use sha2::{Digest, Sha256};
 use super::checkpoint::Checkpoint;
 use super::scope::LISTING_MARGIN;
 use super::{LogPager, Purpose, ReconcileError, ReconcileProgress, RecordSource, Run};
-use crate::domain::error_code;
-use crate::domain::identity::notification_of;
-use crate::domain::log_record::LogRecord;
-use crate::domain::matching::MAX_CLOCK_SKEW;
+use crate::domain::evidence::log_record::LogRecord;
+use crate::domain::evidence::matching::MAX_CLOCK_SKEW;
+use crate::domain::message::identity::notification_of;
 use crate::domain::sanitize::sanitize;
+use crate::domain::send::error_code;
 use crate::ledger::reconcile::staging::{NewRecord, RowSelection};
 use crate::provider::listing::{LogPage, PageQuery};
 

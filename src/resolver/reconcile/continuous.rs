@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::checkpoint::{listable_from, settle_time};
 use super::scope::{LISTING_MARGIN, before};
 use super::{Purpose, ReconcileError, ReconcileRequest, Reconciler, RecordSource};
-use crate::domain::reconciliation::Reconciliation;
+use crate::domain::evidence::reconciliation::Reconciliation;
 use crate::periodic::repeat;
 use crate::provider::Provider;
 use crate::provider::listing::ReconcileSchedule;

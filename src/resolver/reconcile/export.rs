@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::checkpoint::Checkpoint;
 use super::{ReconcileError, ReconcileProgress, Run};
-use crate::domain::export_summary::ExportSummary;
+use crate::domain::evidence::export_summary::ExportSummary;
 use crate::import::proof::{ExportFormat, NOT_A_RELAY, ProofOptions, RecordStream};
 use crate::provider::Adapter;
 use crate::provider::listing::LogPage;

@@ -2,10 +2,10 @@
 
 use super::assign::{Assigned, Basis, Link};
 use super::scope::Scope;
-use crate::domain::identity::of_generation;
+use crate::domain::evidence::receipt::{Delivery, Receipt, ReceiptEffect, ReceiptScope};
+use crate::domain::evidence::reconciliation::LimitationReason;
+use crate::domain::message::identity::of_generation;
 use crate::domain::phase::Phase;
-use crate::domain::receipt::{Delivery, Receipt, ReceiptEffect, ReceiptScope};
-use crate::domain::reconciliation::LimitationReason;
 use crate::ledger::reconcile::pages::ComparedRow;
 
 /// The comparison of one notification with the log.

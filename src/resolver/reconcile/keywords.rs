@@ -7,9 +7,9 @@ use std::collections::HashSet;
 
 use super::checkpoint::Checkpoint;
 use super::{Purpose, Run};
-use crate::domain::consent::{InboundText, normalize_sender};
-use crate::domain::mailbox::sender_key;
-use crate::domain::reconciliation::{Limitation, LimitationReason};
+use crate::domain::evidence::reconciliation::{Limitation, LimitationReason};
+use crate::domain::gate::consent::{InboundText, normalize_sender};
+use crate::domain::recipient::mailbox::sender_key;
 use crate::ledger::LedgerError;
 use crate::output::format;
 use crate::receipts::record::ReceiptRecorder;

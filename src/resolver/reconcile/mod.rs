@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | stage | `collect`, `pager`, `export` | the period's notifications and the log go into working tables, with a checkpoint after each page |
 //! | opt out | `keywords` | inbound STOP and START texts to our numbers apply like pushed ones |
-//! | match | `segments`, `assign`, `relay` | records are assigned to notifications by [`crate::domain::matching`] |
+//! | match | `segments`, `assign`, `relay` | records are assigned to notifications by [`crate::domain::evidence::matching`] |
 //! | decide | `judge`, `scope`, `queued` | what each notification's records prove, and what their absence means |
 //! | apply | `apply` | fenced transitions, and delivery states through the receipt recorder |
 //! | report | `tally` | counts, totals and findings |
@@ -45,8 +45,10 @@ pub(crate) use self::scope::LISTING_MARGIN;
 use self::scope::Scope;
 use self::tally::Tally;
 use crate::config::Channel;
-use crate::domain::mailbox::sender_key;
-use crate::domain::reconciliation::{Finding, Limitation, LimitationReason, Reconciliation};
+use crate::domain::evidence::reconciliation::{
+    Finding, Limitation, LimitationReason, Reconciliation,
+};
+use crate::domain::recipient::mailbox::sender_key;
 use crate::ledger::reconcile::pages::END_POSITION;
 use crate::ledger::reconcile::runs::{NewRun, RUN_LEASE, RunClaim, RunResult};
 use crate::ledger::{Ledger, LedgerError};

@@ -4,8 +4,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::limit::Feedback;
-use crate::domain::log_record::LogRecord;
 use crate::output::format;
 use crate::provider::client::Client;
 use crate::provider::listing::{LogPage, PageQuery, SendQueue};

@@ -9,8 +9,8 @@ use super::assign::assign;
 use super::judge::{Presence, judge};
 use super::scope::{Scope, before, sent_at};
 use super::{LogPager, Purpose, Run};
-use crate::domain::error_code;
-use crate::domain::log_record::LogRecord;
+use crate::domain::evidence::log_record::LogRecord;
+use crate::domain::send::error_code;
 use crate::ledger::reconcile::pages::{StagedPage, StagedRecord};
 
 /// The most messages that a run fetches. In another account's log, every notification is absent.

@@ -7,10 +7,10 @@ use uuid::Uuid;
 
 use super::assign::Assignment;
 use super::scope::Scope;
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::evidence::reconciliation::LimitationReason;
 use crate::domain::message::identity::{generation_of, notification_of};
 use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
-use crate::domain::reconciliation::LimitationReason;
 use crate::import::postfix::{Owner, RelayMatcher, RelayedEmail};
 use crate::ledger::reconcile::pages::{StagedPage, StagedRecord};
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use crate::domain::mailbox;
-use crate::domain::matching::Period;
-use crate::domain::receipt::Delivery;
-use crate::domain::reconciliation::LimitationReason;
+use crate::domain::evidence::matching::Period;
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::evidence::reconciliation::LimitationReason;
+use crate::domain::recipient::mailbox;
 use crate::ledger::reconcile::pages::{ComparedRow, StagedRecord};
 use crate::ledger::reconcile::test_messages::TestMessageIds;
 

@@ -6,14 +6,14 @@ use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
 
 use super::judge::{Judgement, Presence};
 use super::scope::{Scope, sent_at};
-use crate::domain::country;
-use crate::domain::matching::Period;
-use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
-use crate::domain::reconciliation::{
+use crate::domain::evidence::matching::Period;
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::evidence::reconciliation::{
     Finding, FindingKind, Limitation, LimitationReason, Reconciliation, ReconciliationCounts,
     ReconciliationStatus, ReconciliationTotal,
 };
+use crate::domain::phase::Phase;
+use crate::domain::recipient::country;
 use crate::ledger::reconcile::pages::StagedRecord;
 use crate::output::format;
 

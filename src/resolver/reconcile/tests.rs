@@ -6,12 +6,12 @@ use super::assign::{Basis, assign};
 use super::judge::{Judgement, judge};
 use super::scope::Scope;
 use super::tally::{MAX_FINDINGS, Tally};
-use crate::domain::identity::{notification_id, of_generation};
-use crate::domain::matching::DueTimes;
+use crate::domain::evidence::matching::DueTimes;
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::evidence::reconciliation::LimitationReason as Reason;
+use crate::domain::evidence::reconciliation::{Reconciliation, ReconciliationStatus};
+use crate::domain::message::identity::{notification_id, of_generation};
 use crate::domain::phase::Phase;
-use crate::domain::receipt::Delivery;
-use crate::domain::reconciliation::LimitationReason as Reason;
-use crate::domain::reconciliation::{Reconciliation, ReconciliationStatus};
 use crate::ledger::reconcile::pages::{ComparedRow, StagedPage, StagedRecord};
 
 const TO: &str = "+33612345678";

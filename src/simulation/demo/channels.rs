@@ -12,7 +12,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::args::DemoArgs;
 use super::promise::Promise;
-use crate::domain::capability::{Dedupe, Lookup};
+use crate::domain::evidence::capability::{Dedupe, Lookup};
 use crate::domain::policy::Policy;
 use crate::simulation::plan::Situation;
 use crate::simulation::sandbox::{Fault, FaultPlan, Settings, serve};

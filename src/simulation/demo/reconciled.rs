@@ -7,7 +7,7 @@ use chrono::TimeDelta;
 
 use super::channels::LOG_LAG;
 use super::setup::Setup;
-use crate::domain::reconciliation::ReconciliationCounts;
+use crate::domain::evidence::reconciliation::ReconciliationCounts;
 use crate::ledger::{Ledger, LedgerSettings};
 use crate::provider::client::Client;
 use crate::resolver::reconcile::{ReconcileRequest, Reconciler, RecordSource};

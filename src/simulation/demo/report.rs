@@ -10,8 +10,8 @@ use super::intakes::IntakeResult;
 use super::observed::{ChannelObservation, Counts};
 use super::promise::{Breach, breaches};
 use super::render;
+use crate::domain::evidence::reconciliation::ReconciliationCounts;
 use crate::domain::policy::Policy;
-use crate::domain::reconciliation::ReconciliationCounts;
 use crate::simulation::plan::{Prediction, Probability, predict};
 use crate::simulation::sandbox::ApiLimit;
 

@@ -8,7 +8,7 @@ use super::super::channels::CHANNELS;
 use super::super::observed::LedgerRow;
 use super::super::promise::Promise;
 use super::*;
-use crate::domain::identity::send_key;
+use crate::domain::message::identity::send_key;
 use crate::domain::phase::Phase::{self, Failed, Parked, Sending, Sent};
 
 #[derive(clap::Parser)]

@@ -20,7 +20,7 @@ use super::report::{ChannelReport, DemoReport};
 use super::setup::{Servers, Setup};
 use super::workers::{Workers, kills};
 use crate::broker::publisher::Publisher;
-use crate::domain::notification::Kind;
+use crate::domain::message::notification::Kind;
 
 /// How often the providers' counters are polled.
 const TICK: Duration = Duration::from_millis(20);

@@ -14,11 +14,11 @@ use super::simulation::RunInputs;
 use super::situation::Situation;
 use super::sweep::Sweep;
 use crate::config::Channel;
-use crate::domain::{
+use crate::domain::evidence::{
     capability::{Dedupe, Lookup},
     controls::AbsenceTrust,
-    schedule::Resends,
 };
+use crate::domain::send::schedule::Resends;
 
 /// The most attempts that the model follows.
 const MAX_TRIES: u32 = 64;

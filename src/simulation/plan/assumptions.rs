@@ -4,7 +4,7 @@ use super::decision::MILLION;
 use super::predict::predict;
 use super::situation::Situation;
 use super::text::count;
-use crate::domain::controls::AbsenceTrust;
+use crate::domain::evidence::controls::AbsenceTrust;
 use crate::domain::policy::Policy;
 use crate::section::values::format_duration;
 

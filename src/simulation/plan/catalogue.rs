@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::domain::capability::{Dedupe, Lookup};
+use crate::domain::evidence::capability::{Dedupe, Lookup};
 use crate::provider::SERVICES;
 
 /// One provider's promises.

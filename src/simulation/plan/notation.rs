@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use serde::{Serialize, Serializer};
 
-use crate::domain::capability::{Dedupe, Lookup};
+use crate::domain::evidence::capability::{Dedupe, Lookup};
 use crate::duration;
 
 impl fmt::Display for Dedupe {

@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use super::probability::Probability;
 use super::situation::Situation;
-use crate::domain::{
+use crate::domain::evidence::{
     capability::{Capability, Dedupe, ReceiptSupport},
     controls::ControlResult,
-    outcome::{Doubt, LookupResult},
-    policy::Policy,
     resolve::{Case, Evidence, Verdict, resolve},
+};
+use crate::domain::policy::Policy;
+use crate::domain::send::{
+    outcome::{Doubt, LookupResult},
     schedule::{Resends, Schedule},
 };
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::super::formulas::ClosedForms;
 use super::super::simulation::Mulberry32;
 use super::*;
-use crate::domain::capability::{Dedupe, Lookup};
+use crate::domain::evidence::capability::{Dedupe, Lookup};
 use crate::simulation::plan::probability::Probability;
 
 const HOUR: Duration = Duration::from_secs(3_600);

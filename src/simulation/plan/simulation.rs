@@ -6,10 +6,8 @@ use super::predict::predict;
 use super::probability::{ExpectedCount, Probability};
 use super::situation::Situation;
 use super::text::{grouped, percent, spread, table, wrap};
-use crate::domain::{
-    capability::{Dedupe, Lookup},
-    policy::Policy,
-};
+use crate::domain::evidence::capability::{Dedupe, Lookup};
+use crate::domain::policy::Policy;
 
 /// What is simulated.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]

@@ -6,12 +6,10 @@ use serde::Serialize;
 
 use super::notation::as_text;
 use super::probability::Probability;
-use crate::domain::controls::AbsenceTrust;
-use crate::domain::schedule::Resends;
-use crate::domain::{
-    capability::{Dedupe, Lookup},
-    policy::Policy,
-};
+use crate::domain::evidence::capability::{Dedupe, Lookup};
+use crate::domain::evidence::controls::AbsenceTrust;
+use crate::domain::policy::Policy;
+use crate::domain::send::schedule::Resends;
 
 /// A channel as far as the numbers need it: everything except its policy.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]

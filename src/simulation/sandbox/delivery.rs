@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::domain::receipt::Delivery;
+use crate::domain::evidence::receipt::Delivery;
 
 const FAILURES: [Delivery; 3] = [
     Delivery::Undelivered,

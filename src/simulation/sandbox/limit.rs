@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::response::{refused, retry_after};
-use crate::domain::rate::Rate;
+use crate::domain::limit::rate::Rate;
 use crate::lock::Mutex;
 
 /// A gateway rejects a request this many times faster than the provider serves one.

@@ -9,7 +9,7 @@ use super::plan::{Draw, draw};
 use super::response::{bad_request, failed, html, ok, refused, retry_after};
 use super::state::{Sandbox, micros, rfc3339};
 use super::store::{PhysicalSend, RecordKey};
-use crate::domain::receipt::Delivery;
+use crate::domain::evidence::receipt::Delivery;
 use crate::lock::Mutex;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use sha2::{Digest, Sha256};
 
-use crate::domain::segments::segments;
+use crate::domain::message::segments::segments;
 
 /// A SHA-256 digest.
 pub(super) type Hash = [u8; 32];

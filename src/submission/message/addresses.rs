@@ -5,7 +5,7 @@ use mailparse::{MailAddr, SingleInfo, addrparse};
 use super::encoding::decode_words;
 use super::headers::Headers;
 use super::invalid;
-use crate::domain::mailbox::{self, breaks_header, join, to_header_line};
+use crate::domain::recipient::mailbox::{self, breaks_header, join, to_header_line};
 use crate::intake::decode::Rejection;
 
 /// The valid mailboxes of all headers with this name.

@@ -6,8 +6,8 @@ use super::encoding::check_charset;
 use super::file::File;
 use super::invalid;
 use super::part::{Budget, Part, check_limit};
-use crate::domain::attachment::content_id_problem;
-use crate::domain::email::is_calendar;
+use crate::domain::message::attachment::content_id_problem;
+use crate::domain::message::email::is_calendar;
 use crate::intake::decode::Rejection;
 
 /// How often one link is rewritten, which bounds the growth of the HTML.

@@ -7,8 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Serialize, Serializer};
 
 use super::part::Part;
-use crate::domain::attachment::{MAX_FILENAME_BYTES, content_type_problem, is_direction_override};
-use crate::domain::mailbox::to_header_line;
+use crate::domain::message::attachment::{
+    MAX_FILENAME_BYTES, content_type_problem, is_direction_override,
+};
+use crate::domain::recipient::mailbox::to_header_line;
 use crate::intake::decode::Rejection;
 
 /// How much of its end a shortened name keeps, for the extension.

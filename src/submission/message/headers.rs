@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use super::encoding::{decode_words, guess_charset};
 use super::invalid;
 use super::part::{Budget, MAX_HEADERS};
-use crate::domain::email_headers;
-use crate::domain::mailbox::to_header_line;
+use crate::domain::message::email_headers;
+use crate::domain::recipient::mailbox::to_header_line;
 use crate::intake::decode::Rejection;
 
 /// Headers that are read into other fields.

@@ -23,8 +23,8 @@ use self::encoding::{check_word_charsets, decode_words};
 use self::headers::Headers;
 use self::json::Message;
 use self::part::{Budget, Part};
-use crate::domain::email_headers;
-use crate::domain::mailbox::to_header_line;
+use crate::domain::message::email_headers;
+use crate::domain::recipient::mailbox::to_header_line;
 use crate::intake::decode::{MAX_NAME_BYTES, Rejection};
 use crate::intake::envelope::Envelope;
 use crate::intake::raw::RawMessage;
@@ -116,7 +116,7 @@ fn idempotency_key(headers: &Headers<'_>) -> Result<Option<String>, Rejection> {
 
 /// Covers what the recipient reads, and so neither MIME boundaries nor the headers that a relay adds. Changing it
 /// would let a retry across an upgrade be sent again. Intake stores only a keyed hash of it: see
-/// [`crate::domain::copies::envelope_message_key`].
+/// [`crate::domain::message::copies::envelope_message_key`].
 fn content_key(message_id: &str, message: &Message<'_>) -> String {
     let mut hash = Sha256::new();
     let mut add = |bytes: &[u8]| {

@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 use super::encoding::{self, Decoded, decode_charset, decode_words, guess_charset};
 use super::headers::Headers;
 use super::invalid;
-use crate::domain::attachment::content_type_problem;
+use crate::domain::message::attachment::content_type_problem;
 use crate::intake::decode::Rejection;
 
 /// Parts in an email, including multiparts: twice the number of attachments.

@@ -8,10 +8,10 @@ use prometheus_client::registry::Registry;
 use super::{
     ByFinding, ByOutbox, ByProvider, ByProviderResult, ByRouteResult, LabelValue, SnapshotGauge,
 };
+use crate::domain::evidence::reconciliation::Reconciliation;
 use crate::domain::health::outbox::OutboxStatus;
 use crate::domain::health::rates::Cohort;
 use crate::domain::health::{FindingCode, Level};
-use crate::domain::reconciliation::Reconciliation;
 
 /// The period that `recent_messages` covers.
 const RECENT: TimeDelta = TimeDelta::hours(1);

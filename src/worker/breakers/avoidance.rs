@@ -11,12 +11,12 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{Breakers, POLL_INTERVAL, PROBE_MARGIN};
-use crate::domain::breaker::Availability;
-use crate::domain::country;
-use crate::domain::notification::Notification;
-use crate::domain::outcome::Outcome;
-use crate::domain::route::CountryRoute;
+use crate::domain::message::notification::Notification;
+use crate::domain::recipient::country;
 use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord, RequestTally};
+use crate::domain::send::breaker::Availability;
+use crate::domain::send::outcome::Outcome;
+use crate::domain::send::route::CountryRoute;
 use crate::ledger::control::routes::{AvoidedRoute, FailingProvider};
 use crate::lock::Mutex;
 use crate::provider::Provider;
@@ -89,7 +89,7 @@ impl AvoidanceCache {
 }
 
 impl Breakers {
-    /// How strongly a provider, or its route for this notification, is avoided: see [`crate::domain::route::prefer`].
+    /// How strongly a provider, or its route for this notification, is avoided: see [`crate::domain::send::route::prefer`].
     #[must_use]
     pub fn penalty(&self, provider: &Provider, notification: Option<&Notification>) -> u32 {
         if notification.is_some_and(|it| self.is_route_avoided(provider, it)) {

@@ -1,4 +1,4 @@
-//! Collects the evidence for [`crate::domain::attribution`], and applies its result to breaker and message.
+//! Collects the evidence for [`crate::domain::send::attribution`], and applies its result to breaker and message.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,11 +8,11 @@ use futures_util::FutureExt as _;
 use uuid::Uuid;
 
 use super::{BreakerPermit, Breakers};
-use crate::domain::attribution::{Attribution, Hint, attribute, probe_delay, signature};
-use crate::domain::breaker::Availability;
 use crate::domain::gate::Path;
-use crate::domain::outcome::{NotSent, Outcome, describe};
+use crate::domain::send::attribution::{Attribution, Hint, attribute, probe_delay, signature};
 use crate::domain::send::avoidance::is_failure;
+use crate::domain::send::breaker::Availability;
+use crate::domain::send::outcome::{NotSent, Outcome, describe};
 use crate::ledger::LedgerError;
 use crate::lock::Mutex;
 use crate::provider::Provider;

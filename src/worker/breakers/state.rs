@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use super::FAILURE_LOG_INTERVAL;
-use crate::domain::attribution::MAX_RUN_PAUSE;
-use crate::domain::breaker::{
+use crate::domain::send::attribution::MAX_RUN_PAUSE;
+use crate::domain::send::breaker::{
     Availability, FAILURE_THRESHOLD, HealthSignal, RECEIPT_WAIT, TripCause, health_signal, pause,
 };
-use crate::domain::outcome::{NotSent, Outcome};
-use crate::domain::schedule::Schedule;
+use crate::domain::send::outcome::{NotSent, Outcome};
+use crate::domain::send::schedule::Schedule;
 use crate::domain::stored_text::RECEIPT_DETAIL;
 use crate::ledger::control::breakers::UnavailableProvider;
 

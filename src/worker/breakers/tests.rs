@@ -1,7 +1,7 @@
 //! When a provider becomes available again.
 
 use super::*;
-use crate::domain::breaker::RECEIPT_WAIT;
+use crate::domain::send::breaker::RECEIPT_WAIT;
 
 #[test]
 fn an_accepted_probe_is_not_enough_for_a_provider_that_refuses_the_account_in_receipts() {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::domain::limit::Priority;
-use crate::domain::rate::Rate;
+use crate::domain::limit::rate::Rate;
 use crate::ledger::Ledger;
 use crate::ledger::control::pace::{Span, SpanRequest};
 use crate::lock::Mutex;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Limiter;
+use crate::domain::limit::rate::Rate;
 use crate::domain::limit::{SYNC_EVERY, Sample};
-use crate::domain::rate::Rate;
 use crate::ledger::LedgerError;
 use crate::telemetry::metrics::ByApi;
 

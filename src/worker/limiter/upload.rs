@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::Limiter;
 use crate::domain::limit::{MIN_UPLOAD_BYTES, Priority, Uplink};
-use crate::domain::outcome::Outcome;
+use crate::domain::send::outcome::Outcome;
 use crate::lock::Mutex;
 
 pub(super) struct SharedUplink {

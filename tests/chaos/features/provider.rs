@@ -11,7 +11,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use chrono::Utc;
-use nuncio::domain::identity::send_key;
+use nuncio::domain::message::identity::send_key;
 use nuncio::domain::phase::Phase;
 use serde_json::{Value, json};
 

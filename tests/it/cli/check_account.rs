@@ -239,7 +239,8 @@ async fn a_failure_that_follows_the_first_receipt_is_awaited() {
                       select $1, 'sms', $2::delivery, false, ''";
         let key = sqlx::query_scalar("select send_key from test_message");
         let key: uuid::Uuid = key.fetch_one(&world.database.pool).await.unwrap();
-        let insert = sqlx::query(insert).bind(nuncio::domain::identity::notification_of(key));
+        let insert =
+            sqlx::query(insert).bind(nuncio::domain::message::identity::notification_of(key));
         insert
             .bind(delivery)
             .execute(&world.database.pool)

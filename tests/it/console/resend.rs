@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use nuncio::domain::notification::Kind;
+use nuncio::domain::evidence::receipt::Delivery;
+use nuncio::domain::message::notification::Kind;
 use nuncio::domain::phase::Phase;
-use nuncio::domain::receipt::Delivery;
 use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
 use nuncio::receipts::record::ReceiptRecorder;
 use nuncio::simulation::sandbox::Fault;

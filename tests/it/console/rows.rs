@@ -1,6 +1,6 @@
 //! Fixtures: parked notifications, inserted directly into the ledger.
 
-use nuncio::domain::identity::notification_id;
+use nuncio::domain::message::identity::notification_id;
 use uuid::Uuid;
 
 use crate::harness::World;

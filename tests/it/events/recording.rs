@@ -2,8 +2,8 @@
 
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::event::Destination::Exchange;
-use nuncio::domain::outcome::Doubt;
-use nuncio::domain::receipt::Delivery::{self, Bounced, Delivered};
+use nuncio::domain::evidence::receipt::Delivery::{self, Bounced, Delivered};
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::receipt::DeliveryUpdate;
 use uuid::Uuid;
 

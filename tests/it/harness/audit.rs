@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use nuncio::domain::identity::send_key;
+use nuncio::domain::message::identity::send_key;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy;
 use sha2::{Digest, Sha256};

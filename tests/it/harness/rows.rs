@@ -1,8 +1,8 @@
 //! Reads the ledger in the test's own sessions.
 
 use chrono::{DateTime, Utc};
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::phase::Phase;
-use nuncio::domain::receipt::Delivery;
 use sqlx::{FromRow, PgConnection, PgPool};
 use uuid::Uuid;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use nuncio::broker::publisher::Publisher as Confirmed;
 use nuncio::broker::topology;
-use nuncio::domain::identity;
+use nuncio::domain::message::identity;
 use nuncio::ledger::Ledger;
 use nuncio::simulation::sandbox::Settings;
 use uuid::Uuid;

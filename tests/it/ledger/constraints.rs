@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use nuncio::domain::identity::GENERATIONS;
+use nuncio::domain::message::identity::GENERATIONS;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 

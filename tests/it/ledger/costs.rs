@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::ledger::claim::{ClaimTerms, NewClaim};
 use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::ledger::status::pending::StreamCheck;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nuncio::domain::change::Change;
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::phase::Phase;
-use nuncio::domain::receipt::Delivery;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::batch::OwnClaim;
 use nuncio::ledger::query::filter::Filter;

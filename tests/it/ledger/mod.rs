@@ -29,8 +29,8 @@ mod tls;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nuncio::domain::identity::notification_id;
-use nuncio::domain::notification::{Content, Notification};
+use nuncio::domain::message::identity::notification_id;
+use nuncio::domain::message::notification::{Content, Notification};
 use nuncio::ledger::claim::batch::OwnClaim;
 use nuncio::ledger::claim::{ClaimTerms, NewClaim};
 use nuncio::ledger::transition::takeover::StaleRow;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use nuncio::domain::breaker::TripCause;
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::send::breaker::TripCause;
 use nuncio::ledger::{Ledger, LedgerError, LedgerSettings};
 use tokio::time::timeout;
 

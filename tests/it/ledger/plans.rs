@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, PgConnection};
 
-use nuncio::domain::notification::Kind;
+use nuncio::domain::message::notification::Kind;
 use nuncio::ledger::claim::{Claim, ClaimTerms};
 use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
 use nuncio::ledger::transition::Move;

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
-use nuncio::domain::settle::Source;
+use nuncio::domain::send::outcome::Doubt;
+use nuncio::domain::send::settle::Source;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::Claim;
 use nuncio::ledger::transition::due::RequestRecord;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use nuncio::domain::notification::Notification;
+use nuncio::domain::message::notification::Notification;
 use nuncio::ledger::claim::reschedule::RequestedTimes;
 use nuncio::ledger::claim::{Claim, NewClaim};
 use nuncio::ledger::transition::due::DueQuery;

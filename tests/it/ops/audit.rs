@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nuncio::domain::outcome::Doubt;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::control::bulk_action::{BulkAction, BulkKind};
 use nuncio::ledger::control::pauses::PauseTarget;

@@ -1,7 +1,7 @@
 //! The balance of a real ledger, and the commands of its findings.
 
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::policy::Policy::AtLeastOnce;
+use nuncio::domain::send::outcome::Doubt;
 use serde_json::{Value, json};
 
 use super::harness::{Harness, on_a_fresh_ledger};

@@ -1,9 +1,9 @@
 //! `nuncio resolve --lift-bounces`.
 
 use chrono::{TimeDelta, Utc};
-use nuncio::domain::notification::{Kind, Notification};
+use nuncio::domain::evidence::receipt::Delivery::{self, Bounced, Complained};
+use nuncio::domain::message::notification::{Kind, Notification};
 use nuncio::domain::phase::Phase;
-use nuncio::domain::receipt::Delivery::{self, Bounced, Complained};
 use nuncio::ledger::control::bulk_action::{BulkAction, BulkKind};
 use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
 use nuncio::ledger::transition::Move;

@@ -3,8 +3,8 @@
 use std::io::{BufRead, Cursor, Read};
 
 use nuncio::cli::terminal::Terminal;
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ops::OpsError;
 use uuid::Uuid;
 

@@ -1,9 +1,9 @@
 //! `nuncio explain`.
 
-use nuncio::domain::identity::{notification_id, send_key};
-use nuncio::domain::outcome::Doubt;
+use nuncio::domain::evidence::receipt::Delivery;
+use nuncio::domain::message::identity::{notification_id, send_key};
 use nuncio::domain::phase::Phase;
-use nuncio::domain::receipt::Delivery;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::control::pauses::PauseTarget;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use std::time::Duration;

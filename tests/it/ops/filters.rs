@@ -5,9 +5,9 @@ use std::io::Cursor;
 use chrono::{TimeDelta, Utc};
 use nuncio::cli::terminal::Terminal;
 use nuncio::cli::{list, resolve};
-use nuncio::domain::notification::Notification;
-use nuncio::domain::outcome::Doubt;
+use nuncio::domain::message::notification::Notification;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ops::OpsError;
 use serde_json::Value;
 

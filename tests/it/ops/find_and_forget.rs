@@ -4,9 +4,9 @@ use std::io::Read as _;
 
 use nuncio::cli::{find, forget};
 use nuncio::config::ConfiguredNames;
-use nuncio::domain::notification::Notification;
-use nuncio::domain::outcome::Doubt;
+use nuncio::domain::message::notification::Notification;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::claim::{Claim, NewClaim};
 use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
 use nuncio::ops::OpsError;

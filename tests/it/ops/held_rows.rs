@@ -1,8 +1,8 @@
 //! Operators' decisions about rows that the resolver still holds, and late proof.
 
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
-use nuncio::domain::settle::Source;
+use nuncio::domain::send::outcome::Doubt;
+use nuncio::domain::send::settle::Source;
 use nuncio::ledger::transition::Move;
 use uuid::Uuid;
 

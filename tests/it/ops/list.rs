@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use nuncio::cli::list::ListArgs;
-use nuncio::domain::breaker::TripCause;
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::send::breaker::TripCause;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::transition::Move;
 use serde_json::Value;
 
@@ -104,7 +104,7 @@ fn a_list_shows_no_content_no_recipient_and_no_control_characters() {
     on_a_fresh_ledger(async |h| {
         h.parked("bad\u{1b}[2J\u{202e}key\u{9b}", Doubt::Timeout)
             .await;
-        let mail = nuncio::domain::notification::Notification {
+        let mail = nuncio::domain::message::notification::Notification {
             to: "anna.b@example.org".to_owned(),
             ..notification("mail", "m")
         };

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use calamine::{Data, Reader as _, Xlsx};
-use nuncio::domain::identity::notification_id;
+use nuncio::domain::message::identity::notification_id;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use sqlx::PgPool;
 
@@ -152,7 +152,7 @@ async fn an_export_of_stuck_notifications_includes_those_of_a_removed_channel() 
         url: world.database.url.to_string(),
     };
     ledger
-        .parked("parked", nuncio::domain::outcome::Doubt::Timeout)
+        .parked("parked", nuncio::domain::send::outcome::Doubt::Timeout)
         .await;
     let mut orphan = super::harness::notification("old", "orphan");
     orphan.send_at = Some(chrono::Utc::now() + chrono::TimeDelta::days(1));

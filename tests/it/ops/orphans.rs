@@ -1,9 +1,9 @@
 //! Notifications whose channel or provider is no longer configured.
 
 use chrono::{TimeDelta, Utc};
-use nuncio::domain::notification::Notification;
-use nuncio::domain::outcome::Doubt;
+use nuncio::domain::message::notification::Notification;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::send::outcome::Doubt;
 use serde_json::Value;
 
 use super::harness::{Harness, notification, on_a_fresh_ledger};
@@ -90,7 +90,7 @@ fn orphaned_rows_can_be_closed_or_cancelled_but_not_resent() {
         ] {
             let (code, text) = old(&[key, "--yes", decision]).await;
             assert_eq!(code, 0, "{text}");
-            let id = nuncio::domain::identity::notification_id("old", key);
+            let id = nuncio::domain::message::identity::notification_id("old", key);
             assert_eq!(h.row(id).await.phase, phase);
         }
         assert_eq!(h.list(&["--stuck"]).await, "Nothing is stuck.\n");

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::claim::NewClaim;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use nuncio::ledger::{Ledger, LedgerSettings};

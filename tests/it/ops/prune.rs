@@ -2,9 +2,9 @@
 
 use nuncio::cli::jobs::prune::PruneArgs;
 use nuncio::config::Retention;
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
 use nuncio::ledger::query::filter::Filter;
 use nuncio::ledger::transition::Move;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use nuncio::domain::outcome::Doubt;
+use nuncio::domain::evidence::receipt::Delivery::Bounced;
 use nuncio::domain::phase::Phase::{Parked, Queued, Sent, Suppressed};
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::domain::receipt::Delivery::Bounced;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::claim::NewClaim;
 use nuncio::ledger::suppression::SuppressionReason;
 use serde_json::{Value, json};

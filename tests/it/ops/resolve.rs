@@ -3,8 +3,8 @@
 use chrono::{TimeDelta, Utc};
 use nuncio::cli::resolve;
 use nuncio::cli::terminal::Terminal;
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use nuncio::ops::OpsError;
 use std::time::Duration;
@@ -104,7 +104,7 @@ fn a_closed_row_is_final_and_stays_in_doubt() {
 fn cancelling_a_queued_row_is_certain_only_without_doubt() {
     on_a_fresh_ledger(async |h| {
         let later = Some(Utc::now() + TimeDelta::hours(1));
-        let new = nuncio::domain::notification::Notification {
+        let new = nuncio::domain::message::notification::Notification {
             send_at: later,
             ..notification("sms", "new")
         };

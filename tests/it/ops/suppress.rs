@@ -3,9 +3,9 @@
 use nuncio::cli::suppress::{self, SuppressArgs};
 use nuncio::cli::terminal::Terminal;
 use nuncio::config::ConfiguredNames;
-use nuncio::domain::notification::Kind;
-use nuncio::domain::outcome::Doubt;
+use nuncio::domain::message::notification::Kind;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 use nuncio::ops::OpsError;
 use serde_json::{Value, json};

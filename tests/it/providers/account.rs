@@ -6,10 +6,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chrono::{TimeDelta, Utc};
 use nuncio::config::{self, Config};
-use nuncio::domain::identity;
-use nuncio::domain::notification::{Content, Notification};
-use nuncio::domain::outcome::{LookupResult, Outcome, label};
-use nuncio::domain::receipt::{Delivery, Receipt};
+use nuncio::domain::evidence::receipt::{Delivery, Receipt};
+use nuncio::domain::message::identity;
+use nuncio::domain::message::notification::{Content, Notification};
+use nuncio::domain::send::outcome::{LookupResult, Outcome, label};
 use nuncio::provider::client::Client;
 use nuncio::provider::{
     LookupQuery, Message, Provider, RenderError, Request, Response, SERVICES, WebhookAction,

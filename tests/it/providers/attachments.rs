@@ -2,9 +2,9 @@
 
 use std::process::Stdio;
 
-use nuncio::domain::attachment::Attachment;
-use nuncio::domain::notification::Content;
-use nuncio::domain::outcome::label;
+use nuncio::domain::message::attachment::Attachment;
+use nuncio::domain::message::notification::Content;
+use nuncio::domain::send::outcome::label;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 

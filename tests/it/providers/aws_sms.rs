@@ -1,6 +1,6 @@
 //! AWS End User Messaging SMS: no deduplication and no log, so events are the only evidence.
 
-use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
 use serde_json::json;
 
 use super::account::{Account, accepted, json_fault};
@@ -194,7 +194,7 @@ async fn an_inbound_text_from_aws_has_its_sender_keyword_and_time() {
         .post_and_fetch(now, &event, &mut Vec::new())
         .await
         .unwrap();
-    let nuncio::domain::receipt::ReceiptScope::Inbound(text) = &receipts[0].beyond else {
+    let nuncio::domain::evidence::receipt::ReceiptScope::Inbound(text) = &receipts[0].beyond else {
         panic!("{receipts:?}");
     };
     assert_eq!(
@@ -202,7 +202,7 @@ async fn an_inbound_text_from_aws_has_its_sender_keyword_and_time() {
         (
             1,
             "+442079460018",
-            Some(nuncio::domain::consent::Keyword::Stop)
+            Some(nuncio::domain::gate::consent::Keyword::Stop)
         )
     );
     assert!(receipts[0].at.is_some());

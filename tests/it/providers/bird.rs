@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use nuncio::domain::outcome::{Outcome, label};
-use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::send::outcome::{Outcome, label};
 use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 

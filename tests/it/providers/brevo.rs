@@ -1,8 +1,8 @@
 //! Brevo: a log searchable by tag, and an idempotency key that may reject a second request.
 
-use nuncio::domain::capability::Dedupe;
-use nuncio::domain::outcome::{LookupResult, label};
-use nuncio::domain::receipt::{Delivery, ReceiptScope};
+use nuncio::domain::evidence::capability::Dedupe;
+use nuncio::domain::evidence::receipt::{Delivery, ReceiptScope};
+use nuncio::domain::send::outcome::{LookupResult, label};
 use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 

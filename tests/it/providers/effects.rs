@@ -1,8 +1,8 @@
 //! The effects of a vendor's refusals and receipts on the ledger, with a real worker.
 
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::phase::Phase::{Failed, Sent, Suppressed};
 use nuncio::domain::policy::Policy;
-use nuncio::domain::receipt::Delivery;
 use serde_json::{Value, json};
 
 use super::account::json_fault;
@@ -136,7 +136,7 @@ async fn an_infobip_rejection_marks_undelivered_but_never_proves_a_send() {
         world
             .wait_for_row("is final", "c", key, |row: &Row| row.phase == phase)
             .await;
-        let id = nuncio::domain::identity::send_key("c", key, 1);
+        let id = nuncio::domain::message::identity::send_key("c", key, 1);
         let report = json!({ "results": [{ "messageId": id, "status": status }] });
         let _ = rustls::crypto::ring::default_provider().install_default();
         let request = reqwest::Client::new()

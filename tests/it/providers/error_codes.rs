@@ -1,7 +1,7 @@
 //! The error codes of refusals, and whom they blame.
 
-use nuncio::domain::attribution::Hint;
-use nuncio::domain::outcome::{Outcome, label};
+use nuncio::domain::send::attribution::Hint;
+use nuncio::domain::send::outcome::{Outcome, label};
 use serde_json::json;
 
 use super::account::{Account, json_fault};

@@ -4,8 +4,8 @@ use std::time::SystemTime;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use nuncio::domain::consent::{Keyword, SuppressionReason};
-use nuncio::domain::receipt::{Receipt, ReceiptScope};
+use nuncio::domain::evidence::receipt::{Receipt, ReceiptScope};
+use nuncio::domain::gate::consent::{Keyword, SuppressionReason};
 use nuncio::provider::WebhookError;
 use ring::hmac;
 use ring::rand::SystemRandom;

@@ -1,10 +1,10 @@
 //! A vendor's export gives the result of its API, and both apply inbound keywords. All data is made up.
 
 use chrono::{DateTime, TimeDelta, Utc};
-use nuncio::domain::identity::notification_of;
+use nuncio::domain::evidence::receipt::Delivery;
+use nuncio::domain::message::identity::notification_of;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::domain::receipt::Delivery;
 use serde_json::{Value, json};
 use uuid::Uuid;
 

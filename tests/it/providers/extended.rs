@@ -2,10 +2,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use nuncio::domain::attachment::Attachment;
-use nuncio::domain::email::{ExtendedEmail, ShownRecipients};
-use nuncio::domain::notification::Content;
-use nuncio::domain::outcome::label;
+use nuncio::domain::message::attachment::Attachment;
+use nuncio::domain::message::email::{ExtendedEmail, ShownRecipients};
+use nuncio::domain::message::notification::Content;
+use nuncio::domain::send::outcome::label;
 use nuncio::intake::{manual, prepare};
 use serde_json::{Value, json};
 

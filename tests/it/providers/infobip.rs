@@ -1,7 +1,7 @@
 //! Infobip: client-chosen message ids, refusals inside a 200, and a log searchable by id.
 
-use nuncio::domain::outcome::{LookupResult, label};
-use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::send::outcome::{LookupResult, label};
 use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 
@@ -201,7 +201,7 @@ async fn an_inbound_text_from_infobip_has_its_sender_keyword_and_time() {
         "receivedAt": "2026-03-02T09:14:06.000+0000"
     }] });
     let receipts = account.post("", &[BASIC_AUTH], &body.to_string()).unwrap();
-    let nuncio::domain::receipt::ReceiptScope::Inbound(text) = &receipts[0].beyond else {
+    let nuncio::domain::evidence::receipt::ReceiptScope::Inbound(text) = &receipts[0].beyond else {
         panic!("{receipts:?}");
     };
     assert_eq!(
@@ -209,7 +209,7 @@ async fn an_inbound_text_from_infobip_has_its_sender_keyword_and_time() {
         (
             1,
             "442079460018",
-            Some(nuncio::domain::consent::Keyword::Stop)
+            Some(nuncio::domain::gate::consent::Keyword::Stop)
         )
     );
     assert_eq!(receipts[0].at, "2026-03-02T09:14:06Z".parse().ok());

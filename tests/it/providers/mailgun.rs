@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use nuncio::domain::outcome::LookupResult;
-use nuncio::domain::receipt::Delivery;
+use nuncio::domain::evidence::receipt::Delivery;
+use nuncio::domain::send::outcome::LookupResult;
 use nuncio::provider::WebhookError;
 use ring::hmac;
 use serde_json::{Value, json};

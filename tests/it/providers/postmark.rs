@@ -1,6 +1,6 @@
 //! Postmark: no deduplication, and a log searchable by metadata.
 
-use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 

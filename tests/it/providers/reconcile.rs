@@ -1,9 +1,9 @@
 //! `nuncio reconcile --full` against a vendor's log of messages, and against a log of events.
 
 use chrono::Utc;
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::phase::Phase::{Failed, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::domain::receipt::Delivery;
 use serde_json::{Value, json};
 
 use super::account::json_fault;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use nuncio::domain::outcome::label;
-use nuncio::domain::receipt::Delivery;
+use nuncio::domain::evidence::receipt::Delivery;
+use nuncio::domain::send::outcome::label;
 use nuncio::provider::WebhookError;
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! The `return_path` of an SMTP provider.
 
-use nuncio::domain::outcome::{NotSent, Outcome};
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::send::outcome::{NotSent, Outcome};
 
 use super::smtp::{Relay, with_settings};
 use crate::harness::{Channel, SmtpClient, Supports, World};

@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use nuncio::domain::outcome::LookupResult;
-use nuncio::domain::receipt::{Delivery, ReceiptScope};
+use nuncio::domain::evidence::receipt::{Delivery, ReceiptScope};
+use nuncio::domain::send::outcome::LookupResult;
 use nuncio::provider::WebhookError;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};

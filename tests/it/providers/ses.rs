@@ -3,8 +3,8 @@
 use std::process::Stdio;
 use std::time::SystemTime;
 
-use nuncio::domain::outcome::{Outcome, label};
-use nuncio::domain::receipt::{Delivery, ReceiptScope};
+use nuncio::domain::evidence::receipt::{Delivery, ReceiptScope};
+use nuncio::domain::send::outcome::{Outcome, label};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 

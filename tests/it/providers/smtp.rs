@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use nuncio::domain::outcome::{Blame, NotSent, Outcome, label};
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::send::outcome::{Blame, NotSent, Outcome, label};
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};

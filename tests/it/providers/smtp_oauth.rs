@@ -1,6 +1,6 @@
 //! SMTP with XOAUTH2, against a real relay and a fake token endpoint.
 
-use nuncio::domain::outcome::label;
+use nuncio::domain::send::outcome::label;
 use serde_json::json;
 
 use super::account::Account;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use futures_util::future::join_all;
-use nuncio::domain::outcome::label;
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::send::outcome::label;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};

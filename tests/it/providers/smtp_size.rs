@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use nuncio::domain::outcome::{Outcome, label};
 use nuncio::domain::phase::Phase::{Failed, Sent};
+use nuncio::domain::send::outcome::{Outcome, label};
 use nuncio::provider::client::Client;
 use nuncio::telemetry::metrics::Metrics;
 use nuncio::worker::request::attempt;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::provider::WebhookError;
 use ring::hmac;
 use serde_json::{Value, json};
@@ -218,7 +218,7 @@ async fn an_inbound_text_from_vonage_has_its_sender_keyword_and_time() {
     let receipts = account
         .post("", &[("content-type", "application/json")], &body)
         .unwrap();
-    let nuncio::domain::receipt::ReceiptScope::Inbound(text) = &receipts[0].beyond else {
+    let nuncio::domain::evidence::receipt::ReceiptScope::Inbound(text) = &receipts[0].beyond else {
         panic!("{receipts:?}");
     };
     assert_eq!(
@@ -226,7 +226,7 @@ async fn an_inbound_text_from_vonage_has_its_sender_keyword_and_time() {
         (
             1,
             "442079460018",
-            Some(nuncio::domain::consent::Keyword::Stop)
+            Some(nuncio::domain::gate::consent::Keyword::Stop)
         )
     );
     assert_eq!(receipts[0].at, "2026-03-02T09:14:06Z".parse().ok());

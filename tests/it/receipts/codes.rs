@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use nuncio::domain::outcome::Doubt;
-use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::query::filter::Filter;
 use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::receipts::record::ReceiptRecorder;

@@ -1,9 +1,9 @@
 //! Opt-outs and opt-ins are ordered by when they happened.
 
 use chrono::{TimeDelta, Utc};
-use nuncio::domain::consent::InboundText;
-use nuncio::domain::notification::Kind;
-use nuncio::domain::receipt::{Delivery, ReceiptScope};
+use nuncio::domain::evidence::receipt::{Delivery, ReceiptScope};
+use nuncio::domain::gate::consent::InboundText;
+use nuncio::domain::message::notification::Kind;
 use nuncio::ledger::control::bulk_action::{BulkAction, BulkKind};
 use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};

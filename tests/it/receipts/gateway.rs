@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::domain::receipt::Delivery;
 use nuncio::provider::client::Client;
 use nuncio::provider::listing::PageQuery;
 use nuncio::simulation::sandbox::{Fault, FaultPlan};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::phase::Phase::{Sending, Sent};
-use nuncio::domain::receipt::Delivery;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use url::Url;

@@ -1,9 +1,9 @@
 //! Receipts that arrive out of order, repeatedly, early or late.
 
-use nuncio::domain::phase::Phase::{Sending, Sent};
-use nuncio::domain::receipt::Delivery::{
+use nuncio::domain::evidence::receipt::Delivery::{
     self, Accepted, Bounced, Complained, Delivered, Undelivered,
 };
+use nuncio::domain::phase::Phase::{Sending, Sent};
 
 use super::phases::{receipt, receipt_recorder};
 use crate::ops::harness::on_a_fresh_ledger;
@@ -94,7 +94,7 @@ fn a_receipt_with_only_a_provider_id_waits_for_the_response() {
         );
 
         let change = nuncio::ledger::transition::Move::new(id, 1, Sending, Sent).unwrap();
-        let source = nuncio::domain::settle::Source::Response;
+        let source = nuncio::domain::send::settle::Source::Response;
         h.apply(change.proof(source, Some("SM-1".into()))).await;
         recorder.retry_unmatched().await.unwrap();
         assert_eq!(

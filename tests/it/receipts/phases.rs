@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use nuncio::domain::identity::send_key;
-use nuncio::domain::outcome::Doubt;
+use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::message::identity::send_key;
 use nuncio::domain::phase::Phase::{
     self, Cancelled, Failed, Parked, Queued, Sending, Sent, Unconfirmed,
 };
-use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use nuncio::receipts::record::ReceiptRecorder;
@@ -170,7 +170,7 @@ fn a_receipt_on_a_claimed_row_blocks_every_transition_except_sent() {
         }
         let accepted = Move::new(id, 1, Sending, Sent).unwrap();
         let accepted = accepted.proof(
-            nuncio::domain::settle::Source::Response,
+            nuncio::domain::send::settle::Source::Response,
             Some("PM-1".into()),
         );
         h.apply(accepted).await;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use nuncio::domain::identity::send_key;
+use nuncio::domain::evidence::receipt::Delivery::{Accepted, Delivered, Undelivered};
+use nuncio::domain::message::identity::send_key;
 use nuncio::domain::phase::Phase::{Queued, Sending, Sent};
-use nuncio::domain::receipt::Delivery::{Accepted, Delivered, Undelivered};
 
 use super::phases::{receipt, receipt_recorder};
 use crate::ops::harness::{on_a_fresh_ledger, terms};

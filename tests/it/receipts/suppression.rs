@@ -1,7 +1,7 @@
 //! Receipts that suppress their recipient.
 
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::phase::Phase::{Sent, Suppressed};
-use nuncio::domain::receipt::Delivery;
 use serde_json::{Value, json};
 
 use super::phases::{receipt, receipt_recorder};

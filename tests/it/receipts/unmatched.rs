@@ -1,6 +1,6 @@
 //! Receipts that match no notification.
 
-use nuncio::domain::receipt::Delivery::Delivered;
+use nuncio::domain::evidence::receipt::Delivery::Delivered;
 use uuid::Uuid;
 
 use super::phases::{receipt, receipt_recorder};

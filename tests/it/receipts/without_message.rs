@@ -1,12 +1,12 @@
 //! Receipts about the account, or about a recipient without a message.
 
 use chrono::{TimeDelta, Utc};
-use nuncio::domain::breaker::TripCause;
-use nuncio::domain::consent::{ChannelConsent, Consent};
-use nuncio::domain::gap::GapSignal;
-use nuncio::domain::identity::notification_id;
-use nuncio::domain::notification::Kind;
-use nuncio::domain::receipt::{Delivery, ReceiptScope};
+use nuncio::domain::evidence::gap::GapSignal;
+use nuncio::domain::evidence::receipt::{Delivery, ReceiptScope};
+use nuncio::domain::gate::consent::{ChannelConsent, Consent};
+use nuncio::domain::message::identity::notification_id;
+use nuncio::domain::message::notification::Kind;
+use nuncio::domain::send::breaker::TripCause;
 use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::ledger::restore::report::DeclaredGap;
 use nuncio::ledger::{Ledger, LedgerSettings};

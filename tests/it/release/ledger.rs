@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use nuncio::domain::notification::Notification;
+use nuncio::domain::message::notification::Notification;
 use nuncio::domain::phase::Phase::{Parked, Sent, Suppressed};
 use nuncio::ledger::Ledger;
 use nuncio::provider::Message;

@@ -1,6 +1,6 @@
 //! Unexpected records in a provider's log or idempotency cache.
 
-use nuncio::domain::identity::send_key;
+use nuncio::domain::message::identity::send_key;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;

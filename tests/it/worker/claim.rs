@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
-use nuncio::domain::notification::{Content, Notification};
+use nuncio::domain::message::notification::{Content, Notification};
 use nuncio::domain::phase::Phase::{Parked, Sending, Sent};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::ledger::Ledger;

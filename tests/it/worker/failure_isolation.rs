@@ -74,7 +74,7 @@ async fn a_timeout_after_acceptance_is_settled_by_evidence_or_policy() {
     for (row, (name, _, _, phase, sent)) in rows.iter().zip(table) {
         assert_eq!(row.phase, phase, "{row:?}");
         let counts = world.sandbox.counts().await;
-        let keys = (1..=2).map(|n| nuncio::domain::identity::send_key(name, "order-1", n));
+        let keys = (1..=2).map(|n| nuncio::domain::message::identity::send_key(name, "order-1", n));
         let copies: u64 = keys.filter_map(|key| counts.get(&key.to_string())).sum();
         assert_eq!(copies, sent, "{row:?}");
         let history = world.history(name, "order-1").await;

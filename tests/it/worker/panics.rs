@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use nuncio::app::{self, Role};
 use nuncio::config::Config;
-use nuncio::domain::capability::Capability;
-use nuncio::domain::outcome::Outcome;
+use nuncio::domain::evidence::capability::Capability;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::send::outcome::Outcome;
 use nuncio::provider::{Adapter, LookupQuery, LookupStep, Message, RenderError, Request, Response};
 use nuncio::signals::stop_on_signal;
 use nuncio::simulation::sandbox::Fault;

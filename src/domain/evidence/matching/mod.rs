@@ -20,7 +20,7 @@ pub use self::recipient::{
     Candidate, MatchGroup, RecipientMatches, Senders, UnnamedRecord, by_recipient,
 };
 pub use self::text::{is_same_text, plain};
-use crate::domain::identity::notification_of;
+use crate::domain::message::identity::notification_of;
 
 /// How far a provider's clock may be from the database's.
 pub const MAX_CLOCK_SKEW: TimeDelta = TimeDelta::seconds(60);

@@ -13,7 +13,7 @@ pub(super) enum TextMatch<'c> {
 #[must_use]
 pub fn is_same_text(ours: &str, logged: &str) -> bool {
     let logged = logged.trim();
-    logged.is_empty() || crate::domain::smart_encoding::matches(ours, logged)
+    logged.is_empty() || crate::domain::evidence::smart_encoding::matches(ours, logged)
 }
 
 /// Lower case, with single spaces between words.

@@ -11,7 +11,7 @@ use chrono::{
     TimeZone as _, Utc,
 };
 
-use crate::domain::wall_clock;
+use crate::domain::gate::wall_clock;
 use crate::time_zone::TimeZone;
 
 /// The parts of a time that a cell states; the rest may be in another column.

@@ -4,8 +4,8 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use sha2::{Digest, Sha256};
 
 use super::*;
-use crate::domain::attachment::Attachment;
-use crate::domain::notification::Content;
+use crate::domain::message::attachment::Attachment;
+use crate::domain::message::notification::Content;
 use crate::domain::sanitize::redact_message;
 use crate::ledger::claim::content::{hash, read_for_sending, stored};
 use crate::ledger::retention::tombstone::Tombstone;

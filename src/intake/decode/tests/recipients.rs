@@ -1,7 +1,7 @@
 //! Lists in `to`, `cc` and `bcc`.
 
 use super::*;
-use crate::domain::email::ShownRecipients;
+use crate::domain::message::email::ShownRecipients;
 
 fn decoded(changes: Value) -> Result<DecodedMessage, Rejection> {
     decode_message(&channel("email"), &mail(changes), &Envelope::default())
@@ -89,6 +89,9 @@ fn any_name_survives_in_the_shown_mailbox() {
         let body = mail(json!({"to": format!("\"{quoted}\" <{MAIL}>")}));
         let message = decode_message(&channel, &body, &envelope).expect(&name);
         let shown = &message.recipients.shown.to[0];
-        assert_eq!(crate::domain::mailbox::split(shown), (Some(name), MAIL));
+        assert_eq!(
+            crate::domain::recipient::mailbox::split(shown),
+            (Some(name), MAIL)
+        );
     }
 }

@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::{CopyClaim, NewMessage};
-use crate::domain::notification::Notification;
+use crate::domain::message::notification::Notification;
 use crate::domain::phase::Phase;
 use crate::ledger::claim::content::read_content;
 use crate::ledger::claim::submission::NO_RECIPIENT;

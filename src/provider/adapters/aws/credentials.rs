@@ -24,7 +24,7 @@ use serde::Deserialize;
 use url::{Host, Url};
 
 use super::{AwsError, SigV4Signer};
-use crate::domain::outcome::NotSent;
+use crate::domain::send::outcome::NotSent;
 use crate::provider::base_url::is_loopback;
 use crate::provider::client::{Client, RequestFailure};
 use crate::provider::request::header_value;

@@ -17,7 +17,7 @@ use secrecy::ExposeSecret;
 use serde::Deserialize;
 
 use super::aws::credentials::IamRole;
-use crate::domain::outcome::NotSent;
+use crate::domain::send::outcome::NotSent;
 use crate::provider::base_url::{BaseUrl, label};
 use crate::provider::request::RequestSigner;
 use crate::provider::settings::CommonSettings;

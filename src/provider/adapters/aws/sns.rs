@@ -15,7 +15,7 @@ use serde::Deserialize;
 use url::Url;
 use x509_parser::pem::parse_x509_pem;
 
-use crate::domain::receipt::{Receipt, ReceiptScope};
+use crate::domain::evidence::receipt::{Receipt, ReceiptScope};
 use crate::lock::Mutex;
 use crate::provider::settings::CommonSettings;
 use crate::provider::webhook::{self, WebhookAction, WebhookError, WebhookRequest};

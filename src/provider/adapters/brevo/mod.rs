@@ -14,8 +14,8 @@ use reqwest::header::HeaderName;
 use serde_json::Value;
 
 use super::prelude::*;
-use crate::domain::attachment::Attachment;
-use crate::domain::rate::Rate;
+use crate::domain::limit::rate::Rate;
+use crate::domain::message::attachment::Attachment;
 use crate::provider::NamedAddress;
 use crate::provider::webhook::BasicAuth;
 

@@ -31,10 +31,10 @@ use std::time::Duration;
 
 use reqwest::Method;
 
-use crate::domain::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
-use crate::domain::notification::Kind;
-use crate::domain::outcome::Outcome;
-use crate::domain::scope_header::ScopeHeader;
+use crate::domain::evidence::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
+use crate::domain::evidence::scope_header::ScopeHeader;
+use crate::domain::message::notification::Kind;
+use crate::domain::send::outcome::Outcome;
 use crate::provider::attachments::AttachmentLimits;
 use crate::provider::email::EmailFeature;
 use crate::provider::listing::LogListing;

@@ -6,8 +6,9 @@ use serde_json_path::JsonPath;
 
 use super::conditions::json_path;
 use super::extract::first;
-use crate::domain::notification::Kind;
-use crate::domain::{recipient, smart_encoding};
+use crate::domain::evidence::smart_encoding;
+use crate::domain::message::notification::Kind;
+use crate::domain::recipient;
 use crate::provider::LookupQuery;
 use crate::section::{Section, values};
 

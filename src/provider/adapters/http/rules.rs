@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::domain::outcome::{Doubt, NotSent, Outcome};
+use crate::domain::send::outcome::{Doubt, NotSent, Outcome};
 use crate::provider::Response;
 use crate::provider::response::clean_id;
 use crate::section::{Section, values};

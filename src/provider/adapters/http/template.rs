@@ -8,7 +8,7 @@ use minijinja::{AutoEscape, Environment, Error, ErrorKind, Expression, Undefined
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use secrecy::{ExposeSecret as _, SecretString};
 
-use crate::domain::notification::Content;
+use crate::domain::message::notification::Content;
 use crate::section::ParseContext;
 use crate::section::secret::{is_variable, placeholder, variable, variable_inside};
 use crate::section::secret_file;

@@ -6,10 +6,10 @@ use std::ops::Range;
 use chrono::{DateTime, DurationRound as _, SecondsFormat, TimeDelta, Utc};
 use minijinja::Value;
 
-use crate::domain::attachment::Attachment;
-use crate::domain::notification::Kind;
+use crate::domain::message::attachment::Attachment;
+use crate::domain::message::notification::Kind;
+use crate::domain::message::segments::is_gsm;
 use crate::domain::recipient::mailbox;
-use crate::domain::segments::is_gsm;
 use crate::provider::{LookupQuery, Message};
 
 /// An attachment, and its bytes in base64.

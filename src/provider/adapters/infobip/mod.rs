@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 use url::Url;
 
 use super::prelude::*;
-use crate::domain::rate::Rate;
+use crate::domain::limit::rate::Rate;
 use crate::provider::webhook::{BasicAuth, parse_events};
 
 /// How long a repeated id is rejected is undocumented. Replays follow within minutes; after this, the log is used.

@@ -3,7 +3,7 @@
 use chrono::LocalResult;
 
 use super::{Postmark, PostmarkRecord};
-use crate::domain::wall_clock;
+use crate::domain::gate::wall_clock;
 use crate::provider::adapters::paging::*;
 use crate::provider::adapters::prelude::*;
 use crate::provider::adapters::span::Span;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use reqwest::header::{ACCEPT, HeaderName, HeaderValue};
 
 use super::prelude::*;
-use crate::domain::email_headers::find;
+use crate::domain::message::email_headers::find;
 use crate::provider::email_headers::HeaderLine;
 use crate::provider::webhook::BasicAuth;
 

@@ -11,8 +11,8 @@ use chrono::{DateTime, Utc};
 use serde_json::Value;
 
 use super::prelude::*;
-use crate::domain::attachment::{Attachment, OCTET_STREAM};
-use crate::domain::rate::Rate;
+use crate::domain::limit::rate::Rate;
+use crate::domain::message::attachment::{Attachment, OCTET_STREAM};
 use crate::provider::standard_webhooks::{SVIX, SigningSecret};
 
 /// Documented.

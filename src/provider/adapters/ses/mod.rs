@@ -10,8 +10,8 @@ mod receipts;
 use super::aws::sns::SnsTopic;
 use super::aws::{Aws, AwsError, configuration_set, message_id};
 use super::prelude::*;
-use crate::domain::attachment::{Attachment, MAX_SIMPLE_TYPE_BYTES};
-use crate::domain::mailbox::split;
+use crate::domain::message::attachment::{Attachment, MAX_SIMPLE_TYPE_BYTES};
+use crate::domain::recipient::mailbox::split;
 use crate::provider::email_headers::HeaderLine;
 use crate::provider::mime;
 

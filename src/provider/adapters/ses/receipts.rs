@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
 
-use crate::domain::mailbox::split;
+use crate::domain::recipient::mailbox::split;
 use crate::provider::adapters::prelude::*;
 
 /// A configuration-set event, or an identity notification, which has no tags and calls its type `notificationType`.

@@ -7,7 +7,7 @@ use super::connection::SmtpError;
 use super::mail::{FROM, ReturnPath, TO};
 use super::refusal::{RejectionScope, is_session_limit};
 use super::reply::{refused, smtp_response};
-use crate::domain::mailbox::split;
+use crate::domain::recipient::mailbox::split;
 use crate::provider::client::RequestFailure;
 use crate::provider::request::RETURN_PATH;
 use crate::provider::{Request, Response};

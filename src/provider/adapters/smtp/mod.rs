@@ -20,11 +20,11 @@ use url::Url;
 
 use super::http::ConfiguredLookup;
 use super::status::enhanced_code;
-use crate::domain::capability::{Capability, Lookup};
-use crate::domain::error_code::TOO_LARGE;
-use crate::domain::notification::Kind;
-use crate::domain::outcome::{NotSent, Outcome};
-use crate::domain::scope_header::ScopeHeader;
+use crate::domain::evidence::capability::{Capability, Lookup};
+use crate::domain::evidence::scope_header::ScopeHeader;
+use crate::domain::message::notification::Kind;
+use crate::domain::send::error_code::TOO_LARGE;
+use crate::domain::send::outcome::{NotSent, Outcome};
 use crate::provider::attachments::AttachmentLimits;
 use crate::provider::base_url::{PLAIN_HTTP_ERROR, is_transport_allowed};
 use crate::provider::email::EmailFeature;

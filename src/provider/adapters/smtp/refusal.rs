@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use crate::domain::outcome::codes;
+use crate::domain::send::outcome::codes;
 
 codes! {
     /// What a 4yz or 5yz reply applies to. Its name is the value of the response's pseudo-header.

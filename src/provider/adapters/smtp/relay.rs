@@ -17,7 +17,7 @@ use super::pool::Pool;
 use super::refusal::{RejectionScope, scope_of};
 use super::reply::{refused, smtp_response, too_large};
 use super::session::SmtpConnector;
-use crate::domain::outcome::Doubt;
+use crate::domain::send::outcome::Doubt;
 use crate::lock::Mutex;
 use crate::provider::client::RequestFailure;
 use crate::provider::{Request, Response, Transport};

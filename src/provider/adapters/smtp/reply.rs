@@ -4,7 +4,7 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
 use super::connection::Reply;
 use super::refusal::{RejectionScope, scope_of};
-use crate::domain::error_code::TOO_LARGE;
+use crate::domain::send::error_code::TOO_LARGE;
 use crate::provider::Response;
 use crate::provider::adapters::status::enhanced_code;
 use crate::provider::response::clean_id;

@@ -16,7 +16,7 @@ use serde_json::Value;
 use url::{Url, form_urlencoded};
 
 use super::prelude::*;
-use crate::domain::matching::is_same_text;
+use crate::domain::evidence::matching::is_same_text;
 use crate::domain::recipient::{phone, without_rcs_prefix};
 use crate::provider::base_url::label;
 use crate::provider::webhook;

@@ -6,7 +6,7 @@ use ring::hmac;
 use secrecy::{ExposeSecret, SecretString};
 use url::{Position, Url};
 
-use crate::domain::consent::Keyword;
+use crate::domain::gate::consent::Keyword;
 use crate::domain::recipient::without_rcs_prefix;
 use crate::provider::adapters::prelude::*;
 use crate::provider::webhook::verify_with_any;

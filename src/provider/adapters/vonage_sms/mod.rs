@@ -13,7 +13,7 @@ use serde_json::Value;
 use url::{Url, form_urlencoded};
 
 use super::prelude::*;
-use crate::domain::segments::is_gsm;
+use crate::domain::message::segments::is_gsm;
 use crate::provider::webhook::{self, is_recent};
 
 const API_HOST: &str = "rest.nexmo.com";

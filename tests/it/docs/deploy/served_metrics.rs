@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use nuncio::domain::breaker::TripCause;
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+use nuncio::domain::send::breaker::TripCause;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::control::pauses::PauseTarget;
 use serde_json::{Value, json};
 

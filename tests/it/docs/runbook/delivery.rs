@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use nuncio::domain::identity::{notification_id, notification_of};
-use nuncio::domain::notification::Kind;
-use nuncio::domain::receipt::Delivery::{self, Delivered, Undelivered};
+use nuncio::domain::evidence::receipt::Delivery::{self, Delivered, Undelivered};
+use nuncio::domain::message::identity::{notification_id, notification_of};
+use nuncio::domain::message::notification::Kind;
 use nuncio::ledger::control::pauses::PauseTarget;
 use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
 use nuncio::simulation::sandbox::FaultPlan;

@@ -1,7 +1,7 @@
 //! Incidents of one email domain or number range, which must be solved in three commands.
 
+use nuncio::domain::evidence::receipt::Delivery::{Delivered, Forwarded};
 use nuncio::domain::phase::Phase;
-use nuncio::domain::receipt::Delivery::{Delivered, Forwarded};
 use serde_json::Value;
 
 use super::delivery::edit_config;

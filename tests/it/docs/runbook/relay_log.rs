@@ -1,7 +1,7 @@
 //! Postfix has accepted and bounced an email whose reply was lost.
 
 use chrono::{TimeDelta, Utc};
-use nuncio::domain::outcome::Doubt;
+use nuncio::domain::send::outcome::Doubt;
 
 use super::system::System;
 use crate::ops::harness::notification;

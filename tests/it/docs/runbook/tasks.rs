@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use chrono::{TimeDelta, Utc};
-use nuncio::domain::outcome::Doubt;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
 use nuncio::ledger::transition::Move;
 use serde_json::json;

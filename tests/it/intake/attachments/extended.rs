@@ -1,7 +1,7 @@
 //! Extended content from intake to erasure.
 
 use axum::http::StatusCode;
-use nuncio::domain::identity::of_generation;
+use nuncio::domain::message::identity::of_generation;
 use nuncio::domain::phase::Phase::{Failed, Sent, Suppressed};
 use serde_json::{Value, json};
 

@@ -12,7 +12,7 @@ use std::sync::{Arc, LazyLock};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use nuncio::config::{self, Channel};
-use nuncio::domain::notification::Notification;
+use nuncio::domain::message::notification::Notification;
 use nuncio::intake::decode::{Rejection, decode};
 use nuncio::intake::raw::RawMessage;
 use nuncio::provider::Message;

@@ -3,7 +3,7 @@
 use lettre::Message;
 use lettre::message::header::{ContentTransferEncoding, ContentType};
 use lettre::message::{Attachment, Body, Mailbox, MultiPart, SinglePart};
-use nuncio::domain::mailbox;
+use nuncio::domain::recipient::mailbox;
 use serde_json::json;
 
 use super::{accept, file, fixture, read, try_read};

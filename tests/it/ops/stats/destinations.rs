@@ -1,6 +1,6 @@
 //! Statistics, filters and findings by email domain and number prefix.
 
-use nuncio::domain::receipt::Delivery;
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::stats::Dimension::{self, Domain, Error, Prefix};
 use nuncio::domain::stats::GroupKey;
 use nuncio::ledger::query::filter::Filter;

@@ -1,10 +1,10 @@
 //! Reasons and error codes of receipts, and the filters by country and error.
 
 use nuncio::domain::event::Destination::Exchange;
-use nuncio::domain::identity::notification_id;
-use nuncio::domain::outcome::Doubt;
+use nuncio::domain::evidence::receipt::Delivery::{Bounced, Delivered, Undelivered};
+use nuncio::domain::message::identity::notification_id;
 use nuncio::domain::phase::Phase;
-use nuncio::domain::receipt::Delivery::{Bounced, Delivered, Undelivered};
+use nuncio::domain::send::outcome::Doubt;
 use serde_json::{Value, json};
 
 use super::{execute, forget, receipt, recorder};

@@ -8,7 +8,7 @@ mod rollups;
 
 use std::time::Duration;
 
-use nuncio::domain::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::domain::stats::Dimension;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::receipt::IncomingReceipt;

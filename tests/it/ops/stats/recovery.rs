@@ -1,6 +1,6 @@
 //! Statistics across pruning, restores, downtime and upgrades.
 
-use nuncio::domain::receipt::Delivery;
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::ledger::receipt::DeliveryUpdate;
 use nuncio::ledger::stats::StatsQuery;
 use sqlx::AssertSqlSafe;

@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chrono::{TimeDelta, Utc};
-use nuncio::domain::outcome::Doubt;
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::phase::Phase;
-use nuncio::domain::receipt::Delivery;
-use nuncio::domain::settle::Source;
+use nuncio::domain::send::outcome::Doubt;
+use nuncio::domain::send::settle::Source;
 use nuncio::domain::stats::{Dimension, GroupKey};
 use nuncio::ledger::stats::{StatsPass, StatsQuery};
 use nuncio::ledger::transition::Move;

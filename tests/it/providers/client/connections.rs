@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use nuncio::domain::identity::notification_id;
-use nuncio::domain::notification::{Content, Notification};
+use nuncio::domain::message::identity::notification_id;
+use nuncio::domain::message::notification::{Content, Notification};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::provider::Message;

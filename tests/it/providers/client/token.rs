@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::join_all;
-use nuncio::domain::outcome::{LookupResult, Outcome, label};
+use nuncio::domain::send::outcome::{LookupResult, Outcome, label};
 use nuncio::provider::client::{Client, RequestFailure};
 use serde_json::json;
 use tokio::net::TcpListener;

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use nuncio::domain::log_record::Cost;
+use nuncio::domain::evidence::log_record::Cost;
 use nuncio::provider::client::Client;
 use nuncio::provider::listing::{LISTABLE, LogPage, PageQuery};
 

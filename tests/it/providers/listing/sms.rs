@@ -1,8 +1,8 @@
 //! The listings of SMS vendors.
 
 use chrono::TimeDelta;
-use nuncio::domain::log_record::LogRecord;
-use nuncio::domain::receipt::Delivery;
+use nuncio::domain::evidence::log_record::LogRecord;
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::provider::listing::PageQuery;
 use serde_json::{Value, json};
 

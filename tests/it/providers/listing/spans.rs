@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
-use nuncio::domain::wall_clock;
+use nuncio::domain::gate::wall_clock;
 use nuncio::provider::listing::LogPage;
 use nuncio::time_zone::TimeZone;
 use serde_json::{Value, json};

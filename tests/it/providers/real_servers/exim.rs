@@ -2,7 +2,7 @@
 
 use std::os::fd::OwnedFd;
 
-use nuncio::domain::outcome::label;
+use nuncio::domain::send::outcome::label;
 use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio_util::task::AbortOnDropHandle;

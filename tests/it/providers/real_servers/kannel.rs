@@ -1,8 +1,8 @@
 //! An SMS gateway: Kannel, with `examples/kannel.toml`.
 
+use nuncio::domain::evidence::receipt::Delivery::Delivered;
+use nuncio::domain::message::segments::segments;
 use nuncio::domain::phase::Phase::Parked;
-use nuncio::domain::receipt::Delivery::Delivered;
-use nuncio::domain::segments::segments;
 use serde_json::json;
 
 use super::scenario::{CHANNEL, LOSSES, Protocol::HttpGet, Scenario, channel, message};

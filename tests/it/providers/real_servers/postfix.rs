@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
+use nuncio::domain::evidence::receipt::Delivery::{Bounced, Delivered, Undelivered};
 use nuncio::domain::phase::Phase::{Parked, Sent, Suppressed};
-use nuncio::domain::receipt::Delivery::{Bounced, Delivered, Undelivered};
 use serde_json::Value;
 use tokio_util::task::AbortOnDropHandle;
 

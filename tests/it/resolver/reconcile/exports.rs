@@ -1,8 +1,8 @@
 //! `nuncio reconcile --full --file`: comparison with a provider's export.
 
 use chrono::{TimeDelta, Utc};
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::phase::Phase::{Parked, Sent};
-use nuncio::domain::receipt::Delivery;
 use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
@@ -112,7 +112,7 @@ async fn an_export_of_another_period_neither_matches_nor_clears_a_finding() {
 
 #[tokio::test]
 async fn extra_segments_lead_the_report_and_only_a_log_with_segments_clears_them() {
-    use nuncio::domain::reconciliation::FindingKind;
+    use nuncio::domain::evidence::reconciliation::FindingKind;
 
     let world = World::new().await;
     let config = world.config().channel(sms());

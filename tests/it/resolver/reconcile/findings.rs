@@ -1,8 +1,8 @@
 //! What a comparison finds and changes.
 
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::phase::Phase::{Failed, Parked, Sent};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::domain::receipt::Delivery;
 use nuncio::simulation::sandbox::{Fault, FaultPlan};
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Throttling, crashes, large logs and continuous runs.
 
-use nuncio::domain::receipt::Delivery;
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::simulation::sandbox::FaultPlan;
 use serde_json::{Value, json};
 
@@ -155,7 +155,7 @@ async fn continuous_runs_record_delivery_states_without_receipts() {
 async fn runs_are_exclusive_and_a_preempted_run_is_fenced() {
     use std::time::Duration;
 
-    use nuncio::domain::reconciliation::Reconciliation;
+    use nuncio::domain::evidence::reconciliation::Reconciliation;
     use nuncio::ledger::Ledger;
     use nuncio::ledger::reconcile::runs::{NewRun, RunResult};
 
@@ -194,7 +194,7 @@ async fn runs_are_exclusive_and_a_preempted_run_is_fenced() {
 #[tokio::test]
 async fn a_discrepancy_is_reported_until_a_complete_run_covers_its_time() {
     use chrono::{TimeDelta, Utc};
-    use nuncio::domain::reconciliation::{Limitation, LimitationReason, Reconciliation};
+    use nuncio::domain::evidence::reconciliation::{Limitation, LimitationReason, Reconciliation};
     use nuncio::ledger::reconcile::runs::{NewRun, RunResult};
 
     let world = World::new().await;

@@ -182,7 +182,7 @@ async fn running_workers_detect_a_restore_and_send_nothing_twice() {
     world.wait_until_terminal(2 * CHANNELS.len()).await;
 
     world.database.restore(&backup).await;
-    let latest_end = Utc::now() + nuncio::domain::gap::HEARTBEAT_SLACK;
+    let latest_end = Utc::now() + nuncio::domain::evidence::gap::HEARTBEAT_SLACK;
     wait_for_gap(&world).await;
     // The worker that notices second extends the gap, so an earlier message would not count as new.
     wait_until("the gap cannot grow any more", async || {

@@ -1,10 +1,10 @@
 //! `nuncio restored --nothing-lost` and `--nothing-rescheduled`.
 
-use nuncio::domain::outcome::{NotSent, Outcome};
 use nuncio::domain::phase::Phase::{Parked, Sent, Unconfirmed};
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::domain::schedule::Schedule;
-use nuncio::domain::settle::{Attempt, settle};
+use nuncio::domain::send::outcome::{NotSent, Outcome};
+use nuncio::domain::send::schedule::Schedule;
+use nuncio::domain::send::settle::{Attempt, settle};
 use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use nuncio::domain::attribution::RUN_LENGTH;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::send::attribution::RUN_LENGTH;
 use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 

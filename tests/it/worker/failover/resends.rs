@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use nuncio::domain::evidence::receipt::Delivery::{self, Bounced, Delivered, Undelivered};
 use nuncio::domain::phase::Phase::{Parked, Sending, Sent};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::domain::receipt::Delivery::{self, Bounced, Delivered, Undelivered};
 use nuncio::receipts::record::ReceiptRecorder;
 use nuncio::simulation::sandbox::{Fault, FaultPlan, Settings};
 use nuncio::telemetry::metrics::Metrics;

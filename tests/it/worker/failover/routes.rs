@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
+use nuncio::domain::evidence::receipt::{Delivery, ReceiptScope};
 use nuncio::domain::phase::Phase;
-use nuncio::domain::receipt::{Delivery, ReceiptScope};
 use nuncio::ledger::Ledger;
 use nuncio::receipts::record::ReceiptRecorder;
 use serde_json::{Value, json};

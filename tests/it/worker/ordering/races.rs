@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use nuncio::domain::identity::notification_id;
-use nuncio::domain::notification::{Content, Notification};
+use nuncio::domain::message::identity::notification_id;
+use nuncio::domain::message::notification::{Content, Notification};
 use nuncio::domain::phase::Phase;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::{Claim, ClaimTerms, NewClaim};

@@ -1,9 +1,9 @@
 //! `ordering = "strict"`: a stream's messages are sent one at a time, and no wait is unbounded.
 
-use nuncio::domain::identity::send_key;
+use nuncio::domain::message::identity::send_key;
 use nuncio::domain::phase::Phase::{Cancelled, Parked, Queued, Sending, Sent, Superseded};
 use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
-use nuncio::domain::settle::Source;
+use nuncio::domain::send::settle::Source;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::transition::Move;
 use nuncio::simulation::sandbox::Fault;

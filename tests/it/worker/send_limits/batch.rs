@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use nuncio::domain::quota::Quota;
+use nuncio::domain::gate::quota::Quota;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::gate::{BudgetState, Snapshot};
 use nuncio::ledger::claim::gate_batch::{GateQuery, GateTerms};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use nuncio::domain::gate::quota::Quota;
 use nuncio::domain::phase::Phase::{Failed, Queued, Sending, Sent};
 use nuncio::domain::policy::Policy::AtLeastOnce;
-use nuncio::domain::quota::Quota;
 use nuncio::ledger::claim::gate::BudgetState;
 use nuncio::ledger::claim::gate_batch::{GateQuery, GateTerms};
 use nuncio::ledger::claim::quota::RequestId;

@@ -1,7 +1,7 @@
 //! The protocols of common gateways, each described in a configuration.
 
 use super::*;
-use crate::domain::outcome::{Doubt, NotSent, Outcome};
+use crate::domain::send::outcome::{Doubt, NotSent, Outcome};
 
 fn outcome(adapter: &dyn Adapter, status: u16, body: &str) -> Outcome {
     adapter.outcome(&response(status, &[], body))

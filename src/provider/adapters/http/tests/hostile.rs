@@ -1,7 +1,7 @@
 //! Malformed responses yield an outcome, never a panic, and never acceptance without proof.
 
 use super::*;
-use crate::domain::outcome::{LookupResult, Outcome};
+use crate::domain::send::outcome::{LookupResult, Outcome};
 
 const PROVIDER: &str = r#"
 [providers.p.send]

@@ -3,7 +3,7 @@
 use url::Url;
 
 use super::*;
-use crate::domain::outcome::label;
+use crate::domain::send::outcome::label;
 use crate::provider::settings;
 use crate::section::{self, ParseContext};
 

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::domain::log_record::{Cost, LogRecord};
-use crate::domain::receipt::Delivery;
+use crate::domain::evidence::log_record::{Cost, LogRecord};
+use crate::domain::evidence::receipt::Delivery;
 use crate::provider::listing::{LogPage, PageQuery};
 
 const CURSOR: &str = "url = 'https://p.example/log?from={{ after }}&to={{ before_unix }}&n={{ page_size }}{% if cursor %}&c={{ cursor }}{% endif %}'\nnext = '$.next'";

@@ -1,8 +1,8 @@
 //! Configured lookups.
 
 use super::*;
-use crate::domain::capability::Lookup;
-use crate::domain::outcome::LookupResult;
+use crate::domain::evidence::capability::Lookup;
+use crate::domain::send::outcome::LookupResult;
 
 const SEND: &str = r#"
 [providers.p.send]

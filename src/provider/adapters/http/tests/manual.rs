@@ -1,7 +1,7 @@
 //! The manual's examples behave as documented.
 
 use super::*;
-use crate::domain::outcome::{Outcome, label};
+use crate::domain::send::outcome::{Outcome, label};
 
 const MANUAL: &str = "docs/guides/http-provider.md";
 

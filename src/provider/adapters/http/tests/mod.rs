@@ -19,9 +19,9 @@ use std::sync::Arc;
 use chrono::{DateTime, Utc};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::domain::identity::send_key;
-use crate::domain::notification::{Content, Kind};
-use crate::domain::outcome::LookupResult;
+use crate::domain::message::identity::send_key;
+use crate::domain::message::notification::{Content, Kind};
+use crate::domain::send::outcome::LookupResult;
 use crate::provider::settings::parse;
 use crate::provider::{Adapter, LookupQuery, Message, Provider, RenderError, Request, Response};
 use crate::section::ConfigErrors;

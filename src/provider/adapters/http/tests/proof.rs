@@ -2,7 +2,7 @@
 
 use super::rules::{EVERY_MEANING, accepted};
 use super::*;
-use crate::domain::outcome::{Doubt, Outcome};
+use crate::domain::send::outcome::{Doubt, Outcome};
 
 #[test]
 fn a_success_status_without_proof_is_not_acceptance() {

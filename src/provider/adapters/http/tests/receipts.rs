@@ -9,8 +9,8 @@ use serde_json::json;
 use url::Url;
 
 use super::*;
-use crate::domain::capability::ReceiptSupport;
-use crate::domain::receipt::{Delivery, Receipt};
+use crate::domain::evidence::capability::ReceiptSupport;
+use crate::domain::evidence::receipt::{Delivery, Receipt};
 use crate::provider::listing::PageQuery;
 use crate::provider::{WebhookAction, WebhookError, WebhookRequest, settings};
 use crate::section::{self, ParseContext};

@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::domain::email::ExtendedEmail;
-use crate::domain::scope_header::ScopeHeader;
+use crate::domain::evidence::scope_header::ScopeHeader;
+use crate::domain::message::email::ExtendedEmail;
 use crate::provider::log::hiding_header;
 
 const RELAY: &str = "[providers.p]\nkind = 'smtp'\nurl = 'smtps://relay.example'\n\

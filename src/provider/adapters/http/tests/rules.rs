@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::domain::outcome::{Blame, Doubt, NotSent, Outcome};
+use crate::domain::send::outcome::{Blame, Doubt, NotSent, Outcome};
 
 /// A provider with one rule for each meaning.
 pub(super) const EVERY_MEANING: &str = r#"
