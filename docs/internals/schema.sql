@@ -1199,6 +1199,20 @@ ALTER TABLE ONLY public.acceptance REPLICA IDENTITY FULL;
 
 COMMENT ON TABLE public.acceptance IS 'Batches of accepted first attempts. Part of the view "notification".';
 
+CREATE TABLE public.acknowledgement (
+    code text NOT NULL,
+    channel text,
+    provider text,
+    headline text NOT NULL,
+    at timestamp with time zone DEFAULT now() NOT NULL,
+    actor text NOT NULL,
+    reason text NOT NULL
+);
+
+ALTER TABLE ONLY public.acknowledgement REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.acknowledgement IS 'The latest acknowledgement of each finding. The audit log has them in bulk_action.';
+
 CREATE TABLE public.attachment (
     notification_id uuid NOT NULL,
     sha256 bytea NOT NULL,
@@ -1478,6 +1492,17 @@ CREATE TABLE public.event_subscription (
 ALTER TABLE ONLY public.event_subscription REPLICA IDENTITY FULL;
 
 COMMENT ON TABLE public.event_subscription IS 'The optional event topics that each destination receives.';
+
+CREATE TABLE public.failed_request (
+    notification_id uuid NOT NULL,
+    channel text NOT NULL,
+    first_at timestamp with time zone DEFAULT now() NOT NULL,
+    last_at timestamp with time zone DEFAULT now() NOT NULL,
+    attempt integer NOT NULL,
+    reason text NOT NULL
+);
+
+COMMENT ON TABLE public.failed_request IS 'Notifications that stayed open after a failed request or connection, for findings.';
 
 CREATE TABLE public.failing_provider (
     provider text NOT NULL,
@@ -2360,6 +2385,17 @@ CREATE TABLE public.sent_again (
 
 COMMENT ON TABLE public.sent_again IS 'Undelivered notifications that an operator has resent, with the generation.';
 
+CREATE TABLE public.silent_channel (
+    channel text NOT NULL,
+    detected_at timestamp with time zone NOT NULL,
+    usual bigint NOT NULL,
+    threshold bigint NOT NULL
+);
+
+ALTER TABLE ONLY public.silent_channel REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.silent_channel IS 'Channels that have fallen silent, so that the finding outlasts the hourly statistics.';
+
 CREATE TABLE public.stats_change (
     notification_id uuid NOT NULL,
     "position" bigint NOT NULL,
@@ -2617,6 +2653,9 @@ ALTER TABLE ONLY public.entry
 ALTER TABLE ONLY public.erasure_backlog
     ADD CONSTRAINT erasure_backlog_pkey PRIMARY KEY (notification_id);
 
+ALTER TABLE ONLY public.failed_request
+    ADD CONSTRAINT failed_request_pkey PRIMARY KEY (notification_id);
+
 ALTER TABLE ONLY public.failing_provider
     ADD CONSTRAINT failing_provider_pkey PRIMARY KEY (provider);
 
@@ -2788,9 +2827,13 @@ CREATE INDEX entry_phase ON public.entry USING btree (phase, accepted_at) WHERE 
 
 CREATE INDEX entry_tried ON public.entry USING btree (channel, due_at) WHERE ((due_at IS NOT NULL) AND (attempt > 0));
 
+CREATE INDEX entry_unsent ON public.entry USING btree (phase, settled_at) WHERE ((settled_at IS NOT NULL) AND (phase <> 'sent'::public.phase));
+
 CREATE INDEX error_detail_of_notification ON public.error_detail USING btree (notification_id);
 
 CREATE INDEX event_waiting ON public.event USING btree (destination, id);
+
+CREATE INDEX failed_request_of_channel ON public.failed_request USING btree (channel, first_at);
 
 CREATE INDEX history_of_notification ON public.history USING btree (notification_id, id);
 
