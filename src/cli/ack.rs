@@ -55,7 +55,8 @@ pub(super) async fn run(
     if args.json {
         terminal.print_json(&json!({ "acknowledged": acknowledged }))?;
     } else if acknowledged.is_empty() {
-        terminal.print("No current finding matches. Give its --channel or --provider, as `nuncio list --stuck` shows.\n")?;
+        terminal.print("No current finding matches: it has ended, is already acknowledged, or takes other flags. \
+            `nuncio list --stuck` shows the command for each.\n")?;
     } else {
         terminal.print(&String::from_iter(acknowledged.iter().map(render)))?;
     }
@@ -70,7 +71,7 @@ pub(super) fn render(ack: &Acknowledgement) -> String {
     let [headline, by, reason] =
         [&ack.headline, &ack.by, &ack.reason].map(|text| sanitize(text, usize::MAX));
     let at = ack.at.format("%F %R UTC");
-    format!("Acknowledged: {headline}\n  By {by} at {at}: {reason}\n")
+    format!("Acknowledged: {headline}\n  By {by} at {at}, for messages until then: {reason}\n")
 }
 
 /// The line that shows how to acknowledge a finding, if that is possible.
