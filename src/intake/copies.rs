@@ -23,7 +23,7 @@ use crate::telemetry::metrics;
 
 /// The stored content of all copies of a message together, without files. Each copy has its own, and one transaction
 /// writes them all. It allows 100 recipients for 256 KiB.
-const MAX_COPIED_BYTES: usize = 32 << 20;
+pub(super) const MAX_COPIED_BYTES: usize = 32 << 20;
 
 /// Recipients per SMTP transaction: the minimum of RFC 5321, 4.5.3.1.8, and Postfix's default.
 const MIN_SMTP_RECIPIENTS: usize = 100;
@@ -34,19 +34,10 @@ pub(crate) fn max_smtp_recipients(size: usize) -> usize {
     if size == 0 {
         return MIN_SMTP_RECIPIENTS;
     }
-    // A JSON escape has six bytes. The rest is for the return path and the unsubscribe link.
-    let stored = size.saturating_mul(6).saturating_add(2048);
+    // A JSON escape has six bytes, and a text may be stored again as HTML. The rest is for the return path and the
+    // unsubscribe link.
+    let stored = size.saturating_mul(2 * 6).saturating_add(2048);
     (MAX_COPIED_BYTES / stored).clamp(MIN_SMTP_RECIPIENTS, MAX_SMTP_RECIPIENTS)
-}
-
-/// The limit for the stored content of so many copies. What [`max_smtp_recipients`] has admitted must fit, even if a
-/// text is stored a second time as HTML.
-pub(super) const fn max_copied_bytes(copies: usize) -> usize {
-    if copies > MIN_SMTP_RECIPIENTS {
-        2 * MAX_COPIED_BYTES
-    } else {
-        MAX_COPIED_BYTES
-    }
 }
 
 /// A valid message whose copies are not built yet: those of a whole batch might not fit into memory.

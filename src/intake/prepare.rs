@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 
-use super::copies::{PreparedCopies, max_copied_bytes};
+use super::copies::{MAX_COPIED_BYTES, PreparedCopies};
 use super::decode::body::{decompress, too_large};
 use super::decode::{DecodedMessage, Rejection, decode_message};
 use super::raw::RawMessage;
@@ -91,10 +91,9 @@ pub(super) fn prepare(
     let (provider, request) = render(channel, provider, &notification)?;
     if let Some(template) = template {
         let (size, copies) = (stored(&notification.content).len(), recipients.all.len());
-        let limit = max_copied_bytes(copies);
-        if size * copies > limit {
+        if size * copies > MAX_COPIED_BYTES {
             let detail = format!(
-                "{copies} copies of {size} bytes, not counting files; the limit is {limit} in all: use fewer recipients"
+                "{copies} copies of {size} bytes, not counting files; the limit is {MAX_COPIED_BYTES} in all: use fewer recipients"
             );
             return Err(Rejection::new("too_large", detail));
         }

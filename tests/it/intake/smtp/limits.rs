@@ -128,8 +128,8 @@ async fn a_declared_size_admits_as_many_recipients_as_can_be_stored() {
         "\u{1}".repeat(19_700)
     );
     for (size, data, admitted, reply) in [
-        (5000, email("small", "Hi"), 1000, "250 "),
-        (20_000, worst, 274, "250 "),
+        (2500, email("small", "Hi"), 1000, "250 "),
+        (20_000, worst, 138, "250 "),
         (100_000, email("large", "Hi"), 100, "250 "),
         (1, email("understated", &"a".repeat(100_000)), 1000, "452 "),
     ] {
@@ -149,6 +149,6 @@ async fn a_declared_size_admits_as_many_recipients_as_can_be_stored() {
         expect(&mut client, &[("DATA", "354 ")]).await;
         expect(&mut client, &[(&(data + "."), reply)]).await;
     }
-    assert_eq!(world.rows().await.len(), 1374);
+    assert_eq!(world.rows().await.len(), 1238);
     worker.stop().await;
 }
