@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from . import report
-from .build import ROOT, TARGET, build_current, build_old_release
+from .build import ROOT, TARGET, build_current, build_previous_release
 from .deployment import Binaries, Deployment
 from .host import Host
 from .load import publishing
@@ -54,7 +54,7 @@ def main() -> int:
 
 def start_deployment(options: Options, cleanup: contextlib.ExitStack) -> Deployment:
     subprocess.run([ROOT / "scripts/test-tools", "cluster"], check=True)
-    old = (options.old or build_old_release()) if "upgrade" in options.only else None
+    old = (options.old or build_previous_release()) if "upgrade" in options.only else None
     binaries = Binaries(options.nuncio or build_current(), old)
     # Not in the checkout, which the user postgres may be unable to reach.
     directory = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="nuncio-cluster-")))

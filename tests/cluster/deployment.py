@@ -42,7 +42,7 @@ class Deployment:
         self.wait_until_healthy()
 
     def start_with_old_settings(self, worker: Worker, nuncio: Path) -> None:
-        """The old release accepts only one broker host."""
+        """Uses settings that every release accepts, such as a single broker host."""
         node = self.broker.nodes[self.workers.index(worker) % NODES]
         worker.start(nuncio, amqp_url([node]), synchronous_replication=False)
 

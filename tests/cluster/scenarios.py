@@ -121,7 +121,7 @@ def cut_off_worker(deployment: Deployment) -> None:
     relay.resume()
 
 
-# The upgrade is first, because the old release treats every promotion as a gap.
+# The upgrade is first, because under the old settings every promotion is a gap.
 SCENARIOS: dict[str, Callable[[Deployment], None]] = {
     "upgrade": upgrade,
     "no-fault": no_fault,

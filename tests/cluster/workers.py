@@ -27,7 +27,7 @@ class Worker:
             self.name,
             port=self._port,
             provider_port=self._provider.port,
-            # Omitted rather than false, because the old release rejects the key.
+            # Omitted rather than false, because early releases reject the key.
             replication="synchronous_replication = true" if synchronous_replication else "",
         )
         environment = {"NUNCIO_DATABASE_URL": self.database_url, "NUNCIO_AMQP_URL": broker_url}
