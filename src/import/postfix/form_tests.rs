@@ -236,6 +236,18 @@ fn containers_share_neither_queue_nor_period_and_the_runtime_gives_the_time() {
 }
 
 #[test]
+fn the_period_starts_once_every_relay_has_logged_anything() {
+    let log = format!(
+        "2026-12-03T02:00:00Z relay-2 postfix/master[1]: daemon started\n\
+         2026-12-03T09:00:00Z relay-1 cron[1]: started\n\
+         2026-12-03T10:00:00Z relay-1 {CLEANUP}\n\
+         2026-12-03T11:00:00Z web cron[1]: started"
+    );
+    let (_, summary) = read(&log).expect("a log");
+    assert_eq!(summary.log_period.map(|(first, _)| first), Some(start()));
+}
+
+#[test]
 fn an_email_that_is_removed_while_deferred_was_deleted_and_its_message_id_may_be_malformed() {
     for (result, expected) in [
         (RESULTS[0].1, Delivery::Delivered),

@@ -40,8 +40,8 @@ pub(crate) struct PostfixLog<'a> {
     files: VecDeque<(LogForm, Lines<'a>)>,
     clock: Clock,
     queue: Queue,
-    /// The time of each named container's first line of Postfix.
-    container_starts: HashMap<String, DateTime<Utc>>,
+    /// By container, or else by host.
+    sources: HashMap<String, LogSource>,
     /// The times of the last hard bounce and the last delivery, for each address that has bounced.
     bounces: HashMap<String, [Option<DateTime<Utc>>; 2]>,
     /// Lines are numbered through all files.
@@ -50,6 +50,12 @@ pub(crate) struct PostfixLog<'a> {
     pub(crate) summary: ExportSummary,
     has_postfix_lines: bool,
     is_finished: bool,
+}
+
+/// A container or host that writes to the log.
+struct LogSource {
+    first_at: DateTime<Utc>,
+    runs_postfix: bool,
 }
 
 /// The files that an operator has named.
@@ -100,7 +106,7 @@ pub(crate) fn detect<'a>(
         clock,
         queue: Queue::default(),
         bounces: HashMap::new(),
-        container_starts: HashMap::new(),
+        sources: HashMap::new(),
         number: 0,
         summary: ExportSummary::default(),
         has_postfix_lines: false,
@@ -184,11 +190,12 @@ impl PostfixLog<'_> {
     fn finish(&mut self) -> io::Result<Vec<RelayRecord>> {
         self.is_finished = true;
         if let Some((first, _)) = &mut self.summary.log_period {
-            // A restarted container has lost its earlier lines.
+            // Any relay may have taken an email, and a recreated one has lost its earlier lines.
             *first = self
-                .container_starts
+                .sources
                 .values()
-                .copied()
+                .filter(|source| source.runs_postfix)
+                .map(|source| source.first_at)
                 .fold(*first, Ord::max);
         }
         if self.has_postfix_lines {
@@ -226,11 +233,16 @@ impl PostfixLog<'_> {
         if is_postfix || line.container.is_empty() {
             let (first, last) = self.summary.log_period.unwrap_or((at, at));
             self.summary.log_period = Some((first.min(at), last.max(at)));
-        }
-        if is_postfix && !line.container.is_empty() {
-            self.container_starts
-                .entry(line.container.to_owned())
-                .or_insert(at);
+            let name = if line.container.is_empty() {
+                line.host
+            } else {
+                line.container
+            };
+            let source = self.sources.entry(name.to_owned()).or_insert(LogSource {
+                first_at: at,
+                runs_postfix: false,
+            });
+            source.runs_postfix |= is_postfix;
         }
         match kind {
             LineKind::Event(id, event) => {
