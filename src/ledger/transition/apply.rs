@@ -170,6 +170,10 @@ impl Ledger {
                     -- An operator's resend tries every provider again.
                     delete from refusal where notification_id = any(array(
                         select id from done where becomes = 'queued' and event = 'person'))
+                ), recounted as (
+                    -- Its next failure starts a new series.
+                    delete from failed_request where notification_id = any(array(
+                        select id from done where becomes = 'queued' and event = 'person'))
                 ), unrenderable as (
                     insert into without_form as f (notification_id, attempt)
                     select id, attempt from done where without_form

@@ -1,6 +1,9 @@
 //! Messages that do not reach people, and evidence that has stopped, have a finding.
 
+use std::time::Duration;
+
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::control::lookup_failures::WHOLE_LOG;
 use serde_json::{Value, json};
 
@@ -163,6 +166,32 @@ async fn one_message_that_cannot_connect_is_critical_until_another_is_accepted()
     execute(&h, same_minute).await;
     assert_eq!(findings(&list(&world, &config).await), both[1..]);
     assert!(h.list(&["--phase", "retrying"]).await.contains("code/1"));
+}
+
+#[test]
+fn failed_requests_are_forgotten_after_a_resend_by_an_operator_or_pruning() {
+    on_a_fresh_ledger(async |h| {
+        for key in ["resent", "pruned", "kept"] {
+            h.parked(key, Doubt::ReplayedFailure).await;
+        }
+        let failed = "insert into failed_request (notification_id, channel, attempt, reason)
+            select id, channel, attempt, 'unreachable' from entry on conflict do nothing";
+        execute(&h, failed).await;
+        let count = async || {
+            let query = sqlx::query_scalar::<_, i64>("select count(*) from failed_request");
+            query.fetch_one(&h.pool).await.unwrap()
+        };
+
+        let (code, output) = h.resolve(&["resent", "--resend", "--yes"]).await;
+        assert_eq!((code, count().await), (0, 2), "{output}");
+
+        execute(&h, "delete from entry where key = 'pruned'").await;
+        h.ledger
+            .prune_error_details(Duration::ZERO, 10)
+            .await
+            .unwrap();
+        assert_eq!(count().await, 1);
+    });
 }
 
 #[test]
