@@ -36,7 +36,7 @@ select without from later order by refers desc \gexec
 -- The values that vary between rows. i is the order of arrival.
 create unlogged table made as
 select i, case when :week and of.channel = 'sms-otp' then -i - 1 else i / 100 end as batch, of.kind, of.channel, of.key, of.person, h.hash,
-    -- As domain::identity::notification_id.
+    -- As domain::message::identity::notification_id.
     encode(set_byte(set_byte(substr(h.hash, 1, 14), 6, get_byte(h.hash, 6) & 15 | 128), 8, get_byte(h.hash, 8) & 63 | 128)
         || '\x0001', 'hex')::uuid as id,
     case of.kind

@@ -147,11 +147,7 @@ pub(super) fn resolve_channel(
     found.cloned().ok_or_else(|| {
         let allowed: Vec<&str> = allowed().map(|channel| &**channel).collect();
         let detail = match named {
-            Some(_) => format!(
-                "{} can only use the channels {}",
-                caller.name,
-                allowed.join(", ")
-            ),
+            Some(_) => format!("\"channel\" must be one of: {}", allowed.join(", ")),
             None => format!("\"channel\" is required; one of: {}", allowed.join(", ")),
         };
         let status = StatusCode::UNPROCESSABLE_ENTITY;
