@@ -146,6 +146,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
         "entry_pkey",
         "history_of_notification",
         "provider_message_id",
+        "failed_request_pkey",
         "refusal_pkey",
         "resent_message_id",
     ]);
