@@ -51,9 +51,11 @@ struct StartPage<'a> {
     troubles: Vec<StatusProblem>,
     acknowledged: &'a [Acknowledgement],
     looked_at: Vec<&'static str>,
+    has_broker: bool,
     balance: Vec<BalanceRow>,
     channels: Vec<ChannelView<'a>>,
     delivery: DeliveryView,
+    groups: Vec<FigureRow>,
 }
 
 #[derive(Serialize)]
@@ -210,8 +212,10 @@ impl Console {
             troubles: problems,
             acknowledged: &status.health.acknowledgements,
             looked_at: checks(self.queues.broker.is_enabled()),
+            has_broker: self.queues.broker.is_enabled(),
             balance,
             channels: status.channels.iter().map(view).collect(),
+            groups: provider_rows(&delivery, &self.names.channels, &self.names),
             delivery,
         };
         Ok(ConsolePage::new("start", &title, page))
