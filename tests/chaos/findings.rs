@@ -7,7 +7,9 @@ use std::time::Duration;
 use nuncio::domain::phase::Phase;
 use serde_json::Value;
 
+use crate::action::Action;
 use crate::harness::{Config, Deadline, World};
+use crate::schedule::Schedule;
 
 /// These outlast a fault by design: for a fixed time, or until the next message or lookup.
 const LASTING: [&str; 4] = [
@@ -43,9 +45,13 @@ pub async fn assert_unsent_are_reported(world: &World, config: &Config, channels
     unsent.len() as u64
 }
 
-/// Once every row is final or parked, the findings are the parked rows and rows that really were lost, and after a
-/// fault perhaps [`LASTING`] ones.
-pub async fn assert_none_remain(world: &World, config: &Config, had_faults: bool) {
+/// Once every row is final or parked, the findings are the parked rows, and rows or queues that really were lost, and
+/// after a fault perhaps [`LASTING`] ones.
+pub async fn assert_none_remain(world: &World, config: &Config, schedule: &Schedule) {
+    let had_faults = !schedule.steps.is_empty();
+    let was_deleted = |channel: &Value| {
+        schedule.does(|action| matches!(action, Action::RabbitDelete(name) if *channel == *name))
+    };
     let rows = world.rows().await;
     let parked = rows.iter().filter(|row| row.phase == Phase::Parked).count() as u64;
     let lost = |channel: &Value| {
@@ -60,6 +66,7 @@ pub async fn assert_none_remain(world: &World, config: &Config, had_faults: bool
             match one["code"].as_str().expect("a code") {
                 "parked" => reported += one["count"].as_u64().expect("a count"),
                 "unsent" if one["count"].as_u64() <= Some(lost(&one["channel"])) => {}
+                "topology_recreated" if was_deleted(&one["channel"]) => {}
                 code => others.extend([code]),
             }
         }

@@ -54,7 +54,7 @@ pub async fn run(schedule: &Schedule) -> Tally {
     let confirmed = runner.execute(schedule, &load).await;
     runner.heal().await;
     runner.drain(&load).await;
-    findings::assert_none_remain(&world, &config, !schedule.steps.is_empty()).await;
+    findings::assert_none_remain(&world, &config, schedule).await;
 
     let seen = witness.seen();
     let mut audit = Audit::default();
