@@ -22,8 +22,10 @@ const MESSAGES: u32 = 180;
 const OUTAGE: Range<u32> = 10..160;
 const LIFETIME: Duration = Duration::from_secs(120);
 const ON_TIME: TimeDelta = TimeDelta::minutes(1);
-/// The messages that may be doubled, or with at-most-once late: 5 %. Also the noise between two runs without a spare.
+/// The messages that may be doubled, or with at-most-once late: 5 %.
 const TOLERANCE: u32 = MESSAGES / 20;
+/// The difference between two runs without a spare: a message may just miss the breaker's trip, or expire during its probe.
+const NOISE: u32 = 3;
 
 #[derive(Clone, Copy, Serialize)]
 struct Outage {
@@ -165,10 +167,12 @@ impl Outage {
 
     fn faults(self) -> FaultPlan {
         let share = f64::from(self.failing_percent) / 100.0;
+        // Without a spare, the failed requests that happen to be sent would decide the comparison.
+        let sent = if self.has_spare { 0.25 } else { 0.0 };
         let mut faults = plan("none", "none");
         faults.rates = [
-            (Fault::Fail500, 0.75 * share),
-            (Fault::AcceptThen502, 0.25 * share),
+            (Fault::Fail500, (1.0 - sent) * share),
+            (Fault::AcceptThen502, sent * share),
         ]
         .into();
         faults.log.fail = serde_json::from_value("500".into()).expect("a log fault");
@@ -179,7 +183,7 @@ impl Outage {
     fn meets_requirement(self, policy: Policy, own: Deliveries, baseline: Deliveries) -> bool {
         let late = MESSAGES - own.on_time;
         let gets_through = match policy {
-            _ if !self.has_spare => own.lost <= baseline.lost + TOLERANCE,
+            _ if !self.has_spare => own.lost <= baseline.lost + NOISE,
             Policy::AtMostOnce => late <= TOLERANCE,
             Policy::AtLeastOnce => {
                 own.lost == 0 && late <= MESSAGES / 100 && own.duplicates <= TOLERANCE
