@@ -30,21 +30,31 @@ const NOISE: u32 = 3;
 #[derive(Clone, Copy, Serialize)]
 struct Outage {
     failing_percent: u8,
+    /// Of the failing requests, those that the provider sends anyway.
+    sent_percent: u8,
     has_spare: bool,
 }
 
 /// At 40 %, the circuit breaker never trips.
-const OUTAGES: [Outage; 3] = [
+const OUTAGES: [Outage; 4] = [
     Outage {
         failing_percent: 100,
+        sent_percent: 25,
         has_spare: true,
     },
     Outage {
         failing_percent: 40,
+        sent_percent: 25,
         has_spare: true,
     },
     Outage {
         failing_percent: 100,
+        sent_percent: 25,
+        has_spare: false,
+    },
+    Outage {
+        failing_percent: 100,
+        sent_percent: 0,
         has_spare: false,
     },
 ];
@@ -167,8 +177,7 @@ impl Outage {
 
     fn faults(self) -> FaultPlan {
         let share = f64::from(self.failing_percent) / 100.0;
-        // Without a spare, the failed requests that happen to be sent would decide the comparison.
-        let sent = if self.has_spare { 0.25 } else { 0.0 };
+        let sent = f64::from(self.sent_percent) / 100.0;
         let mut faults = plan("none", "none");
         faults.rates = [
             (Fault::Fail500, (1.0 - sent) * share),
@@ -183,7 +192,9 @@ impl Outage {
     fn meets_requirement(self, policy: Policy, own: Deliveries, baseline: Deliveries) -> bool {
         let late = MESSAGES - own.on_time;
         let gets_through = match policy {
-            _ if !self.has_spare => own.lost <= baseline.lost + NOISE,
+            _ if !self.has_spare && self.sent_percent == 0 => own.lost <= baseline.lost + NOISE,
+            // Chance decides which failing requests are sent.
+            _ if !self.has_spare => own.lost <= baseline.lost + TOLERANCE,
             Policy::AtMostOnce => late <= TOLERANCE,
             Policy::AtLeastOnce => {
                 own.lost == 0 && late <= MESSAGES / 100 && own.duplicates <= TOLERANCE
@@ -219,6 +230,7 @@ async fn sent_at(http: &HttpClient, sandbox: &Sandbox, key: &str) -> Vec<DateTim
 fn print_table(comparisons: &[Comparison]) {
     let mut table = table([
         "failing",
+        "sent anyway",
         "spare",
         "policy",
         "% on time",
@@ -234,6 +246,7 @@ fn print_table(comparisons: &[Comparison]) {
         };
         table.add_row([
             format!("{} %", one.outage.failing_percent),
+            format!("{} %", one.outage.sent_percent),
             if one.outage.has_spare { "yes" } else { "no" }.to_owned(),
             one.policy.to_string(),
             both(|it| 100 * it.on_time / MESSAGES),
