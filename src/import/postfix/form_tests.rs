@@ -1,6 +1,6 @@
 //! The same emails in every form of log, among other lines.
 
-use chrono::TimeDelta;
+use chrono::{TimeDelta, Timelike as _};
 use fastrand::Rng;
 
 use super::*;
@@ -230,21 +230,46 @@ fn containers_share_neither_queue_nor_period_and_the_runtime_gives_the_time() {
          relay-1 | 2026-12-03T09:00:00Z Dec  3 18:00:00 mail {CLEANUP}\n\
          relay-2 | 2026-12-03T09:00:00Z Dec  3 18:00:00 mail postfix/qmgr[7]: 4F3A2B: from=<>, size=9"
     );
-    let (records, summary) = read(&log).expect("a log");
+    let (records, _) = read(&log).expect("a log");
     assert!(records[0].record.rejected);
-    assert_eq!(summary.log_period, Some((start(), start())));
+    assert_eq!(covered_hours(&[log]), Some((9, 9)));
+}
+
+fn covered_hours(files: &[String]) -> Option<(u32, u32)> {
+    let files = files.iter().map(|file| Box::new(file.as_bytes()) as _);
+    let Ok(Detected::Postfix(mut log)) = detect(
+        files.collect(),
+        None,
+        Some(Zone::UTC),
+        start() + TimeDelta::days(1),
+    ) else {
+        panic!("not a log");
+    };
+    while log.next_page().expect("a page").is_some() {}
+    let (first, last) = log.sources.shared_period()?;
+    Some((first.hour(), last.hour()))
 }
 
 #[test]
-fn the_period_starts_once_every_relay_has_logged_anything() {
-    let log = format!(
-        "2026-12-03T02:00:00Z relay-2 postfix/master[1]: daemon started\n\
-         2026-12-03T09:00:00Z relay-1 cron[1]: started\n\
-         2026-12-03T10:00:00Z relay-1 {CLEANUP}\n\
-         2026-12-03T11:00:00Z web cron[1]: started"
-    );
-    let (_, summary) = read(&log).expect("a log");
-    assert_eq!(summary.log_period.map(|(first, _)| first), Some(start()));
+fn only_the_period_that_every_relay_has_logged_is_covered() {
+    let file = |host, first, last| {
+        format!(
+            "2026-12-03T0{first}:00:00Z {host} cron[1]: started\n\
+             2026-12-03T0{last}:00:00Z {host} {CLEANUP}\n\
+             2026-12-03T11:00:00Z web cron[1]: started"
+        )
+    };
+    for (other, expected) in [
+        (file("b", 3, 9), Some((3, 5))),
+        (file("b", 1, 4), Some((2, 4))),
+        (file("b", 6, 9), None),
+        (file("a", 5, 9), Some((2, 9))),
+        (file("a", 3, 9), Some((3, 5))),
+        (file("a", 2, 5), Some((2, 5))),
+    ] {
+        let files = [other, file("a", 2, 5)];
+        assert_eq!(covered_hours(&files), expected, "{files:?}");
+    }
 }
 
 #[test]

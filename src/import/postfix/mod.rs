@@ -2,6 +2,7 @@
 //!
 //! `form` recognizes a file, `syslog` splits and dates a line, `event` interprets it, `queue` collects the lines of each
 //! queue id, and `email` joins the queue ids of one email. `owner` finds the notification of a record that has no send key.
+//! `sources` finds the period that the logs of all relays cover.
 
 mod email;
 mod event;
@@ -10,6 +11,7 @@ mod form;
 mod form_tests;
 mod owner;
 mod queue;
+mod sources;
 mod syslog;
 #[cfg(test)]
 mod tests;
@@ -25,6 +27,7 @@ use self::event::{Event, LineKind, resembles_postfix};
 use self::form::{FileStart, LogForm, inspect};
 pub(crate) use self::owner::{MESSAGE_ID_FIELD, Owner, RelayMatcher, RelayedEmail};
 use self::queue::Queue;
+use self::sources::LogSources;
 use self::syslog::Clock;
 use super::proof::{Zone, normalize_recipient};
 use super::sheet::lines::Lines;
@@ -40,8 +43,7 @@ pub(crate) struct PostfixLog<'a> {
     files: VecDeque<(LogForm, Lines<'a>)>,
     clock: Clock,
     queue: Queue,
-    /// By container, or else by host.
-    sources: HashMap<String, LogSource>,
+    pub(super) sources: LogSources,
     /// The times of the last hard bounce and the last delivery, for each address that has bounced.
     bounces: HashMap<String, [Option<DateTime<Utc>>; 2]>,
     /// Lines are numbered through all files.
@@ -50,12 +52,6 @@ pub(crate) struct PostfixLog<'a> {
     pub(crate) summary: ExportSummary,
     has_postfix_lines: bool,
     is_finished: bool,
-}
-
-/// A container or host that writes to the log.
-struct LogSource {
-    first_at: DateTime<Utc>,
-    runs_postfix: bool,
 }
 
 /// The files that an operator has named.
@@ -106,7 +102,7 @@ pub(crate) fn detect<'a>(
         clock,
         queue: Queue::default(),
         bounces: HashMap::new(),
-        sources: HashMap::new(),
+        sources: LogSources::default(),
         number: 0,
         summary: ExportSummary::default(),
         has_postfix_lines: false,
@@ -181,7 +177,10 @@ impl PostfixLog<'_> {
             };
             match file.next()? {
                 Some(line) => self.read_line(form, &line.text),
-                None => drop(self.files.pop_front()),
+                None => {
+                    self.files.pop_front();
+                    self.sources.end_file();
+                }
             }
         }
         Ok(self.queue.take_settled())
@@ -189,15 +188,6 @@ impl PostfixLog<'_> {
 
     fn finish(&mut self) -> io::Result<Vec<RelayRecord>> {
         self.is_finished = true;
-        if let Some((first, _)) = &mut self.summary.log_period {
-            // Any relay may have taken an email, and a recreated one has lost its earlier lines.
-            *first = self
-                .sources
-                .values()
-                .filter(|source| source.runs_postfix)
-                .map(|source| source.first_at)
-                .fold(*first, Ord::max);
-        }
         if self.has_postfix_lines {
             return Ok(self.queue.take_all());
         }
@@ -238,11 +228,7 @@ impl PostfixLog<'_> {
             } else {
                 line.container
             };
-            let source = self.sources.entry(name.to_owned()).or_insert(LogSource {
-                first_at: at,
-                runs_postfix: false,
-            });
-            source.runs_postfix |= is_postfix;
+            self.sources.add_line(name, at, is_postfix);
         }
         match kind {
             LineKind::Event(id, event) => {

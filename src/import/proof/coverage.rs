@@ -10,6 +10,9 @@ use super::{ProofFile, ProofOptions};
 use crate::domain::evidence::matching::MAX_CLOCK_SKEW;
 use crate::ledger::query::row::Row;
 
+const NO_SHARED_PERIOD: &str = "one relay's log ends before another's starts. If one replaced the other, pass their \
+    lines separately. If lines were lost, use --rest leave";
+
 /// A file's sort order, which shows where it may be truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Sorted {
@@ -83,7 +86,10 @@ impl Coverage {
                 "it has {lines} message records, and not {expected}"
             ));
         }
-        let ends = file.period();
+        let ends = file.covered_period();
+        if file.relay.is_some() && ends.is_none() {
+            return Err(NO_SHARED_PERIOD.to_owned());
+        }
         let times = ends.filter(|_| file.without_times.is_none());
         let stated = hints.made_at.or(file.made_at);
         let made_at = match (stated, times) {

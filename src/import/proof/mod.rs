@@ -227,6 +227,14 @@ impl ProofFile {
         of_log.or_else(|| times().min().zip(times().max()))
     }
 
+    /// The part of its period in which it can list every message.
+    pub(crate) fn covered_period(&self) -> Option<Period> {
+        match &self.relay {
+            Some(log) => log.shared_period,
+            None => self.period(),
+        }
+    }
+
     /// How many messages or events it lists.
     pub(crate) fn records(&self) -> usize {
         (self.relay.as_ref()).map_or(self.lines.len(), |log| log.emails)

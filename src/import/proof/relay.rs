@@ -20,6 +20,8 @@ use crate::ledger::query::row::Row;
 pub(crate) struct RelayLog {
     /// The times of its earliest and its latest line, of any program.
     pub(super) period: Option<Period>,
+    /// The part of it that the logs of all relays cover.
+    pub(super) shared_period: Option<Period>,
     /// Whether its times have no zone, and the operator gave none.
     pub(crate) is_zone_assumed: bool,
     /// Its emails, counted once for each recipient.
@@ -99,6 +101,7 @@ impl ProofFile {
         });
         lines.sort_by_key(|line| line.number);
         (relay.period, relay.is_zone_assumed) = (log.summary.log_period, log.is_zone_assumed());
+        relay.shared_period = log.sources.shared_period();
         Ok(Self {
             lines,
             read: vec![log.describe()],

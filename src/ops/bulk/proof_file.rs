@@ -242,7 +242,7 @@ pub(super) async fn plan_by_file(
         if let Some(problem) = others.message_id_problem {
             return Err(problem.to_owned());
         }
-        let Some(period) = period.filter(|_| !only_failures) else {
+        let Some(period) = file.covered_period().or(period).filter(|_| !only_failures) else {
             return Ok(None);
         };
         let controls = Controls::check(&file, period, &others.sent, &found)?;
@@ -345,7 +345,7 @@ impl ProofReport {
         Self {
             lines: file.records(),
             read: file.read.clone(),
-            times: file.period(),
+            times: file.covered_period().or(file.period()),
             inbound: file.inbound,
             unmatched_lines: found.unmatched.clone(),
             without_times: file

@@ -315,6 +315,35 @@ async fn a_log_that_lacks_a_confirmed_email_or_may_have_lost_lines_resends_nothi
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_resent_from_a_time_that_a_second_relay_has_not_logged() {
+    let mut relay = Relay::with_all_cases().await;
+    let alone = relay.reconcile().await;
+    let first = relay.lines.clone();
+    for (hours, resent, is_refused) in [
+        ([6, 13], REJECTED.len() + 1, false),
+        ([6, 7], 0, false),
+        ([12, 13], 0, false),
+        ([5, 6], 0, true),
+    ] {
+        let second = hours.map(|hour| format!("{} second postfix/master[1]: reload", at(hour)));
+        relay.lines = [&first[..], &second].concat();
+        assert_eq!(
+            relay.reconcile().await["not_compared"],
+            alone["not_compared"]
+        );
+        let (_, plan, stderr) = relay
+            .resolve("--rest resend --proof-complete --dry-run")
+            .await;
+        assert_eq!(plan["again"], resent, "{hours:?} {plan:#}{stderr}");
+        assert_eq!(
+            plan["file"]["rest_refused"].is_string(),
+            is_refused,
+            "{plan:#}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_email_whose_message_id_is_logged_at_another_time_is_not_resent() {
     let relay = Relay::with_all_cases().await;
     // An erased email to the same recipient could have had any Message-ID.
