@@ -45,6 +45,9 @@ pub struct Reconciliation {
     /// What a later run must compare to clear the discrepancies. Broken guarantees do not count: no run clears them.
     #[serde(skip)]
     pub discrepancy_period: Option<Period>,
+    /// The end of an earlier run that had found all of its broken guarantees. The ledger adds it to the stored report.
+    #[serde(default, skip_serializing)]
+    pub contradicted_since: Option<DateTime<Utc>>,
 }
 
 /// The summary of a run, from best to worst.

@@ -67,7 +67,10 @@ pub fn limitation(run: &Reconciliation) -> Option<&Limitation> {
 
 /// No message that a result reports is newer than this. Runs overlap, so a later one may report the same messages.
 #[must_use]
-pub fn newest_affected(run: &Reconciliation) -> DateTime<Utc> {
+pub fn newest_affected(code: FindingCode, run: &Reconciliation) -> DateTime<Utc> {
+    if code == FindingCode::BrokenGuarantee {
+        return run.contradicted_since.unwrap_or(run.finished_at);
+    }
     run.discrepancy_period
         .map_or(run.finished_at, |(_, until)| until.min(run.finished_at))
 }

@@ -159,10 +159,23 @@ impl Ledger {
                 from earlier where is_unresolved and is_taken_over
             ), kept as (
                 select id from earlier where is_unresolved and not is_taken_over
+            ), last_contradicted as (
+                select id, report from earlier where is_contradicted order by finished_at desc limit 1
+            ), repeated as (
+                -- Has a row if that run had already found each of the broken guarantees.
+                select max(coalesce(report->>'contradicted_since', report->>'finished_at')) as since
+                from last_contradicted e join reconciliation_finding f on f.reconciliation_id = e.id
+                where f.kind = 'contradicted' and f.notification_id in (
+                    select (found->>'notification_id')::uuid from jsonb_array_elements($4::text::jsonb) found
+                    where found->>'kind' = 'contradicted')
+                having count(distinct f.notification_id) = nullif($3::text::json->'counts'->>'contradicted', '0')::bigint
             ), stored as (
                 insert into reconciliation (
                     id, provider, is_continuous, scan_from, report, discrepancies_from, discrepancies_until)
-                select $1, provider, $5, $6, $3::text::json, least($7, since), greatest($8, until)
+                select $1, provider, $5, $6,
+                    coalesce((select $3::text::jsonb || jsonb_build_object('contradicted_since', r.since) from repeated r)::json,
+                        $3::text::json),
+                    least($7, since), greatest($8, until)
                 from ended, taken_over where $3 is not null
                 returning provider
             ), listed as (
@@ -174,10 +187,11 @@ impl Ledger {
                 from stored, jsonb_array_elements($4::text::jsonb) with ordinality as f(finding, number)
             ), outdated as (
                 delete from reconciliation_finding where reconciliation_id = any(array(select id from earlier))
+                    and not (kind = 'contradicted' and reconciliation_id in (select id from last_contradicted)
+                        and $3::text::json->'counts'->>'contradicted' = '0')
             ), replaced as (
                 delete from reconciliation where id = any(array(
-                    select id from earlier where is_continuous = $5 and id is distinct from (
-                        select id from earlier where is_contradicted order by finished_at desc limit 1)
+                    select id from earlier where is_continuous = $5 and id is distinct from (select id from last_contradicted)
                     except select id from kept))
                 returning id
             ), resolved as (

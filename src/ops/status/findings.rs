@@ -207,7 +207,7 @@ impl StatusSnapshot {
         for provider in &names.providers {
             for (code, level, run) in self.health.history_of(names, provider).evaluate(now) {
                 let acknowledged_at = self.health.acknowledged_at(code, None, Some(provider));
-                if run.is_none_or(|run| Some(runs::newest_affected(run)) > acknowledged_at) {
+                if run.is_none_or(|run| Some(runs::newest_affected(code, run)) > acknowledged_at) {
                     all.push(reconciliation(code, level, provider, run, now));
                 }
             }

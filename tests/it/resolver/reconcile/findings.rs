@@ -108,6 +108,41 @@ async fn every_kind_of_finding_is_reported_and_nothing_is_sent() {
 }
 
 #[tokio::test]
+async fn an_acknowledged_broken_guarantee_returns_only_for_another_notification() {
+    let world = World::new().await;
+    let config = world.config().channel(sms());
+    send(&world, &config, "worker", &["a", "b"]).await;
+    let is_reported = async |failed: &[&str]| {
+        let record =
+            "update entry set phase = case when key = any($1) then 'failed' else 'sent' end::phase,
+            settled_by = case when key <> all($1) then 'answer' end, settled_at = now()";
+        sqlx::query(record)
+            .bind(failed)
+            .execute(&world.database.pool)
+            .await
+            .unwrap();
+        let (_, report) = reconcile(&world, &config, &[]).await;
+        assert_eq!(report["counts"]["contradicted"], failed.len());
+        let stuck = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
+        let stuck: Value = serde_json::from_str(&stuck.stdout).expect(&stuck.stderr);
+        let health = stuck["health"].as_array().unwrap();
+        health.iter().any(|one| one["code"] == "broken_guarantee")
+    };
+    assert!(is_reported(&["b"]).await);
+    assert!(is_reported(&["b"]).await);
+
+    let ack = Vec::from_iter("ack broken_guarantee --provider sms --reason known --yes".split(' '));
+    assert_eq!(world.nuncio(&config, &ack).await.code, Some(0));
+    for failed in [&["b"][..], &["b"], &[], &["b"]] {
+        assert!(!is_reported(failed).await, "{failed:?}");
+    }
+    // A later run with only the acknowledged one must not hide the other.
+    for failed in [["a"], ["a"], ["b"]] {
+        assert!(is_reported(&failed).await, "{failed:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_counted_resend_is_no_discrepancy_even_behind_pgbouncer() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing);
