@@ -230,8 +230,10 @@ fn containers_share_neither_queue_nor_period_and_the_runtime_gives_the_time() {
          relay-1 | 2026-12-03T09:00:00Z Dec  3 18:00:00 mail {CLEANUP}\n\
          relay-2 | 2026-12-03T09:00:00Z Dec  3 18:00:00 mail postfix/qmgr[7]: 4F3A2B: from=<>, size=9"
     );
-    let (records, _) = read(&log).expect("a log");
+    let (records, summary) = read(&log).expect("a log");
     assert!(records[0].record.rejected);
+    let first_relay_line = start() - TimeDelta::hours(7);
+    assert_eq!(summary.log_period, Some((first_relay_line, start())));
     assert_eq!(covered_hours(&[log]), Some((9, 9)));
 }
 
