@@ -149,9 +149,9 @@ fn read(
     let priority = section.optional("priority", choice(PRIORITIES));
     let max_sends = section.optional("max_sends", integer(1..=1000));
     let schedule = schedule(&mut section);
-    let resends = resends(&mut section, policy, max_sends);
     let ordering = ordering(&mut section);
     let expires_after = section.optional("expires_after", duration);
+    let resends = resends(&mut section, policy, max_sends, expires_after);
     let from = section.optional("from", line);
     let from = sender(&section, kind, &listed, from);
     if let Some(from) = &from {
@@ -430,7 +430,9 @@ fn resends(
     section: &mut Section<'_, '_>,
     policy: Option<Policy>,
     max_sends: Option<u32>,
+    expires_after: Option<Duration>,
 ) -> Resends {
+    let expires = section.is_specified("expires_after");
     let mut resends = Resends::DEFAULT;
     let max = section.optional("max_possible_duplicates", integer(0..=1000));
     resends.max = max.unwrap_or(resends.max);
@@ -445,6 +447,21 @@ fn resends(
         pauses.error("longest", "must not be shorter than resend.first");
     }
     resends.within = pauses.optional("within", duration);
+    resends.undelivered = pauses.optional("undelivered", boolean).unwrap_or_default();
+    resends.undelivered_after = pauses.optional("undelivered_after", duration);
+    if expires_after.is_some() && resends.undelivered_after >= expires_after {
+        pauses.error(
+            "undelivered_after",
+            "must be shorter than `expires_after`, since an expired message is never resent",
+        );
+    }
+    resends.latest_only = pauses.optional("latest_only", boolean).unwrap_or_default();
+    if resends.latest_only && !expires {
+        pauses.error(
+            "latest_only",
+            "needs `expires_after`: it drops older messages, which suits only short-lived ones such as login codes",
+        );
+    }
     let obstacle = if policy == Some(Policy::AtMostOnce) {
         Some("policy = \"at-most-once\"")
     } else if resends.max == 0 {
@@ -452,13 +469,18 @@ fn resends(
     } else {
         (max_sends == Some(1)).then_some("max_sends = 1")
     };
-    if let Some(setting) = resends.within.and(obstacle) {
-        pauses.error(
-            "within",
-            format!(
-                "a channel with {setting} never resends in doubt: change that, or remove this key"
-            ),
-        );
+    for (key, is_set) in [
+        ("within", resends.within.is_some()),
+        ("undelivered", resends.undelivered),
+        ("undelivered_after", resends.undelivered_after.is_some()),
+    ] {
+        if is_set && let Some(setting) = obstacle {
+            let remedy = "change that, or remove this key";
+            pauses.error(
+                key,
+                format!("a channel with {setting} never resends in doubt: {remedy}"),
+            );
+        }
     }
     pauses.finish();
     resends

@@ -285,6 +285,7 @@ impl Scenario {
             first: Duration::ZERO,
             longest: Duration::ZERO,
             within: self.deadline.map(ticks),
+            ..Resends::DEFAULT
         }
     }
 

@@ -229,6 +229,28 @@ fn a_resend_deadline_needs_a_channel_that_can_resend() {
 }
 
 #[test]
+fn resend_keys_that_could_have_no_effect_or_lose_messages_are_errors() {
+    const POLICY: &str = "policy = \"at-least-once\"";
+    let keys = "resend = { latest_only = true, undelivered = true, undelivered_after = \"45s\" }";
+    let file = MINIMAL.replace(
+        POLICY,
+        &format!("{POLICY}\nexpires_after = \"10m\"\n{keys}"),
+    );
+    let resends = parse_valid(&file).channels[0].resends;
+    assert!(resends.latest_only && resends.undelivered);
+    assert_eq!(resends.undelivered_after, Some(Duration::from_secs(45)));
+    for (from, to, expected) in [
+        ("at-least", "at-most", "undelivered: a channel with"),
+        ("at-least", "at-most", "undelivered_after: a channel with"),
+        ("10m", "45s", "undelivered_after: must be shorter"),
+        ("expires_after", "#", "latest_only: needs `expires_after`"),
+    ] {
+        let errors = errors_of(&file.replace(from, to));
+        assert!(errors.contains(expected), "{errors}");
+    }
+}
+
+#[test]
 fn a_classic_queue_has_no_delivery_limit() {
     let channel = |line: &str| {
         let line = format!("kind = \"sms\"\ndelivery_limit = 5\n{line}");

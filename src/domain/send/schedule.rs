@@ -54,6 +54,13 @@ pub struct Resends {
     pub longest: Duration,
     /// `resend.within`: how long doubt may last before the first resend, whatever evidence may still come.
     pub within: Option<Duration>,
+    /// `resend.latest_only`: no automatic resend or replay once a provider has accepted a newer message of the channel
+    /// to the same recipient.
+    pub latest_only: bool,
+    /// `resend.undelivered`: one resend through a spare after a failed receipt that blames the route or is unclear.
+    pub undelivered: bool,
+    /// `resend.undelivered_after`: the same resend after this long without a final receipt.
+    pub undelivered_after: Option<Duration>,
 }
 
 impl Resends {
@@ -64,6 +71,9 @@ impl Resends {
         first: Duration::from_secs(10),
         longest: Duration::from_secs(3600),
         within: None,
+        latest_only: false,
+        undelivered: false,
+        undelivered_after: None,
     };
 
     /// How long doubt may last before the first resend. `lifetime` is the time from its start to the expiry: half of that
