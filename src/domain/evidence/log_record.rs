@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use super::receipt::Delivery;
+use super::receipt::{Delivery, FailureCause};
 
 /// What a provider's log says about one outbound message. A log of events has several records with the same
 /// `provider_id`, possibly on different pages.
@@ -26,6 +26,7 @@ pub struct LogRecord {
     pub delivery: Option<Delivery>,
     /// See [`crate::domain::send::error_code`].
     pub error_code: Option<String>,
+    pub cause: Option<FailureCause>,
     /// The recipient has opted out.
     pub opted_out: bool,
     /// The provider rejected the message, either in its response or after accepting it, and the log does not say

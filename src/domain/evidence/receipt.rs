@@ -11,7 +11,7 @@ use crate::domain::send::outcome::codes;
 
 codes! {
     /// The delivery status of an accepted message. A later variant replaces an earlier one, never the reverse, whatever the
-    /// order of arrival. It is not a phase: a failed delivery never causes a resend.
+    /// order of arrival. It is not a phase: an undelivered notification stays `sent`.
     /// Its name is used in the ledger, the metrics and on the command line.
     #[derive(sqlx::Type)]
     #[sqlx(type_name = "delivery", rename_all = "lowercase")]
@@ -39,6 +39,53 @@ impl Delivery {
     }
 }
 
+codes! {
+    /// Why a delivery finally failed, by the published meaning of the provider's code. Deferrals, automatic replies and
+    /// unknown codes have no cause.
+    #[derive(sqlx::Type)]
+    #[sqlx(type_name = "text", rename_all = "lowercase")]
+    FailureCause {
+        /// The network, the account, the sender, or a blocklist of the provider's servers.
+        Route = "route",
+        /// The number or mailbox does not exist, or cannot receive.
+        Recipient = "recipient",
+        /// An opt-out, a complaint, or a spam or fraud filter.
+        Refused = "refused",
+        /// The provider itself says that it does not know.
+        Unclear = "unclear",
+    }
+}
+
+impl FailureCause {
+    /// The cause of a status, given what its code means. A status that suppresses the recipient overrides the code.
+    #[must_use]
+    pub const fn of(delivery: Delivery, by_code: Option<Self>) -> Option<Self> {
+        match delivery {
+            Delivery::Undelivered => by_code,
+            Delivery::Bounced => Some(Self::Recipient),
+            Delivery::Complained => Some(Self::Refused),
+            Delivery::Accepted | Delivery::Forwarded | Delivery::Delivered => None,
+        }
+    }
+
+    /// Whether another provider could deliver the message, and may try.
+    #[must_use]
+    pub const fn allows_resend(self) -> bool {
+        matches!(self, Self::Route | Self::Unclear)
+    }
+
+    /// The cause in words, to show beside the provider's code.
+    #[must_use]
+    pub const fn describe(self) -> &'static str {
+        match self {
+            Self::Route => "a fault of the network, account or sender",
+            Self::Recipient => "the recipient cannot be reached",
+            Self::Refused => "refused by the recipient or a filter",
+            Self::Unclear => "the provider does not know the cause",
+        }
+    }
+}
+
 /// One event about one message, as an adapter read it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receipt {
@@ -56,11 +103,19 @@ pub struct Receipt {
     pub text: String,
     /// Why the delivery failed: see [`crate::domain::send::error_code`].
     pub error_code: Option<String>,
+    pub cause: Option<FailureCause>,
     /// What it reports beyond this message.
     pub beyond: ReceiptScope,
 }
 
 impl Receipt {
+    /// Adds what the provider's code means: see [`FailureCause::of`].
+    #[must_use]
+    pub const fn caused_by(mut self, by_code: Option<FailureCause>) -> Self {
+        self.cause = FailureCause::of(self.delivery, by_code);
+        self
+    }
+
     /// Why the recipient must be suppressed, if at all.
     ///
     /// An email that a provider drops after an earlier bounce or complaint is only undelivered, so that no rate counts

@@ -7,10 +7,11 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::event::{Attempt, Event};
 use crate::domain::evidence::log_record::LogRecord;
-use crate::domain::evidence::receipt::Delivery;
+use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::send::error_code;
 use crate::domain::send::failure::DEFERRED;
 use crate::import::proof::{normalize_recipient, send_key};
+use crate::provider::adapters::causes;
 
 /// An email that returns from a filter has grown by a Received header, which a second copy has not. In bytes.
 const MIN_RECEIVED_HEADER: u64 = 80;
@@ -217,6 +218,7 @@ impl Email {
                 to: Some(targets[0].recipient.clone()),
                 delivery: Some(delivery),
                 error_code: code.clone().or_else(deferred),
+                cause: FailureCause::of(delivery, code.as_deref().and_then(causes::of_smtp_reply)),
                 ..record.clone()
             };
             let delivered = targets

@@ -96,6 +96,7 @@ impl Ledger {
                 at: row.at,
                 text: row.said,
                 error_code: row.code,
+                cause: None,
                 beyond: ReceiptScope::Nothing,
             };
             let provider = Arc::from(row.provider);

@@ -271,6 +271,7 @@ impl Move {
                 at: None,
                 text: "the response arrived late".into(),
                 error_code: None,
+                cause: None,
                 beyond: ReceiptScope::Nothing,
             },
         })

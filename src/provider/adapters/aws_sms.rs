@@ -219,7 +219,18 @@ impl AwsSmsEvent {
                 .event_timestamp
                 .and_then(DateTime::<Utc>::from_timestamp_millis),
             text: sanitize(&self.event_type, 100),
-            ..status_receipt(delivery, &self.event_type)
+            ..status_receipt(delivery, &self.event_type).caused_by(failure_cause(&self.event_type))
         })
     }
+}
+
+fn failure_cause(event: &str) -> Option<FailureCause> {
+    Some(match event {
+        "TEXT_CARRIER_UNREACHABLE" | "TEXT_TTL_EXPIRED" => FailureCause::Route,
+        "TEXT_INVALID" | "TEXT_UNREACHABLE" => FailureCause::Recipient,
+        "TEXT_BLOCKED" | "TEXT_CARRIER_BLOCKED" | "TEXT_SPAM" | "TEXT_PROTECT_BLOCKED" => {
+            FailureCause::Refused
+        }
+        _ => return None,
+    })
 }

@@ -4,6 +4,7 @@ pub mod aws;
 pub mod aws_sms;
 pub mod bird;
 pub mod brevo;
+pub(crate) mod causes;
 pub mod http;
 pub mod infobip;
 pub mod mailgun;

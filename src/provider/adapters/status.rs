@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use serde_json::Value;
 
 use crate::domain::evidence::log_record::LogRecord;
-use crate::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
+use crate::domain::evidence::receipt::{Delivery, FailureCause, Receipt, ReceiptScope};
 use crate::domain::gate::consent::InboundText;
 use crate::domain::send::error_code;
 use crate::domain::send::failure::DEFERRED;
@@ -26,6 +26,7 @@ pub(super) fn status_receipt(delivery: Delivery, code: &str) -> Receipt {
         at: None,
         text: String::new(),
         error_code: code.and_then(error_code::clean),
+        cause: FailureCause::of(delivery, None),
         beyond: ReceiptScope::Nothing,
     }
 }
@@ -75,6 +76,7 @@ pub(super) fn set_status(record: &mut LogRecord, receipt: Option<Receipt>) -> Ex
     record.delivery = Some(receipt.delivery);
     record.opted_out = receipt.opted_out;
     record.error_code = receipt.error_code;
+    record.cause = receipt.cause;
     ExportedStatus::Known
 }
 

@@ -176,6 +176,7 @@ fn receipt(
         at: opted_out_at.or(Some(best.record.delivery_at)),
         text: "found in its log".to_owned(),
         error_code: best.record.error_code.clone(),
+        cause: None,
         beyond: ReceiptScope::Nothing,
     })
 }

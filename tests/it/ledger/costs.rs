@@ -68,6 +68,7 @@ async fn polls_and_single_receipts_reuse_their_plans() {
             at: None,
             text: String::new(),
             error_code: None,
+            cause: None,
             beyond: ReceiptScope::Nothing,
         };
         let provider = "sms".into();

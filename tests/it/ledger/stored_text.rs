@@ -18,6 +18,7 @@ async fn erasure_removes_the_providers_text_from_each_kind_of_line() {
         opted_out: false,
         at: None,
         error_code: None,
+        cause: None,
         beyond: ReceiptScope::Nothing,
     };
     let receipt = stored_text::receipt("mail", &bounce, Phase::Sent, ReceiptEffect::None, None);

@@ -168,6 +168,7 @@ async fn only_an_event_resolves_a_lost_aws_response() {
             at: "2026-12-17T09:33:20.123Z".parse().ok(),
             text: "TEXT_DELIVERED".into(),
             error_code: None,
+            cause: None,
             beyond: ReceiptScope::Nothing,
         })
     );

@@ -195,6 +195,7 @@ async fn bird_events_require_a_recent_signature() {
             at: "2026-12-17T09:00:01Z".parse().ok(),
             text: String::new(),
             error_code: None,
+            cause: None,
             beyond: ReceiptScope::Nothing,
         }])
     );

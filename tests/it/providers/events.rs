@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use nuncio::domain::evidence::receipt::{Receipt, ReceiptScope};
+use nuncio::domain::evidence::receipt::{FailureCause, Receipt, ReceiptScope};
 use nuncio::domain::gate::consent::{Keyword, SuppressionReason};
 use nuncio::provider::WebhookError;
 use ring::hmac;
@@ -28,8 +28,7 @@ async fn check(
 ) {
     for (events, expected) in table {
         for event in events.split(',').map(str::trim) {
-            let mut words = event.splitn(3, ' ');
-            let [first, second, third] = [(); 3].map(|()| words.next().unwrap_or_default());
+            let [first, second, third] = words_of(event);
             let receipts = post(first, second, third).await.expect(event);
             let words = receipts.iter().flat_map(|receipt| {
                 [
@@ -51,6 +50,29 @@ async fn check(
             );
         }
     }
+}
+
+/// Checks the events whose cause is the route, the recipient, a refusal or unclear, and lastly those without a cause.
+async fn check_causes(
+    events: [&str; 5],
+    post: impl AsyncFn(&str, &str, &str) -> Result<Vec<Receipt>, WebhookError>,
+) {
+    for (index, events) in events.into_iter().enumerate() {
+        for event in events.split_terminator(", ") {
+            let [first, second, third] = words_of(event);
+            let receipts = post(first, second, third).await.expect(event);
+            assert_eq!(
+                receipts[0].cause,
+                FailureCause::ALL.get(index).copied(),
+                "{event}"
+            );
+        }
+    }
+}
+
+fn words_of(event: &str) -> [&str; 3] {
+    let mut words = event.splitn(3, ' ');
+    [(); 3].map(|()| words.next().unwrap_or_default())
 }
 
 /// Posts an event that is signed as in Standard Webhooks, with the given header names.
@@ -95,7 +117,7 @@ async fn every_twilio_status_is_mapped() {
         ("failed 30450", "undelivered 30450"),
         ("receiving, received", ""),
     ];
-    check(&table, async |status, code, _| {
+    let post = async |status: &str, code: &str, _: &str| {
         let fields = [("MessageStatus", status), ("ErrorCode", code)];
         let signature = twilio::signature(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, "", &fields);
         account.post(
@@ -103,8 +125,16 @@ async fn every_twilio_status_is_mapped() {
             &[("x-twilio-signature", &signature)],
             &twilio::form(&fields),
         )
-    })
-    .await;
+    };
+    check(&table, &post).await;
+    let causes = [
+        "failed 30001, failed 30002, undelivered 30034",
+        "undelivered 30003, undelivered 30005",
+        "failed 21610, undelivered 30004, undelivered 30007, failed 30450, failed 30023",
+        "undelivered 30008, failed 30410",
+        "undelivered 39999, canceled, sent 30008",
+    ];
+    check_causes(causes, &post).await;
 }
 
 #[tokio::test]
@@ -126,14 +156,22 @@ async fn every_infobip_status_is_mapped() {
         ("5 6, 5 11, 5 19", "undelivered STATUS route"),
         ("5 23", ""),
     ];
-    check(&table, async |group, id, error| {
+    let post = async |group: &str, id: &str, error: &str| {
         let number = |text: &str| text.parse::<u32>().unwrap();
         let status = json!({ "groupId": number(group), "id": number(id), "name": "STATUS" });
         let error = (!error.is_empty()).then(|| json!({ "name": error }));
         let report = json!({ "results": [{ "messageId": "1", "status": status, "error": error }] });
         account.post("", &[BASIC], &report.to_string())
-    })
-    .await;
+    };
+    check(&table, &post).await;
+    let causes = [
+        "5 6, 5 12, 5 21, 2 9 EC_SYSTEM_FAILURE",
+        "5 52, 2 9, 4 15 EC_ABSENT_SUBSCRIBER",
+        "5 10, 5 14, 5 20, 2 4 EC_IMSI_BLACKLISTED",
+        "4 29 NO_ERROR, 2 4",
+        "2 4 EC_NEW, 5 25, 1 3 EC_ABSENT_SUBSCRIBER",
+    ];
+    check_causes(causes, &post).await;
 }
 
 #[tokio::test]
@@ -162,15 +200,23 @@ async fn every_bird_event_is_mapped() {
         ),
         ("received", ""),
     ];
-    check(&table, async |kind, code, _| {
+    let post = async |kind: &str, code: &str, _: &str| {
         let event = json!({ "type": format!("sms.{kind}"), "data": { "error": { "code": code } } });
         post_signed(
             &account,
             ["webhook-id", "webhook-timestamp", "webhook-signature"],
             &event,
         )
-    })
-    .await;
+    };
+    check(&table, &post).await;
+    let causes = [
+        "failed provider_unavailable",
+        "undelivered unreachable",
+        "failed content_rejected, rejected recipient_opted_out",
+        "failed unknown",
+        "expired, failed new",
+    ];
+    check_causes(causes, &post).await;
 }
 
 #[tokio::test]
@@ -180,10 +226,11 @@ async fn every_vonage_status_is_mapped() {
         ("accepted 0, buffered 0, unknown 1", "forwarded"),
         ("delivered 0", "delivered"),
         ("expired 6, failed 6, rejected 6", "undelivered 6"),
+        ("failed 9, rejected 9", "undelivered 9 opted_out"),
         ("rejected 11", "undelivered 11 route"),
         ("deleted 0", "undelivered"),
     ];
-    check(&table, async |status, code, _| {
+    let post = async |status: &str, code: &str, _: &str| {
         let fields =
             vonage_sms::signed(SystemTime::now(), &[("status", status), ("err-code", code)]);
         account.post(
@@ -191,8 +238,16 @@ async fn every_vonage_status_is_mapped() {
             &[("content-type", "application/json")],
             &json!(fields).to_string(),
         )
-    })
-    .await;
+    };
+    check(&table, &post).await;
+    let causes = [
+        "failed 8, rejected 11, failed 99",
+        "failed 3, expired 2",
+        "rejected 6, failed 9",
+        "failed 1",
+        "unknown 1, buffered 2, failed 77",
+    ];
+    check_causes(causes, &post).await;
 }
 
 #[tokio::test]
@@ -212,6 +267,14 @@ async fn every_aws_sms_event_is_mapped() {
     for kind in failures.split(' ') {
         check(&[(kind, &format!("undelivered TEXT_{kind}"))], &post).await;
     }
+    let causes = [
+        "CARRIER_UNREACHABLE, TTL_EXPIRED",
+        "INVALID, UNREACHABLE",
+        "SPAM, PROTECT_BLOCKED, CARRIER_BLOCKED",
+        "",
+        "UNKNOWN, INVALID_MESSAGE",
+    ];
+    check_causes(causes, &post).await;
 }
 
 #[tokio::test]
@@ -241,6 +304,14 @@ async fn every_postmark_bounce_type_is_mapped() {
     for kind in failures.split(' ') {
         check(&[(kind, &format!("undelivered {kind}"))], &post).await;
     }
+    let causes = [
+        "Blocked, DMARCPolicy",
+        "HardBounce, SoftBounce",
+        "SpamComplaint, SpamNotification, ManuallyDeactivated",
+        "Unknown",
+        "Transient 4.4.1, DnsError, AutoResponder, TemplateRenderingFailed",
+    ];
+    check_causes(causes, &post).await;
 }
 
 #[tokio::test]
@@ -270,7 +341,7 @@ async fn every_resend_event_is_mapped() {
         ("complained", "complained"),
         ("opened, clicked, received", ""),
     ];
-    check(&table, async |event, kind, subtype| {
+    let post = async |event: &str, kind: &str, subtype: &str| {
         let bounce = (!kind.is_empty()).then(|| json!({ "type": kind, "subType": subtype }));
         let failed = (event == "failed").then(|| json!({ "reason": subtype }));
         let data = json!({ "bounce": bounce, "failed": failed });
@@ -280,8 +351,16 @@ async fn every_resend_event_is_mapped() {
             ["svix-id", "svix-timestamp", "svix-signature"],
             &event,
         )
-    })
-    .await;
+    };
+    check(&table, &post).await;
+    let causes = [
+        "failed  reached_daily_quota",
+        "bounced Permanent General, bounced Transient MailboxFull",
+        "suppressed, complained, bounced Transient ContentRejected",
+        "bounced Undetermined",
+        "bounced Transient General, delivery_delayed, failed",
+    ];
+    check_causes(causes, &post).await;
 }
 
 #[tokio::test]
@@ -324,13 +403,13 @@ async fn every_sendgrid_event_is_mapped() {
         ("unsubscribe, group_unsubscribe", "accepted opted_out"),
         ("open, click, group_resubscribe, account_status_change", ""),
     ];
-    check(&table, async |event, kind, reason| {
+    let post = async |event: &str, kind: &str, reason: &str| {
         let field = if event == "deferred" {
             "response"
         } else {
             "reason"
         };
-        let body = json!([{ "event": event, "type": kind, field: reason }]).to_string();
+        let body = json!([{ "event": event, "type": kind, field: reason, "bounce_classification": reason }]).to_string();
         let at = seconds(SystemTime::now()).to_string();
         let signature = key.sign(&SystemRandom::new(), format!("{at}{body}").as_bytes());
         let headers = [
@@ -341,8 +420,16 @@ async fn every_sendgrid_event_is_mapped() {
             ),
         ];
         account.post("", &headers, &body)
-    })
-    .await;
+    };
+    check(&table, &post).await;
+    let causes = [
+        "dropped - Recipient List over Package Quota, bounce blocked Reputation, bounce expired 4.4.1",
+        "bounce bounce, bounce blocked Mailbox Unavailable, dropped - Bounced Address",
+        "bounce blocked Content, dropped - Unsubscribed Address, spamreport",
+        "bounce blocked Unclassified",
+        "bounce blocked, deferred - 4.4.1",
+    ];
+    check_causes(causes, &post).await;
 }
 
 #[tokio::test]
@@ -383,7 +470,7 @@ async fn every_mailgun_event_is_mapped_with_its_variables_as_a_string() {
         ),
         ("list_member_upload_error", ""),
     ];
-    check(&table, async |event, severity, reason| {
+    let post = async |event: &str, severity: &str, reason: &str| {
         let at = seconds(SystemTime::now()).to_string();
         let key = hmac::Key::new(hmac::HMAC_SHA256, b"signing_key");
         let signature = hex::encode(hmac::sign(&key, format!("{at}token").as_bytes()));
@@ -402,8 +489,16 @@ async fn every_mailgun_event_is_mapped_with_its_variables_as_a_string() {
         let receipts = account.post("", &[], &body.to_string())?;
         assert!(receipts.iter().all(|receipt| receipt.reference.is_some()));
         Ok(receipts)
-    })
-    .await;
+    };
+    check(&table, &post).await;
+    let causes = [
+        "failed permanent espblock, failed permanent old, rejected - not allowed to send",
+        "failed permanent bounce, failed permanent suppress-bounce",
+        "failed permanent suppress-unsubscribe, complained",
+        "failed permanent generic",
+        "failed temporary espblock, rejected",
+    ];
+    check_causes(causes, &post).await;
 }
 
 #[tokio::test]
@@ -437,15 +532,23 @@ async fn every_brevo_event_is_mapped() {
             "",
         ),
     ];
-    check(&table, async |event, reason, rest| {
+    let post = async |event: &str, reason: &str, rest: &str| {
         let reason = format!("{reason} {rest}");
         account.post(
             "",
             &[BASIC],
             &json!({ "event": event, "reason": reason }).to_string(),
         )
-    })
-    .await;
+    };
+    check(&table, &post).await;
+    let causes = [
+        "error Your account has insufficient credits, soft_bounce 4.4.1",
+        "hard_bounce, soft_bounce 552-5.2.2",
+        "blocked, spam",
+        "soft_bounce",
+        "deferred 4.4.1, error",
+    ];
+    check_causes(causes, &post).await;
 }
 
 #[tokio::test]
@@ -467,7 +570,7 @@ async fn every_ses_event_is_mapped() {
         ),
         ("Open, Click", ""),
     ];
-    check(&table, async |event, kind, status| {
+    let post = async |event: &str, kind: &str, status: &str| {
         let recipients = if event == "DeliveryDelay" {
             "delayedRecipients"
         } else {
@@ -479,8 +582,16 @@ async fn every_ses_event_is_mapped() {
         });
         let event = json!({ "eventType": event.replace('_', " "), "bounce": details });
         post_to_topic(&account, &event).await
-    })
-    .await;
+    };
+    check(&table, &post).await;
+    let causes = [
+        "Bounce Transient 4.4.7",
+        "Bounce Permanent 5.1.1, Bounce Transient 5.2.2",
+        "Reject, Complaint, Bounce Transient 5.7.1",
+        "Bounce Undetermined",
+        "Bounce Transient, DeliveryDelay - 4.4.1",
+    ];
+    check_causes(causes, &post).await;
 }
 
 #[tokio::test]

@@ -186,6 +186,7 @@ async fn infobip_receipts_are_batched_and_require_basic_auth() {
             at: "2026-12-17T09:00:01Z".parse().ok(),
             text: "NAME".into(),
             error_code: None,
+            cause: None,
             beyond: ReceiptScope::Nothing,
         }
     );

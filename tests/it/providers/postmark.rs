@@ -175,6 +175,7 @@ async fn postmark_receipts_require_basic_auth() {
             at: "2026-12-17T09:00:01Z".parse().ok(),
             text: String::new(),
             error_code: None,
+            cause: None,
             beyond: ReceiptScope::Nothing,
         }])
     );

@@ -263,6 +263,7 @@ async fn twilio_receipts_require_a_signature_and_carry_our_reference() {
             at: None,
             text: String::new(),
             error_code: None,
+            cause: None,
             beyond: ReceiptScope::Nothing,
         }])
     );

@@ -151,6 +151,7 @@ async fn only_a_signed_receipt_resolves_a_lost_vonage_response() {
         at: receipts[0].at,
         text: "0".into(),
         error_code: None,
+        cause: None,
         beyond: ReceiptScope::Nothing,
     };
     assert_eq!(receipts, [expected]);

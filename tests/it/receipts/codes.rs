@@ -29,6 +29,7 @@ async fn bounce(h: &Harness, id: Uuid, text: &str) {
         at: None,
         text: text.into(),
         error_code: None,
+        cause: None,
         beyond: ReceiptScope::Nothing,
     };
     let provider = "gateway".into();

@@ -37,6 +37,7 @@ pub fn receipt(reference: Option<Uuid>, id: Option<&str>, delivery: Delivery) ->
             at: None,
             text: String::new(),
             error_code: None,
+            cause: None,
             beyond: ReceiptScope::Nothing,
         },
     }

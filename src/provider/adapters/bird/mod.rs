@@ -282,6 +282,21 @@ fn parse_status(status: &str, error: Option<BirdDeliveryError>) -> Option<Receip
             "sender_unregistered" => ReceiptScope::Route,
             _ => ReceiptScope::Nothing,
         },
-        ..status_receipt(delivery, &code)
+        ..status_receipt(delivery, &code).caused_by(failure_cause(&code))
+    })
+}
+
+fn failure_cause(code: &str) -> Option<FailureCause> {
+    Some(match code {
+        "provider_unavailable" | "insufficient_balance" | "sender_unregistered" => {
+            FailureCause::Route
+        }
+        "invalid_destination" | "unreachable" | "landline_unreachable" => FailureCause::Recipient,
+        "blocked_by_carrier"
+        | "blocked_by_recipient"
+        | "content_rejected"
+        | "recipient_opted_out" => FailureCause::Refused,
+        "unknown" => FailureCause::Unclear,
+        _ => return None,
     })
 }

@@ -54,17 +54,24 @@ pub(super) fn parse_status(event: &str, reason: &str) -> Option<Receipt> {
         "spam" | "complaint" => Delivery::Complained,
         _ => return None,
     };
+    // An email from an unverified sender is accepted first, and rejected by a later event.
+    let beyond = match event {
+        "error" if concerns_sender(reason) => ReceiptScope::Sender,
+        "error" if reason.contains("insufficient credits") => ReceiptScope::Account,
+        _ => ReceiptScope::Nothing,
+    };
+    let cause = match event {
+        _ if beyond != ReceiptScope::Nothing => Some(FailureCause::Route),
+        "blocked" => Some(FailureCause::Refused),
+        "soft_bounce" => causes::of_smtp_reply(reason).or(Some(FailureCause::Unclear)),
+        _ => causes::of_smtp_reply(reason),
+    };
     Some(Receipt {
         // Its other blocks say "blacklist user", which does not tell a bounce from a complaint or an operator's block.
         opted_out: event == "unsubscribed"
             || event == "blocked" && reason.contains("unsubscribed user"),
         text: sanitize(reason, 100),
-        // An email from an unverified sender is accepted first, and rejected by a later event.
-        beyond: match event {
-            "error" if concerns_sender(reason) => ReceiptScope::Sender,
-            "error" if reason.contains("insufficient credits") => ReceiptScope::Account,
-            _ => ReceiptScope::Nothing,
-        },
-        ..email_receipt(delivery, enhanced_code(reason).unwrap_or(event))
+        beyond,
+        ..email_receipt(delivery, enhanced_code(reason).unwrap_or(event)).caused_by(cause)
     })
 }

@@ -11,9 +11,10 @@ use uuid::Uuid;
 use super::conditions::JsonConditions;
 use super::extract::first;
 use super::records::path;
-use crate::domain::evidence::receipt::Delivery;
+use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::send::error_code;
 use crate::domain::send::failure::DEFERRED;
+use crate::provider::adapters::causes;
 use crate::provider::adapters::status::enhanced_code;
 use crate::provider::response::clean_id;
 use crate::section::{Section, values};
@@ -44,7 +45,11 @@ impl Status {
 }
 
 /// The gateway's statuses, in lower case.
-pub(super) struct StatusMap(HashMap<String, Status>);
+pub(super) struct StatusMap {
+    statuses: HashMap<String, Status>,
+    /// By error code or status.
+    causes: HashMap<String, FailureCause>,
+}
 
 impl StatusMap {
     /// Reads `statuses`.
@@ -56,22 +61,47 @@ impl StatusMap {
             ("rejected", Status::Rejected),
             ("ignored", Status::Ignored),
         ];
-        let mut map = HashMap::new();
-        for (key, status) in deliveries.into_iter().chain(others) {
-            let names = section.optional(key, |value| values::one_or_more(value, status_name));
-            for name in names.unwrap_or_default() {
-                if map.insert(name.to_lowercase(), status).is_some() {
-                    section.error(key, format!("{name:?} is listed more than once"));
-                }
-            }
+        let statuses = read_names(&mut section, deliveries.into_iter().chain(others));
+        let mut causes = HashMap::new();
+        if let Some(mut section) = section.section("causes") {
+            causes = read_names(
+                &mut section,
+                FailureCause::ALL.map(|cause| (cause.as_str(), cause)),
+            );
+            section.finish();
         }
         section.finish();
-        Arc::new(Self(map))
+        Arc::new(Self { statuses, causes })
     }
 
     fn get(&self, name: &str) -> Option<Status> {
-        self.0.get(&name.to_lowercase()).copied()
+        self.statuses.get(&name.to_lowercase()).copied()
     }
+
+    /// The error code is more specific than the status.
+    fn cause(&self, name: Option<&str>, code: Option<&str>) -> Option<FailureCause> {
+        let listed = |name: &str| self.causes.get(&name.to_lowercase()).copied();
+        code.and_then(listed)
+            .or_else(|| code.and_then(causes::of_smtp_reply))
+            .or_else(|| name.and_then(listed))
+    }
+}
+
+/// Maps the names that each key lists to that key's meaning.
+fn read_names<T: Copy>(
+    section: &mut Section<'_, '_>,
+    keys: impl IntoIterator<Item = (&'static str, T)>,
+) -> HashMap<String, T> {
+    let mut map = HashMap::new();
+    for (key, meaning) in keys {
+        let names = section.optional(key, |value| values::one_or_more(value, status_name));
+        for name in names.unwrap_or_default() {
+            if map.insert(name.to_lowercase(), meaning).is_some() {
+                section.error(key, format!("{name:?} is listed more than once"));
+            }
+        }
+    }
+    map
 }
 
 fn status_name(value: ValueInner<'_>) -> Result<String, String> {
@@ -102,6 +132,7 @@ pub(super) struct RecordValues {
     pub(super) status: Option<Status>,
     /// Only of a failure or a deferral, since many gateways report a code such as 0 for success.
     pub(super) error_code: Option<String>,
+    pub(super) cause: Option<FailureCause>,
 }
 
 impl RecordFields {
@@ -162,12 +193,18 @@ impl RecordFields {
             Some(Delivery::Forwarded) => deferral_code(status_name.as_deref(), code.as_deref()),
             Some(Delivery::Accepted | Delivery::Delivered | Delivery::Complained) | None => None,
         };
+        let cause = match &self.status {
+            _ if status == Some(Status::OptedOut) => Some(FailureCause::Refused),
+            Some((_, statuses)) => statuses.cause(status_name.as_deref(), code),
+            None => None,
+        };
         RecordValues {
             provider_id: field(&self.id).and_then(|id| clean_id(&id)),
             reference: field(&self.reference).and_then(|text| text.parse().ok()),
             status_name,
             status,
             error_code: code.and_then(error_code::clean),
+            cause: status.and_then(|status| FailureCause::of(status.delivery()?, cause)),
         }
     }
 }

@@ -136,6 +136,7 @@ impl ConfiguredListing {
             at: time(self.at.query(record).first()?)?,
             delivery: values.status.and_then(Status::delivery),
             error_code: values.error_code,
+            cause: values.cause,
             opted_out: values.status == Some(Status::OptedOut),
             rejected: values.status == Some(Status::Rejected),
             segments: field(&self.segments).and_then(|count| count.parse().ok()),

@@ -169,6 +169,7 @@ impl ConfiguredReceipts {
                 Some(_) | None => name,
             },
             error_code: values.error_code,
+            cause: values.cause,
             beyond: ReceiptScope::Nothing,
         }))
     }

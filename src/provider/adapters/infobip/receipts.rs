@@ -41,6 +41,27 @@ pub(super) fn parse_status(message: &InfobipMessage<'_>) -> Option<Receipt> {
             _ => ReceiptScope::Nothing,
         },
         ..status_receipt(delivery, code.unwrap_or(&status.name))
+            .caused_by(failure_cause(message, code))
+    })
+}
+
+/// The carrier's error is more specific than the status.
+fn failure_cause(message: &InfobipMessage<'_>, error: Option<&str>) -> Option<FailureCause> {
+    let names =
+        |words: &[&str]| error.is_some_and(|name| words.iter().any(|word| name.contains(word)));
+    Some(match message.status.id {
+        // Do-not-disturb, the account's blocklists, and the flooding filter. None tells an opt-out from another block.
+        10 | 13 | 14 | 20 => FailureCause::Refused,
+        _ if names(&["BLACKLISTED", "BLOCKED", "BARRED", "SPAM"]) => FailureCause::Refused,
+        _ if names(&["SUBSCRIBER"]) => FailureCause::Recipient,
+        _ if names(&["SYSTEM_FAILURE", "NETWORK_ERROR"]) => FailureCause::Route,
+        6 | 11 | 12 | 17 | 18 | 19 | 21 | 31 => FailureCause::Route,
+        8 | 9 | 52 => FailureCause::Recipient,
+        // Rejected by the carrier, or expired. An error that we do not know may be a filter's.
+        4 | 15 | 29 if error.is_none() || names(&["UNKNOWN_ERROR", "NO_RESPONSE", "TIME_OUT"]) => {
+            FailureCause::Unclear
+        }
+        _ => return None,
     })
 }
 

@@ -82,6 +82,8 @@ impl MailgunEvent {
         };
         let status = self.delivery_status["enhanced-code"].as_str();
         let status = status.filter(|_| !reason.starts_with("suppress-"));
+        let by_reply =
+            causes::of_smtp_reply(&[status, reply].map(Option::unwrap_or_default).join(" "));
         let reply = reply.filter(|_| delivery == Delivery::Forwarded);
         let rejection = self.reject["reason"].as_str();
         let receipt = Receipt {
@@ -99,6 +101,16 @@ impl MailgunEvent {
                 status.and_then(enhanced_code).or(reply).unwrap_or(reason),
             )
         };
-        Some(receipt.sent_to(self.recipient.as_deref()))
+        let cause = match reason {
+            _ if receipt.beyond == ReceiptScope::Account => Some(FailureCause::Route),
+            "espblock" | "blacklisted" => Some(FailureCause::Route),
+            "suppress-bounce" => Some(FailureCause::Recipient),
+            "suppress-complaint" | "suppress-unsubscribe" => Some(FailureCause::Refused),
+            // Its retries have ended, as they also do at a full mailbox.
+            "old" => by_reply.or(Some(FailureCause::Route)),
+            "generic" => by_reply.or(Some(FailureCause::Unclear)),
+            _ => by_reply,
+        };
+        Some(receipt.caused_by(cause).sent_to(self.recipient.as_deref()))
     }
 }

@@ -66,6 +66,7 @@ impl PostmarkEvent {
         };
         let change = (self.suppression_reason.as_deref(), self.origin.as_deref());
         let unsubscribed = change == (Some("ManualSuppression"), Some("Recipient"));
+        let cause = failure_cause(bounce, self.details.as_deref().unwrap_or_default());
         let reply = self.details.filter(|_| delivery == Delivery::Forwarded);
         let reason = reply.as_deref().unwrap_or(bounce);
         let receipt = Receipt {
@@ -75,8 +76,18 @@ impl PostmarkEvent {
                 || unsubscribed && self.record_type == "SubscriptionChange",
             at: self.delivered_at.or(self.bounced_at).or(self.changed_at),
             text: sanitize(reason, 100),
-            ..email_receipt(delivery, reason)
+            ..email_receipt(delivery, reason).caused_by(cause)
         };
         Some(receipt.sent_to(self.email.or(self.recipient).as_deref()))
     }
+}
+
+fn failure_cause(bounce: &str, reply: &str) -> Option<FailureCause> {
+    Some(match bounce {
+        "Blocked" | "DMARCPolicy" => FailureCause::Route,
+        "SoftBounce" => FailureCause::Recipient,
+        "SpamNotification" | "VirusNotification" | "ManuallyDeactivated" => FailureCause::Refused,
+        "Unknown" => causes::of_smtp_reply(reply).unwrap_or(FailureCause::Unclear),
+        _ => return causes::of_smtp_reply(reply),
+    })
 }

@@ -301,6 +301,9 @@ impl ResendEvent {
                 receipt.beyond = ReceiptScope::Sender;
             }
         }
+        if receipt.beyond != ReceiptScope::Nothing {
+            receipt = receipt.caused_by(Some(FailureCause::Route));
+        }
         Some(receipt.sent_to(self.data.to[0].as_str()))
     }
 }
@@ -320,10 +323,18 @@ fn parse_status(event: &str, bounce: &Value) -> Option<Receipt> {
         ("complained", _) => Delivery::Complained,
         _ => return None,
     };
+    let cause = if event == "suppressed" {
+        Some(FailureCause::Refused)
+    } else {
+        let reply = [&bounce["diagnosticCode"][0], &bounce["message"]]
+            .map(scalar)
+            .join(" ");
+        causes::of_ses_bounce(kind.unwrap_or_default(), &subtype, &reply)
+    };
     let code = kind.map(|kind| format!("{kind}/{subtype}"));
     let code = code.as_deref().unwrap_or(event);
     Some(Receipt {
         text: sanitize(&subtype, 100),
-        ..email_receipt(delivery, code.trim_end_matches('/'))
+        ..email_receipt(delivery, code.trim_end_matches('/')).caused_by(cause)
     })
 }

@@ -21,6 +21,7 @@ pub(super) struct SendGridEvent {
     reason: String,
     /// The SMTP reply of a deferral.
     response: Option<String>,
+    bounce_classification: Option<String>,
     /// The SMTP status of a bounce.
     #[serde(default)]
     status: Value,
@@ -33,6 +34,7 @@ impl SendGridEvent {
         let reply = self.response.filter(|_| self.event == "deferred");
         let reason = reply.unwrap_or(self.reason);
         let status = parse_status(&self.event, &self.kind, &scalar(&self.status), &reason)?;
+        let cause = classified_cause(self.bounce_classification.as_deref(), status.cause);
         // An asynchronous bounce has neither our reference nor a message id.
         let id = self.sg_message_id.as_deref().unwrap_or_default();
         let beyond = match (status.delivery, self.email.clone()) {
@@ -51,7 +53,7 @@ impl SendGridEvent {
                 .timestamp
                 .and_then(|at| DateTime::from_timestamp(at, 0)),
             beyond,
-            ..status
+            ..status.caused_by(cause)
         };
         Some(receipt.sent_to(self.email.as_deref()))
     }
@@ -75,9 +77,33 @@ pub(super) fn parse_status(event: &str, kind: &str, status: &str, reason: &str) 
             .or(enhanced_code(reason))
             .unwrap_or(kind),
     };
+    let cause = match code {
+        "recipient_list_over_package_quota" => Some(FailureCause::Route),
+        "bounced_address" | "invalid" => Some(FailureCause::Recipient),
+        "unsubscribed_address" | "spam_reporting_address" | "spam_content" => {
+            Some(FailureCause::Refused)
+        }
+        _ => causes::of_smtp_reply(&format!("{status} {reason}")),
+    };
     Some(Receipt {
         opted_out: event.ends_with("unsubscribe") || code == "unsubscribed_address",
         text: sanitize(reason, 100),
-        ..email_receipt(delivery, code)
+        ..email_receipt(delivery, code).caused_by(cause)
+    })
+}
+
+/// SendGrid's own classification of a reply takes precedence over ours.
+fn classified_cause(
+    classification: Option<&str>,
+    by_reply: Option<FailureCause>,
+) -> Option<FailureCause> {
+    Some(match classification.unwrap_or_default() {
+        "Reputation" | "Frequency or Volume Too High" => FailureCause::Route,
+        // These include domains that do not exist.
+        "Technical" | "Technical Failure" => by_reply.unwrap_or(FailureCause::Route),
+        "Invalid Address" | "Mailbox Unavailable" => FailureCause::Recipient,
+        "Content" => FailureCause::Refused,
+        "Unclassified" => by_reply.unwrap_or(FailureCause::Unclear),
+        _ => return by_reply,
     })
 }

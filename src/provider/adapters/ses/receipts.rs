@@ -102,6 +102,12 @@ impl SesEvent {
             kind => format!("{kind}/{subtype}"),
         };
         let status = first.and_then(|one| one.status.as_deref());
+        let cause = if self.event_type == "Reject" {
+            Some(FailureCause::Refused)
+        } else {
+            let reply = [status, reply].map(Option::unwrap_or_default).join(" ");
+            causes::of_ses_bounce(&details.bounce_type, &subtype, &reply)
+        };
         let reply = reply.filter(|_| delivery == Delivery::Forwarded);
         let code = status
             .filter(|_| !is_dropped)
@@ -121,7 +127,7 @@ impl SesEvent {
             at: details.timestamp.or(self.mail.timestamp),
             text: sanitize(reply.unwrap_or(&details.bounce_type), 100),
             beyond,
-            ..email_receipt(delivery, code)
+            ..email_receipt(delivery, code).caused_by(cause)
         };
         // The destination of a MIME email may also list its To and Cc, who did not get this copy.
         let destination = &self.mail.destination;

@@ -155,5 +155,10 @@ fn interpret(record: &mut LogRecord, status: &str, code: &str) -> ExportedStatus
         record.segment_id = record.provider_id.take();
         record.text = None;
     }
-    set_status(record, parse_status(status, code))
+    let known = set_status(record, parse_status(status, code));
+    if record.rejected {
+        // The code may be that of the send response, where 9 means no credit instead of an opt-out.
+        (record.opted_out, record.cause) = (false, None);
+    }
+    known
 }

@@ -216,12 +216,24 @@ fn parse_status(status: &str, code: &str) -> Option<Receipt> {
         _ => return None,
     };
     Some(Receipt {
+        opted_out: delivery == Delivery::Undelivered && code == "9",
         text: sanitize(code, 100),
         beyond: match code {
             // No route, or a sender that is not registered for the US (39) or India.
             "11" | "39" | "50" | "51" => ReceiptScope::Route,
             _ => ReceiptScope::Nothing,
         },
-        ..status_receipt(delivery, code)
+        ..status_receipt(delivery, code).caused_by(failure_cause(code))
+    })
+}
+
+/// Source: <https://developer.vonage.com/messaging/sms/guides/delivery-receipts>.
+fn failure_cause(code: &str) -> Option<FailureCause> {
+    Some(match code {
+        "8" | "11" | "39" | "50" | "51" | "99" => FailureCause::Route,
+        "2" | "3" | "4" | "7" | "12" | "13" | "14" | "15" => FailureCause::Recipient,
+        "6" | "9" => FailureCause::Refused,
+        "1" => FailureCause::Unclear,
+        _ => return None,
     })
 }

@@ -91,6 +91,7 @@ fn bounce(key: Option<&str>, provider_id: &str, secret: &str) -> IncomingReceipt
             at: None,
             text: format!("filtered (spam): {secret}"),
             error_code: Some("30007".into()),
+            cause: None,
             beyond: ReceiptScope::Nothing,
         },
     }

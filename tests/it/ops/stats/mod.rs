@@ -52,6 +52,7 @@ fn receipt(id: Uuid, delivery: Delivery, code: Option<&str>) -> IncomingReceipt 
             at: None,
             text: code.map(|code| format!("error {code}")).unwrap_or_default(),
             error_code: code.map(str::to_owned),
+            cause: None,
             beyond: ReceiptScope::Nothing,
         },
     }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::domain::evidence::log_record::{Cost, LogRecord};
-use crate::domain::evidence::receipt::Delivery;
+use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::provider::listing::{LogPage, PageQuery};
 
 const CURSOR: &str = "url = 'https://p.example/log?from={{ after }}&to={{ before_unix }}&n={{ page_size }}{% if cursor %}&c={{ cursor }}{% endif %}'\nnext = '$.next'";
@@ -128,6 +128,7 @@ fn records_are_read_and_unreadable_ones_are_counted() {
             reference: KEY.parse().ok(),
             to: Some(TO.into()),
             error_code: Some("21610".into()),
+            cause: Some(FailureCause::Refused),
             opted_out: true,
             segments: Some(2),
             cost: Some(Cost {

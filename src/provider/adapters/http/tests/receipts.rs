@@ -23,7 +23,7 @@ fn with_receipts(receipts: &str) -> Result<Provider, ConfigErrors> {
     let toml = format!(
         r#"[providers.p]
         kind = "http"
-        statuses = {{ delivered = "ok", undelivered = ["failed", 2], opted_out = "stop", ignored = "open", forwarded = ["sent", "Soft_Bounce"] }}
+        statuses = {{ delivered = "ok", undelivered = ["failed", 2], opted_out = "stop", ignored = "open", forwarded = ["sent", "Soft_Bounce"], causes = {{ route = [8, "No_Route"], recipient = 3, unclear = 2 }} }}
         [providers.p.send]
         url = "https://p.example/"
         json = {{ to = "{{{{ to }}}}", ref = "{{{{ send_key }}}}" }}
@@ -206,6 +206,28 @@ fn a_signature_of_the_body_does_not_authenticate_the_query() {
         signed(&format!("ref={KEY}"), "id=m1&state=stop").expect("accepted")[0].reference,
         None
     );
+}
+
+#[test]
+fn a_failure_has_the_cause_of_its_code_or_else_of_its_status() {
+    for (state, code, cause) in [
+        ("failed", "8", "route"),
+        ("failed", "NO_ROUTE", "route"),
+        ("failed", "77", ""),
+        ("failed", "552 5.2.2 full", "recipient"),
+        ("2", "", "unclear"),
+        ("2", "3", "recipient"),
+        ("2", "stop", "refused"),
+        ("sent", "8", ""),
+    ] {
+        let event = json!({"id": "m", "state": state, "err": code}).to_string();
+        let receipts = post(TOKEN, WITH_TOKEN, &[], &event).expect("accepted");
+        assert_eq!(
+            receipts[0].cause.map_or("", |it| it.as_str()),
+            cause,
+            "{event}"
+        );
+    }
 }
 
 #[test]
