@@ -219,6 +219,12 @@ pub trait Adapter: Send + Sync {
         false
     }
 
+    /// Whether a refusal with this code and text is for the limits of the account, such as a trial or a country that
+    /// is not enabled. Never true for an opt-out, a fraud or spam guard, or an invalid recipient.
+    fn is_account_limit(&self, _error_code: &str, _text: &str) -> bool {
+        false
+    }
+
     /// The next step of a lookup, given the responses so far (initially none). Must discard records that do not match,
     /// even if the provider was asked to filter.
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
@@ -376,6 +382,13 @@ impl Provider {
             error_code.get_or_insert_with(|| format!("{protocol}_{}", response.status));
         }
         outcome
+    }
+
+    /// Whether an outcome is a refusal for the [limits of this account](Adapter::is_account_limit).
+    #[must_use]
+    pub fn is_account_limit(&self, outcome: &Outcome) -> bool {
+        matches!(outcome, Outcome::Refused { opted_out: false, error_code, text, .. }
+            if self.adapter.is_account_limit(error_code.as_deref().unwrap_or_default(), text))
     }
 
     /// Calls [`Adapter::receipts`]. A panic fails only this webhook.

@@ -53,6 +53,13 @@ impl Response {
         (200..300).contains(&self.status)
     }
 
+    /// Whether the status is 400 or 422. With the vendor's own error body, that is a refusal whatever its code. Without
+    /// one it may come from a proxy, after the message was sent.
+    #[must_use]
+    pub fn is_bad_request(&self) -> bool {
+        matches!(self.status, 400 | 422)
+    }
+
     /// Parses the body as a JSON object. serde alone would also accept an array for a struct.
     #[must_use]
     pub fn json<'a, T: Deserialize<'a>>(&'a self) -> Option<T> {

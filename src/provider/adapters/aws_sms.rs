@@ -128,12 +128,24 @@ impl Adapter for AwsSms {
                 "ConflictException" | "ResourceNotFoundException" | "ServiceQuotaExceededException",
                 _,
             ) => response.not_sent(NotSent::Account, &detail),
+            _ if response.is_bad_request() && !error.name.is_empty() => response.refused(&detail),
             _ => response.throttled_or_undocumented(&detail),
         };
         outcome.with_error_code(match &*error.reason {
             "" => &error.name,
             reason => reason,
         })
+    }
+
+    /// The sandbox, or a country that is not enabled. The reason of a protect configuration is too long for a code.
+    fn is_account_limit(&self, _error_code: &str, text: &str) -> bool {
+        [
+            "DESTINATION_PHONE_NUMBER_NOT_VERIFIED",
+            "DESTINATION_COUNTRY_BLOCKED",
+            "COUNTRY_NOT_ENABLED",
+        ]
+        .iter()
+        .any(|reason| text.contains(reason))
     }
 
     fn credentials_test(&self) -> Option<Request> {

@@ -93,7 +93,7 @@ async fn aws_errors_are_classified_as_message_account_or_transient() {
         (Fault::Refuse(signature), "account_refused"),
         (error(400, "ThrottlingException", ""), "throttled"),
         (error(500, "InternalServerException", ""), "server_error"),
-        (error(400, "NewException", ""), "unintelligible"),
+        (error(400, "NewException", ""), "refused"),
         (Fault::Refuse(Reply::text(200, "{}")), "unintelligible"),
         (Fault::LoseRequest, "connection_lost"),
     ];

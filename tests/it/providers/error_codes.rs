@@ -113,3 +113,80 @@ async fn a_display_name_does_not_make_the_channels_sender_a_messages_own() {
         assert_eq!(blame(&account.send().await), expected, "{from:?}");
     }
 }
+
+#[tokio::test]
+async fn a_400_or_422_is_a_refusal_only_with_the_vendors_error_body() {
+    #[rustfmt::skip]
+    let table = [
+        (aws_sms::SETTINGS, json!({ "__type": "NewException" })),
+        (bird::SETTINGS, json!({ "error": { "code": "E99999" } })),
+        (brevo::SETTINGS, json!({ "code": "new" })),
+        (infobip::SETTINGS, json!({ "errorCode": "E499" })),
+        (mailgun::SETTINGS, json!({ "message": "new" })),
+        (postmark::SETTINGS, json!({ "ErrorCode": 4711 })),
+        (resend::SETTINGS, json!({ "name": "new" })),
+        (SENDGRID, json!({ "errors": [{ "message": "new" }] })),
+        (ses::SETTINGS, json!({ "__type": "NewException" })),
+        (twilio::SETTINGS, json!({ "code": 99999 })),
+        (vonage_sms::SETTINGS, json!({ "messages": [{ "status": "77" }] })),
+        (vonage_sms::SETTINGS, json!({ "error-code": "420" })),
+        (vonage_sms::SETTINGS, json!({ "type": "https://developer.vonage.com/api-errors", "title": "new" })),
+    ];
+    let fake = Fake::serve(|_, _| Reply::text(500, "")).await;
+    for (settings, body) in table {
+        let account = Account::new(&fake, settings);
+        for (status, body, expected) in [
+            (400, body.clone(), "refused"),
+            (422, body.clone(), "refused"),
+            (418, body, "unintelligible"),
+            (400, json!("<html>"), "unintelligible"),
+            (422, json!({ "proxy": "upstream failed" }), "unintelligible"),
+        ] {
+            fake.inject(json_fault(status, body));
+            assert_eq!(
+                label(&account.send().await),
+                expected,
+                "{status}, {settings}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn trials_and_disabled_countries_are_account_limits_and_other_refusals_are_not() {
+    let aws = |reason| json!({ "__type": "ConflictException", "Reason": reason });
+    let vonage = |status| json!({ "messages": [{ "status": status }] });
+    let infobip =
+        |id, name| json!({ "messages": [{ "status": { "groupId": 5, "id": id, "name": name } }] });
+    #[rustfmt::skip]
+    let table = [
+        (twilio::SETTINGS, 400, json!({ "code": 21408 }), true),
+        (twilio::SETTINGS, 400, json!({ "code": 21608 }), true),
+        (twilio::SETTINGS, 422, json!({ "code": 572_002 }), true),
+        (twilio::SETTINGS, 400, json!({ "code": 572_006 }), true),
+        (twilio::SETTINGS, 400, json!({ "code": 21211 }), false),
+        (twilio::SETTINGS, 400, json!({ "code": 21610 }), false),
+        (vonage_sms::SETTINGS, 200, vonage("29"), true),
+        (vonage_sms::SETTINGS, 200, vonage("7"), false),
+        (infobip::SETTINGS, 200, infobip(18, "REJECTED_DESTINATION_NOT_REGISTERED"), true),
+        (infobip::SETTINGS, 200, infobip(10, "REJECTED_DND"), false),
+        (bird::SETTINGS, 422, json!({ "error": { "code": "E12020" } }), true),
+        (bird::SETTINGS, 422, json!({ "error": { "code": "E12077" } }), false),
+        (aws_sms::SETTINGS, 400, aws("DESTINATION_PHONE_NUMBER_NOT_VERIFIED"), true),
+        (aws_sms::SETTINGS, 400, aws("DESTINATION_COUNTRY_BLOCKED_BY_PROTECT_CONFIGURATION"), true),
+        (aws_sms::SETTINGS, 400, aws("DESTINATION_PHONE_NUMBER_BLOCKED_BY_PROTECT_NUMBER_OVERRIDE"), false),
+        (mailgun::SETTINGS, 400, json!({ "message": "Sandbox subdomains are for test purposes only." }), true),
+        (mailgun::SETTINGS, 400, json!({ "message": "'to' is not a valid address" }), false),
+    ];
+    let fake = Fake::serve(|_, _| Reply::text(500, "")).await;
+    for (settings, status, body, expected) in table {
+        fake.inject(json_fault(status, body));
+        let account = Account::new(&fake, settings);
+        let outcome = account.send().await;
+        assert_eq!(
+            account.provider().is_account_limit(&outcome),
+            expected,
+            "{outcome:?}"
+        );
+    }
+}

@@ -215,6 +215,11 @@ impl Adapter for Bird {
         Some(self)
     }
 
+    /// The country is not among the workspace's destinations.
+    fn is_account_limit(&self, error_code: &str, text: &str) -> bool {
+        error_code == "E12020" || text.contains("SMSDestinationNotEnabled")
+    }
+
     fn credentials_test(&self) -> Option<Request> {
         let url = self.base.query("v1/sms/messages", [("limit", "1")]);
         Some(Request::get(url).with_credentials(&self.key))

@@ -222,7 +222,7 @@ impl Adapter for Infobip {
                 .map(|problem| format!("{} {}", problem.error_code, problem.description));
             return match (response.status, detail) {
                 (429, detail) => response.not_sent(NotSent::Throttled, &detail.unwrap_or_default()),
-                (400, Some(detail)) => response.refused(&detail).with_error_code(code),
+                (400 | 422, Some(detail)) => response.refused(&detail).with_error_code(code),
                 (_, detail) => response.undocumented(&detail.unwrap_or_default()),
             };
         };
@@ -273,6 +273,11 @@ impl Adapter for Infobip {
 
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
+    }
+
+    /// Status 18: a trial account may text only its verified numbers.
+    fn is_account_limit(&self, error_code: &str, _text: &str) -> bool {
+        error_code == "REJECTED_DESTINATION_NOT_REGISTERED"
     }
 
     fn credentials_test(&self) -> Option<Request> {

@@ -229,6 +229,7 @@ impl Adapter for Mailgun {
                 response.not_sent(NotSent::Account, detail)
             }
             400 if text.is_some() => response.refused(detail),
+            422 if !detail.is_empty() => response.refused(detail),
             413 => response.refused(detail),
             _ => response.undocumented(detail),
         }
@@ -289,6 +290,11 @@ impl Adapter for Mailgun {
 
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
+    }
+
+    /// A sandbox domain or a free account may write only to its authorized recipients.
+    fn is_account_limit(&self, _error_code: &str, text: &str) -> bool {
+        text.contains("for test purposes only")
     }
 
     /// Posts an empty email, which is rejected: a sending key permits nothing else. The lookup test covers the log key.

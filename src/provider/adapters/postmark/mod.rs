@@ -216,7 +216,7 @@ impl Adapter for Postmark {
             (422, 300..=399 | 402 | 403 | 409 | 411) | (413, _) => response.invalid(&detail),
             // Maintenance.
             (422, 100) => response.not_sent(NotSent::NotProcessed, &detail),
-            (415, _) | (422, 1..) => response.refused(&detail),
+            (415, _) | (400 | 422, 1..) => response.refused(&detail),
             _ => response.undocumented(&detail),
         };
         outcome.with_error_code(&text.error_code.to_string())

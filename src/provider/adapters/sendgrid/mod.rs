@@ -269,7 +269,7 @@ impl Adapter for SendGrid {
             403 if response.text("").contains("verified Sender Identity") => {
                 response.bad_sender("")
             }
-            400 if response.json::<SendGridError>().is_some() => response.refused(""),
+            400 | 422 if response.json::<SendGridError>().is_some() => response.refused(""),
             413 => response.refused(""),
             _ => response.undocumented(""),
         }

@@ -208,6 +208,7 @@ impl Adapter for Ses {
             "BadRequestException" => response.invalid(&message),
             "MessageRejected" => response.refused(&message),
             _ if error.is_invalid_request() => response.refused(&message),
+            _ if response.is_bad_request() && !error.name.is_empty() => response.refused(&message),
             _ => response.throttled_or_undocumented(&message),
         };
         outcome.with_error_code(&error.name)

@@ -24,6 +24,9 @@ use crate::provider::webhook;
 /// The prefix of every SMS from a trial account.
 const TRIAL: &str = "Sent from your Twilio trial account - ";
 
+/// The country is not enabled; or a trial account may not text this number (21608, 572002) or send this text.
+const ACCOUNT_LIMITS: [u32; 4] = [21408, 21608, 572_002, 572_006];
+
 /// The default `settle`. The log's delay is undocumented.
 const SETTLE: Duration = Duration::from_secs(15 * 60);
 /// The default `retention`, and Twilio's. Accounts can lower it to 7 days.
@@ -197,23 +200,23 @@ impl Adapter for Twilio {
         let outcome = match (response.status, error.code) {
             (429, _) => response.not_sent(NotSent::Throttled, &detail),
             // The sender's queue is full.
-            (400, 21611) => response.not_sent(NotSent::Throttled, &detail),
+            (400 | 422, 21611) => response.not_sent(NotSent::Throttled, &detail),
             // The sender does not exist, is not allowed on a trial account, or belongs to another account or region.
-            (400, 21212 | 21267 | 21603 | 21606 | 21659 | 21660 | 21663 | 21701..=21710) => {
+            (400 | 422, 21212 | 21267 | 21603 | 21606 | 21659 | 21660 | 21663 | 21701..=21710) => {
                 response.bad_sender(&detail)
             }
             // The webhook URL is invalid.
-            (400, 21609) => response.not_sent(NotSent::Account, &detail),
-            (400, 21610) => response.opted_out(&detail),
+            (400 | 422, 21609) => response.not_sent(NotSent::Account, &detail),
+            (400 | 422, 21610) => response.opted_out(&detail),
             // This sender cannot reach that network or country.
-            (400, 21612 | 21657) => response.unroutable(&detail),
-            // The number is invalid, unreachable, not mobile, not verified or in a disabled region; the text is too long.
+            (400 | 422, 21612 | 21657) => response.unroutable(&detail),
+            (400 | 422, code) if ACCOUNT_LIMITS.contains(&code) => response.invalid(&detail),
+            // The number is invalid, unreachable or not mobile; the text is too long.
             (
-                400,
-                21211 | 21214 | 21217 | 21265 | 21266 | 21268 | 21401 | 21408 | 21608 | 21614
-                | 21617 | 21635,
+                400 | 422,
+                21211 | 21214 | 21217 | 21265 | 21266 | 21268 | 21401 | 21614 | 21617 | 21635,
             ) => response.invalid(&detail),
-            (400, _) => response.refused(&detail),
+            (400 | 422, _) => response.refused(&detail),
             _ => response.undocumented(&detail),
         };
         outcome.with_error_code(&error.code.to_string())
@@ -260,6 +263,12 @@ impl Adapter for Twilio {
 
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
+    }
+
+    fn is_account_limit(&self, error_code: &str, _text: &str) -> bool {
+        error_code
+            .parse()
+            .is_ok_and(|code| ACCOUNT_LIMITS.contains(&code))
     }
 
     fn credentials_test(&self) -> Option<Request> {

@@ -78,6 +78,23 @@ struct VonageSegment {
     error_text: String,
 }
 
+/// A 400 or 422 with one of Vonage's error bodies: segments of which none was accepted, a code, or problem details.
+fn http_refusal(response: &Response) -> Option<Outcome> {
+    let body: Value = response.is_bad_request().then(|| response.json())??;
+    let problem_type = scalar(&body["type"]);
+    let code = match response.json::<VonageResponse>() {
+        Some(VonageResponse { messages }) if messages.iter().all(|part| part.status != "0") => {
+            messages.into_iter().next()?.status
+        }
+        Some(_) => return None,
+        None if problem_type.contains("nexmo.com") || problem_type.contains("vonage.com") => {
+            String::new()
+        }
+        None => scalar(body.get("error-code")?),
+    };
+    Some(response.refused("").with_error_code(&code))
+}
+
 impl Adapter for VonageSms {
     fn capability(&self) -> Capability {
         receipts_only(self.receipts.is_some())
@@ -100,6 +117,9 @@ impl Adapter for VonageSms {
     }
 
     fn outcome(&self, response: &Response) -> Outcome {
+        if let Some(refusal) = http_refusal(response) {
+            return refusal;
+        }
         let taken = response.success_json::<VonageResponse>();
         let parts = taken.map(|taken| taken.messages).unwrap_or_default();
         let Some(first) = parts.first() else {
@@ -133,6 +153,11 @@ impl Adapter for VonageSms {
 
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
+    }
+
+    /// A trial account may text only its test numbers.
+    fn is_account_limit(&self, error_code: &str, _text: &str) -> bool {
+        error_code == "29"
     }
 
     fn credentials_test(&self) -> Option<Request> {
