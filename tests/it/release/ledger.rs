@@ -13,7 +13,7 @@ use sqlx::postgres::PgRow;
 use sqlx::{Connection as _, PgConnection, Row as _};
 use uuid::Uuid;
 
-use super::{FIFTH, FIRST, FOURTH, SECOND, THIRD};
+use super::{FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD};
 use crate::harness::{HttpClient, World, wait_until};
 
 pub async fn entries(world: &World) -> Vec<PgRow> {
@@ -166,6 +166,7 @@ async fn every_released_request_renders_to_the_same_bytes() {
         (THIRD, &[":24714"], 4),
         (FOURTH, &[":24724", ":24725"], 10),
         (FIFTH, &[":24734", ":24735"], 18),
+        (SIXTH, &[":24744", ":24745"], 1),
     ] {
         let world = World::new().await;
         release.restore(&world).await;
@@ -261,6 +262,7 @@ async fn a_running_backup_does_not_block_migrations() {
         (THIRD, ALL_TABLES, &KNOWN_EXCEPTIONS),
         (FOURTH, ALL_TABLES, &[]),
         (FIFTH, ALL_TABLES, &[]),
+        (SIXTH, ALL_TABLES, &[]),
     ] {
         let world = World::new().await;
         release.restore(&world).await;
@@ -297,7 +299,7 @@ async fn apply_ahead(session: &mut PgConnection, migration: &Migration) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_of_a_release_can_be_restored_over_the_upgraded_ledger() {
-    for release in [SECOND, THIRD, FOURTH, FIFTH] {
+    for release in [SECOND, THIRD, FOURTH, FIFTH, SIXTH] {
         let world = World::new().await;
         release.restore(&world).await;
         let (config, backup) = (release.config(&world), world.database.dump().await);

@@ -7,6 +7,7 @@ mod upgrade_0d731e0;
 mod upgrade_26689f6;
 mod upgrade_5bacbaa;
 mod upgrade_60142e7;
+mod upgrade_66ec446;
 mod upgraded;
 
 use std::mem::take;
@@ -151,7 +152,23 @@ pub const FIFTH: Release = Release {
     ],
 };
 
-const RELEASES: [Release; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
+pub const SIXTH: Release = Release {
+    commit: "66ec446",
+    stopped_at: "2026-12-30 13:58:55+00",
+    channels: &[],
+    commands: &[
+        "list",
+        "explain login/0",
+        "find +442079460201",
+        "stats --by channel",
+        "plan",
+        "plan --channel codes",
+        "workers",
+        "reconcile",
+    ],
+};
+
+const RELEASES: [Release; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
 
 impl Release {
     fn path(&self, file: &str) -> PathBuf {

@@ -13,7 +13,7 @@ use nuncio::telemetry::metrics::{
 };
 use serde_json::Value;
 
-use super::RELEASES;
+use super::{RELEASES, SIXTH};
 use crate::harness::World;
 
 /// The `surface.txt` lines of one kind, from all releases.
@@ -216,6 +216,16 @@ fn every_released_metric_still_exists() {
             "{name} no longer exists:\n{text}"
         );
     }
+}
+
+#[test]
+fn every_released_alert_still_exists() {
+    let alerts = include_str!("../../../deploy/alerts.yaml")
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("- alert: "))
+        .map(str::to_owned)
+        .collect();
+    assert_present(SIXTH.surface("alert "), &alerts);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use nuncio::simulation::sandbox::Settings;
 use serde_json::{Value, json};
 
 use super::surface::{assert_present, fields};
-use super::{FIFTH, FOURTH, Release, THIRD};
+use super::{FIFTH, FOURTH, Release, SIXTH, THIRD};
 use crate::harness::{Config, HttpClient, Worker, World};
 
 /// The current program, running on a release's ledger.
@@ -22,6 +22,15 @@ pub struct Upgraded {
 impl Upgraded {
     /// `relay` replaces the release's SMTP provider.
     pub async fn start(release: &Release, relay: Option<SocketAddr>) -> Self {
+        Self::start_with_webhook(release, relay, None).await
+    }
+
+    /// `webhook` replaces the release's receiver of events.
+    pub async fn start_with_webhook(
+        release: &Release,
+        relay: Option<SocketAddr>,
+        webhook: Option<SocketAddr>,
+    ) -> Self {
         let world = World::with_sandbox(Settings {
             keep_bodies: true,
             ..Settings::default()
@@ -33,6 +42,12 @@ impl Upgraded {
             *file = file.replace(
                 &format!("smtp://{}", world.sandbox.address),
                 &format!("smtp://{relay}"),
+            );
+        }
+        if let Some((webhook, file)) = webhook.zip(config.whole.as_mut()) {
+            *file = file.replace(
+                &format!("{}/events", world.sandbox.address),
+                &format!("{webhook}/events"),
             );
         }
         let mut worker = world.spawn(&config, &[]);
@@ -95,6 +110,7 @@ async fn released_http_routes_and_fields_still_exist() {
         (THIRD, &queries[..1]),
         (FOURTH, &queries),
         (FIFTH, &queries),
+        (SIXTH, &["channel=codes&key=login/0"]),
     ] {
         let upgraded = Upgraded::start(&release, None).await;
         let get = async |path: &str| {
