@@ -12,7 +12,7 @@ use super::raw::RawMessage;
 use crate::config::Channel;
 use crate::domain::message::email_headers;
 use crate::domain::message::notification::{Kind, Notification};
-use crate::domain::send::route;
+use crate::domain::send::choice::Candidates;
 use crate::ledger::claim::NewClaim;
 use crate::ledger::claim::content::stored;
 use crate::ledger::claim::reschedule::RequestedTimes;
@@ -85,7 +85,8 @@ pub(super) fn prepare(
         && !lane.breakers.is_route_avoided(first, &notification)
     {
         true => provider,
-        false => route::next(&lane.preferred_for(&notification), None, false)
+        false => Candidates(&lane.candidates(Some(&notification)))
+            .for_new()
             .unwrap_or_else(|| channel.first_provider_for(&notification)),
     };
     let (provider, request) = render(channel, provider, &notification)?;

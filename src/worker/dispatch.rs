@@ -11,8 +11,8 @@ use super::slots::Slots;
 use crate::config::LEASE_MARGIN;
 use crate::domain::gate::Path;
 use crate::domain::message::attachment::total_size;
+use crate::domain::send::choice::{Binding, Candidates};
 use crate::domain::send::outcome::{NotSent, Outcome};
-use crate::domain::send::route;
 use crate::ledger::Ledger;
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::transition::due::{DueRow, RequestRecord};
@@ -134,10 +134,12 @@ async fn prepare(
     let turn = providers
         .iter()
         .position(|provider| attempt > 1 && *provider.name == *row.provider);
-    let next = route::next(&lane.availabilities_for(&row.notification), turn, in_doubt);
-    let current = turn.filter(|turn| in_doubt || providers[*turn].serves(&row.notification));
-    let first = || lane.channel.first_provider_for(&row.notification);
-    let index = next.or(current).unwrap_or_else(first);
+    let binding = |row: &DueRow| Binding {
+        turn,
+        resend: in_doubt.then_some(row.claim.resend),
+        is_routed: row.is_routed,
+    };
+    let index = Candidates(&lane.candidates_for(row)).own(binding(row));
     if in_doubt && turn.is_none() {
         let left = format!("{} is no longer a provider of this channel", row.provider);
         return (index, Err(Outcome::not_sent(NotSent::ProviderLeft, left)));
@@ -160,14 +162,18 @@ async fn prepare(
     };
     row.claim.resend.is_deduplicated =
         in_doubt && run_blocking(size, || is_deduplicated(lane, index, row));
-    let mut alternatives = lane.alternatives(row, index).await.into_iter();
+    // Loading the attachments may have taken long.
+    let candidates = lane.candidates_for(row);
+    let choice = Candidates(&candidates).for_claim(binding(row));
+    let has_trial = lane.take_trial(&choice).await;
     let (index, rendered) = run_blocking(size, || {
-        let other =
-            alternatives.find_map(|other| Some((other, Ok(render(lane, other, row).ok()?))));
-        other.unwrap_or_else(|| (index, render(lane, index, row)))
+        let other = choice
+            .alternatives(has_trial)
+            .find_map(|other| Some((other, Ok(render(lane, other, row).ok()?))));
+        other.unwrap_or_else(|| (choice.own, render(lane, choice.own, row)))
     });
     if in_doubt {
-        let mut spares = lane.spares(row, index).into_iter();
+        let mut spares = Candidates(&candidates).spares(index).into_iter();
         row.claim.fallback = run_blocking(size, || {
             spares.find(|spare| render(lane, *spare, row).is_ok())
         });

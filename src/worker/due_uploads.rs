@@ -11,7 +11,7 @@ use super::due::{MAX_CLAIM, POLL_INTERVAL};
 use super::lane::Lane;
 use super::limiter::Upload;
 use crate::domain::limit::MIN_UPLOAD_BYTES;
-use crate::domain::send::route;
+use crate::domain::send::choice::Candidates;
 use crate::ledger::attachments::DueSize;
 use crate::ledger::{Ledger, LedgerError};
 
@@ -85,7 +85,7 @@ impl DueSelection {
         rows: &'a [DueSize],
         mut position: Option<Upload>,
     ) -> Vec<&'a DueSize> {
-        let (channel, availabilities) = (&lane.channel, lane.prefer(&lane.availabilities(), None));
+        let (channel, candidates) = (&lane.channel, lane.candidates(None));
         let mut selected = Vec::new();
         for row in rows {
             if row.bytes >= MIN_UPLOAD_ROW_BYTES {
@@ -97,7 +97,7 @@ impl DueSelection {
                     .iter()
                     .position(|it| *it.name == *row.provider);
                 let limiter =
-                    &lane.limiters[route::next(&availabilities, turn, false).unwrap_or(0)];
+                    &lane.limiters[Candidates(&candidates).preferred_from(turn).unwrap_or(0)];
                 let upload = limiter.upload(row.bytes / 3 * 4, channel.priority, position.take());
                 if !upload.as_ref().is_none_or(Upload::is_admitted) {
                     self.waiting = upload;

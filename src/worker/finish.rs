@@ -13,11 +13,9 @@ use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::message::segments::segments;
 use crate::domain::phase::IllegalTransition;
 use crate::domain::policy::Policy;
-use crate::domain::send::avoidance::TRIAL_PENALTY;
-use crate::domain::send::breaker::Availability;
+use crate::domain::send::choice::Candidates;
 use crate::domain::send::outcome::{NotSent, Outcome, describe, label};
-use crate::domain::send::route;
-use crate::domain::send::settle::{Attempt, settle};
+use crate::domain::send::settle::Attempt;
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::transition::Move;
 use crate::ledger::transition::unclassified::NewUnclassified;
@@ -43,12 +41,7 @@ pub(super) async fn finish(
     if let Some(unclassified) = &unclassified {
         report_unclassified(&lane.metrics, provider, unclassified, notification);
     }
-    if let Outcome::NotSent { cause, .. } = &mut outcome
-        && *cause == NotSent::Unavailable
-        && must_back_off(lane, notification, &claim, index)
-    {
-        *cause = NotSent::NoRoute;
-    }
+    let mut decided = decide(lane, notification, &claim, index, &mut outcome);
     lane.metrics
         .outcomes
         .get_or_create(&result(&channel.name, label(&outcome)))
@@ -72,7 +65,6 @@ pub(super) async fn finish(
         reason,
         address: notification.to.clone(),
     });
-    let mut decided = decide(lane, notification, &claim, index, &outcome);
     // The resolver must see new doubt by its deadline.
     if decided.requested && !claim.in_doubt && channel.policy == Policy::AtLeastOnce {
         let lifetime = expires.map(|end| end.saturating_duration_since(Instant::now()));
@@ -100,104 +92,37 @@ pub(super) async fn finish(
     }
 }
 
-/// Whether the channel keeps claiming for providers that this notification cannot use.
-fn must_back_off(lane: &Lane, notification: &Notification, claim: &OwnClaim, index: usize) -> bool {
-    if claim.in_doubt {
-        let spare = failover(lane, notification, claim, index, NotSent::Unavailable).another;
-        return spare.is_none() && lane.has_responding_provider();
-    }
-    let mut providers = lane.channel.providers.iter();
-    route::next(&lane.availabilities_for(notification), None, false).is_none()
-        && !providers.all(|one| one.serves(notification))
-}
-
-/// The transition after an attempt at the provider with this index.
+/// The transition after an attempt at the provider with this index. Corrects the cause of a row that has no route.
 fn decide(
     lane: &Lane,
     notification: &Notification,
     claim: &OwnClaim,
     index: usize,
-    outcome: &Outcome,
+    outcome: &mut Outcome,
 ) -> Change {
-    let Failover {
-        another,
-        first,
-        is_last_resort,
-    } = if let Outcome::NotSent { cause, .. } = outcome {
-        failover(lane, notification, claim, index, *cause)
-    } else {
-        Failover::default()
-    };
-    // Providers are counted from the first that serves it, so that a new round of failover begins there.
     let attempt = Attempt {
         number: claim.attempt,
         sends: claim.sends,
         max_sends: lane.channel.max_sends,
         in_doubt: claim.in_doubt,
-        provider: index - first,
-        another: another.map(|another| another - first),
+        provider: index,
+        another: claim.fallback,
     };
-    let mut decided = settle(attempt, outcome, &lane.channel.schedule, fastrand::f64());
-    decided.next_provider = decided.next_provider.map(|next| next + first);
-    decided.checked |= is_last_resort && decided.next_provider.is_some();
-    decided
-}
-
-/// Where a notification can go after an attempt that sent nothing.
-#[derive(Default)]
-struct Failover {
-    /// The next provider of this round.
-    another: Option<usize>,
-    /// Where the next round begins.
-    first: usize,
-    /// The next provider is avoided, and the next claim must use it nevertheless.
-    is_last_resort: bool,
-}
-
-fn failover(
-    lane: &Lane,
-    notification: &Notification,
-    claim: &OwnClaim,
-    index: usize,
-    cause: NotSent,
-) -> Failover {
-    if claim.in_doubt {
-        let spare = claim.fallback.filter(|spare| {
-            let is_last_resort = cause == NotSent::Unattributed
-                && lane.availabilities()[*spare] == Availability::Available;
-            is_last_resort || lane.is_healthy(*spare, notification)
-        });
-        return Failover {
-            another: spare.filter(|_| claim.resend.fails_over(cause)),
-            ..Failover::default()
-        };
+    let mut providers = Vec::new();
+    if let Outcome::NotSent { cause, .. } = outcome {
+        providers = lane.candidates(Some(notification));
+        if *cause == NotSent::Unavailable
+            && Candidates(&providers).must_back_off(
+                attempt,
+                claim.resend,
+                lane.has_responding_provider(),
+            )
+        {
+            *cause = NotSent::NoRoute;
+        }
     }
-    let mut providers = lane.availabilities_for(notification);
-    let mut first = lane.channel.first_provider_for(notification);
-    // An avoided provider is the last resort after a refusal, but not while a spare is only slow.
-    // One that passes its tests is also better than a provider that certainly fails.
-    let has_failed = matches!(cause, NotSent::Unreachable | NotSent::NotProcessed);
-    let penalty = |index: usize| {
-        lane.breakers
-            .penalty(&lane.channel.providers[index], Some(notification))
-    };
-    let tolerated = if has_failed { TRIAL_PENALTY } else { 0 };
-    let preferred = route::prefer(&providers, |index| penalty(index).saturating_sub(tolerated));
-    if preferred != providers
-        && !matches!(
-            cause,
-            NotSent::Unattributed | NotSent::Unavailable | NotSent::Unrenderable
-        )
-    {
-        first = route::next(&preferred, None, false).unwrap_or(first);
-        providers = preferred;
-    }
-    let (another, first) = (route::after(&providers, index), first.min(index));
-    Failover {
-        another,
-        first,
-        is_last_resort: has_failed && penalty(another.unwrap_or(first)) == TRIAL_PENALTY,
-    }
+    let schedule = &lane.channel.schedule;
+    Candidates(&providers).after_attempt(attempt, claim.resend, outcome, schedule, fastrand::f64())
 }
 
 /// Converts the decision to a ledger move, with a history entry unless the attempt succeeded without doubt.

@@ -7,8 +7,9 @@ use nuncio::domain::evidence::resolve as resolving;
 use nuncio::domain::evidence::resolve::{Case, Evidence, Verdict};
 use nuncio::domain::gate::{self, Facts, Path};
 use nuncio::domain::policy::Policy;
+use nuncio::domain::send::choice::Candidates;
 use nuncio::domain::send::outcome::{Doubt, LookupResult, NotSent, Outcome};
-use nuncio::domain::send::settle as settling;
+use nuncio::domain::send::route::Resend;
 use nuncio::domain::send::settle::Attempt;
 
 use crate::provider::Observed;
@@ -35,7 +36,13 @@ pub fn blocked(scenario: &Scenario, state: &State, path: Path, lease_left: u8) -
 }
 
 /// The change that the sender writes.
-pub fn settle(scenario: &Scenario, mut attempt: Attempt, observed: Observed) -> Change {
+pub fn settle(
+    scenario: &Scenario,
+    providers: Candidates<'_>,
+    mut attempt: Attempt,
+    resend: Resend,
+    observed: Observed,
+) -> Change {
     let mut outcome = observed.outcome();
     if scenario.mutated(Mutation::RefusedInDoubtIsFailed) {
         attempt.in_doubt = false;
@@ -50,7 +57,7 @@ pub fn settle(scenario: &Scenario, mut attempt: Attempt, observed: Observed) -> 
     if timed_out && scenario.mutated(Mutation::TimeoutIsNotSent) {
         outcome = Observed::NotSent(NotSent::NotProcessed).outcome();
     }
-    settling::settle(attempt, &outcome, &SCHEDULE, 1.0)
+    providers.after_attempt(attempt, resend, &outcome, &SCHEDULE, 1.0)
 }
 
 /// The resolver's verdict.

@@ -8,7 +8,9 @@ use std::time::Duration;
 use nuncio::domain::evidence::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
 use nuncio::domain::evidence::controls::AbsenceTrust;
 use nuncio::domain::policy::Policy;
+use nuncio::domain::send::avoidance::TRIAL_PENALTY;
 use nuncio::domain::send::breaker::Availability;
+use nuncio::domain::send::choice::Candidate;
 use nuncio::domain::send::schedule::{Resends, Schedule};
 
 pub const TICK: Duration = Duration::from_secs(60);
@@ -245,17 +247,33 @@ impl Scenario {
         }
     }
 
-    /// The possible availabilities of the channel's providers, each with its cost in faults.
-    pub fn availabilities(&self) -> &'static [([Availability; 2], u8)] {
-        use Availability::{Available, Unavailable};
+    /// The possible states of the channel's providers, each with its cost in faults.
+    pub fn candidates(&self) -> &'static [(&'static [Candidate], u8)] {
+        const UP: Candidate = Candidate::HEALTHY;
+        const DOWN: Candidate = Candidate {
+            availability: Availability::Unavailable,
+            ..UP
+        };
+        const AVOIDED: Candidate = Candidate {
+            penalty: TRIAL_PENALTY + 1,
+            ..UP
+        };
+        const ON_TRIAL: Candidate = Candidate {
+            penalty: TRIAL_PENALTY,
+            is_trial_due: true,
+            ..UP
+        };
         if self.fails_over {
             &[
-                ([Available, Available], 0),
-                ([Unavailable, Available], 1),
-                ([Available, Unavailable], 1),
+                (&[UP, UP], 0),
+                (&[DOWN, UP], 1),
+                (&[UP, DOWN], 1),
+                (&[AVOIDED, UP], 1),
+                (&[ON_TRIAL, UP], 1),
+                (&[ON_TRIAL, AVOIDED], 1),
             ]
         } else {
-            &[([Available, Unavailable], 0)]
+            &[(&[UP], 0)]
         }
     }
 

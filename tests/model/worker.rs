@@ -6,8 +6,9 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy;
 use nuncio::domain::send::attribution::Attribution;
 use nuncio::domain::send::breaker::Availability;
+use nuncio::domain::send::choice::{Binding, Candidate, Candidates};
 use nuncio::domain::send::outcome::{Doubt, NotSent, Outcome};
-use nuncio::domain::send::route::{self, Resend};
+use nuncio::domain::send::route::Resend;
 use nuncio::domain::send::settle::Attempt;
 
 use crate::decisions;
@@ -88,7 +89,7 @@ fn idle(steps: &mut Steps<'_>, index: usize) {
         steps.add(WHO, "takes a delivery", 0, next);
     }
     if due(steps.state, Phase::Queued) && steps.state.paused == 0 {
-        for (providers, faults) in steps.scenario.availabilities() {
+        for (providers, faults) in steps.scenario.candidates() {
             for is_released in steps.scenario.releases() {
                 claim_due(steps, index, providers, *faults, *is_released);
             }
@@ -99,7 +100,7 @@ fn idle(steps: &mut Steps<'_>, index: usize) {
 fn claim_due(
     steps: &mut Steps<'_>,
     index: usize,
-    providers: &[Availability],
+    providers: &[Candidate],
     faults: u8,
     is_released: bool,
 ) {
@@ -110,17 +111,17 @@ fn claim_due(
         .filter(|_| !is_released)
         .unwrap_or_default();
     let provider = if steps.scenario.fails_over {
-        let own = usize::from(row.provider);
-        let moves = resend.starts_at_spare(providers[own] == Availability::Available);
-        let usual = route::next(
-            providers,
-            (row.attempt > 0).then_some(own),
-            row.doubt.is_some(),
-        );
-        match spare(providers, own).filter(|_| moves).or(usual) {
-            Some(index) => u8::from(index > 0),
-            None => return,
+        let choice = Candidates(providers).for_claim(Binding {
+            turn: (row.attempt > 0).then_some(row.provider.into()),
+            resend: row.doubt.map(|_| resend),
+            is_routed: row.is_routed,
+        });
+        // Without the trial, the choice is that for an avoided provider.
+        let index = choice.alternatives(true).next().unwrap_or(choice.own);
+        if providers[index].availability == Availability::Unavailable {
+            return;
         }
+        u8::from(index > 0)
     } else {
         in_use
     };
@@ -161,10 +162,6 @@ fn resend(scenario: &Scenario, row: &Row, bytes: u8) -> Option<Resend> {
             && row.request == Some(bytes)
             && row.first_request.is_some_and(is_remembered),
     })
-}
-
-fn spare(providers: &[Availability], own: usize) -> Option<usize> {
-    Some(1 - own).filter(|other| providers[*other] == Availability::Available)
 }
 
 fn held(row: &Row, provider: u8, bytes: u8, left: u8) -> Held {
@@ -326,18 +323,12 @@ fn settling(
     observed: Observed,
 ) {
     let mut before = None;
-    for (providers, faults) in steps.scenario.availabilities() {
+    for (providers, faults) in steps.scenario.candidates() {
         let scenario = steps.scenario;
-        let decide = |observed| {
-            let another = if claim.in_doubt {
-                let fails_over =
-                    matches!(observed, Observed::NotSent(cause) if resend.fails_over(cause));
-                spare(providers, claim.provider).filter(|_| fails_over)
-            } else {
-                route::after(providers, claim.provider)
-            };
-            decisions::settle(scenario, Attempt { another, ..claim }, observed)
-        };
+        let providers = Candidates(providers);
+        let another = providers.spares(claim.provider).first().copied();
+        let claim = Attempt { another, ..claim };
+        let decide = |observed| decisions::settle(scenario, providers, claim, resend, observed);
         let change = decide(observed);
         if before.replace(change) != Some(change) {
             settle(steps, index, attempt, change, observed, *faults);

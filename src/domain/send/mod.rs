@@ -3,6 +3,7 @@
 pub mod attribution;
 pub mod avoidance;
 pub mod breaker;
+pub mod choice;
 pub mod error_code;
 pub mod failure;
 pub mod outcome;
