@@ -13,6 +13,7 @@ pub mod ordering;
 pub mod phase;
 pub mod policy;
 pub mod recipient;
+pub mod request;
 pub mod sanitize;
 pub mod send;
 pub mod stats;

@@ -10,6 +10,7 @@
 //! | [`restore`] | detecting a restore or failover, and marking possibly sent rows as in doubt |
 //! | [`quarantine`] | messages that cannot become rows |
 //! | [`receipt`] | delivery receipts |
+//! | [`request`] | the requests of notifications that were resent or not delivered |
 //! | [`reconcile`] | comparing a provider's whole log with the ledger |
 //! | [`event`] | outgoing events and webhooks |
 //! | [`suppression`] | the suppression list and its key |
@@ -38,6 +39,7 @@ pub mod quarantine;
 pub mod query;
 pub mod receipt;
 pub mod reconcile;
+pub mod request;
 pub mod restore;
 pub mod retention;
 pub mod schema;

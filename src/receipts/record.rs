@@ -1,6 +1,5 @@
 //! Matches receipts to notifications and records what they prove or contradict.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,12 +7,15 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::describe;
-use crate::domain::evidence::receipt::{Delivery, ReceiptEffect, ReceiptScope};
-use crate::domain::message::identity::{generation_of, notification_of};
+use crate::domain::evidence::receipt::{ReceiptEffect, ReceiptScope};
+use crate::domain::message::identity::notification_of;
 use crate::domain::phase::Phase;
+use crate::domain::request::ReportSource;
 use crate::domain::send::settle::Source;
 use crate::domain::stored_text;
-use crate::ledger::receipt::{DeliveryUpdate, IncomingReceipt, ReceiptHistoryEntry, ReceiptTarget};
+use crate::ledger::receipt::{
+    IncomingReceipt, ReceiptHistoryEntry, ReceiptTarget, RecordedReceipts,
+};
 use crate::ledger::suppression::{ReceiptSuppression, SuppressionReason};
 use crate::ledger::transition::Move;
 use crate::ledger::{Ledger, LedgerError};
@@ -37,9 +39,7 @@ impl ReceiptRecorder {
     /// Handles receipts from a webhook. Those that match no row are stored for retry.
     pub async fn receive(&self, batch: &[IncomingReceipt]) -> Result<(), LedgerError> {
         self.apply_side_effects(batch).await?;
-        let present = self.without_superseded(batch).await?;
-        let batch: &[IncomingReceipt] = &present;
-        let found = self.record(batch).await?;
+        let (found, _) = self.record_from(batch, ReportSource::Webhook).await?;
         let is_about_recipient = |of: &IncomingReceipt| {
             let names_none = of.receipt.reference.is_none() && of.receipt.provider_id.is_none();
             names_none && of.receipt.beyond != ReceiptScope::Nothing
@@ -65,51 +65,6 @@ impl ReceiptRecorder {
         Ok(())
     }
 
-    /// Drops receipts for messages that an operator has since resent, but still applies their opt-outs and complaints.
-    async fn without_superseded<'b>(
-        &self,
-        batch: &'b [IncomingReceipt],
-    ) -> Result<Cow<'b, [IncomingReceipt]>, LedgerError> {
-        let references = batch.iter().filter_map(|of| of.receipt.reference);
-        let ids: Vec<Uuid> = references.map(notification_of).collect();
-        let again = match ids.is_empty() {
-            true => HashMap::new(),
-            false => self.ledger.resent_generations(&ids).await?,
-        };
-        if again.is_empty() {
-            return Ok(batch.into());
-        }
-        let is_past = |of: &&IncomingReceipt| {
-            of.receipt.reference.is_some_and(|reference| {
-                let last = again.get(&notification_of(reference));
-                last.is_some_and(|last| generation_of(reference) < *last)
-            })
-        };
-        let (past, present): (Vec<&IncomingReceipt>, Vec<&IncomingReceipt>) =
-            batch.iter().partition(is_past);
-        past.iter().for_each(|of| self.count(of, "recorded"));
-        let suppressions: Vec<ReceiptSuppression> = past
-            .iter()
-            .filter_map(|of| {
-                // The operator knew of the bounce when resending.
-                let reason = of
-                    .receipt
-                    .suppression_reason()
-                    .filter(|reason| *reason != SuppressionReason::Bounced)?;
-                Some(ReceiptSuppression {
-                    notification: notification_of(of.receipt.reference?),
-                    reason,
-                    provider: &of.provider,
-                    at: of.receipt.at,
-                })
-            })
-            .collect();
-        if !suppressions.is_empty() {
-            self.ledger.suppress_recipients(&suppressions).await?;
-        }
-        Ok(present.into_iter().cloned().collect())
-    }
-
     /// Retries unmatched receipts. Returns whether more may be due.
     pub async fn retry_unmatched(&self) -> Result<bool, LedgerError> {
         let kept = self
@@ -121,7 +76,8 @@ impl ReceiptRecorder {
         if batch.is_empty() {
             return Ok(false);
         }
-        let found = numbers.into_iter().zip(self.record(&batch).await?);
+        let (found, _) = self.record_from(&batch, ReportSource::Webhook).await?;
+        let found = numbers.into_iter().zip(found);
         let found: Vec<i64> = found
             .filter_map(|(number, found)| found.then_some(number))
             .collect();
@@ -147,9 +103,21 @@ impl ReceiptRecorder {
         &self,
         batch: &[IncomingReceipt],
     ) -> Result<(Vec<bool>, u64), LedgerError> {
+        self.record_from(batch, ReportSource::Evidence).await
+    }
+
+    async fn record_from(
+        &self,
+        batch: &[IncomingReceipt],
+        source: ReportSource,
+    ) -> Result<(Vec<bool>, u64), LedgerError> {
         let ids = self.match_rows(batch).await?;
-        let subjects = self.ledger.record_deliveries(&updates(batch, &ids)).await?;
-        let matched = batch.iter().zip(&ids);
+        let RecordedReceipts {
+            matches,
+            rows: subjects,
+        } = self.ledger.record_receipts(batch, &ids, source).await?;
+        let matched = batch.iter().zip(&ids).zip(&matches);
+        let matched = matched.filter_map(|(receipt, request)| request.delivery.and(Some(receipt)));
         self.track_routes(
             matched
                 .filter_map(|(of, id)| Some((of, subjects.get(id.as_ref()?)?)))
@@ -160,10 +128,24 @@ impl ReceiptRecorder {
         let mut entries = Vec::new();
         let mut suppressions = Vec::new();
         let mut found = Vec::with_capacity(batch.len());
-        for (incoming, id) in batch.iter().zip(ids) {
-            let subject = id.and_then(|id| Some((id, subjects.get(&id)?)));
-            found.push(subject.is_some());
-            let Some((id, subject)) = subject else {
+        for ((incoming, id), request) in batch.iter().zip(ids).zip(matches) {
+            // An operator has since resent the message, and knew of its bounce. Opt-outs and complaints still apply.
+            let is_replaced = request.delivery.is_none();
+            let id = id.filter(|id| is_replaced || subjects.contains_key(id));
+            found.push(id.is_some());
+            let Some(id) = id else { continue };
+            if let Some(reason) = incoming.receipt.suppression_reason()
+                && !(is_replaced && reason == SuppressionReason::Bounced)
+            {
+                suppressions.push(ReceiptSuppression {
+                    notification: id,
+                    reason,
+                    provider: &incoming.provider,
+                    at: incoming.receipt.at,
+                });
+            }
+            let Some(subject) = subjects.get(&id).filter(|_| !is_replaced) else {
+                self.count(incoming, "recorded");
                 continue;
             };
             let effect = if subject.is_ignored {
@@ -171,17 +153,10 @@ impl ReceiptRecorder {
             } else {
                 ReceiptEffect::on(subject.phase, subject.in_doubt, subject.held)
             };
-            let other = conflicting_provider_id(incoming, subject);
+            let other =
+                conflicting_provider_id(incoming, subject).filter(|_| request.send_key.is_none());
             let result = describe::result(effect, other);
             self.count(incoming, result);
-            suppressions.extend(incoming.receipt.suppression_reason().map(|reason| {
-                ReceiptSuppression {
-                    notification: id,
-                    reason,
-                    provider: &incoming.provider,
-                    at: incoming.receipt.at,
-                }
-            }));
             let detail = stored_text::receipt(
                 &incoming.provider,
                 &incoming.receipt,
@@ -247,39 +222,6 @@ impl ReceiptRecorder {
         };
         self.metrics.receipts.get_or_create_owned(&label).inc();
     }
-}
-
-/// One update per row: the receipt with the highest delivery status, preferably with an error code.
-fn updates<'r>(batch: &'r [IncomingReceipt], ids: &[Option<Uuid>]) -> Vec<DeliveryUpdate<'r>> {
-    let mut updates: HashMap<Uuid, DeliveryUpdate<'r>> = HashMap::new();
-    for (IncomingReceipt { provider, receipt }, id) in batch.iter().zip(ids) {
-        let Some(id) = *id else { continue };
-        let this = DeliveryUpdate {
-            id,
-            provider,
-            generation: receipt.reference.map(generation_of),
-            provider_id: receipt.provider_id.as_deref(),
-            delivery: receipt.delivery,
-            at: receipt.at,
-            error_code: receipt.error_code.as_deref(),
-            text: &receipt.text,
-        };
-        let best = updates.entry(id).or_insert_with(|| this.clone());
-        let rank = |one: &DeliveryUpdate<'r>, other: &DeliveryUpdate<'r>| {
-            // The ledger ignores an earlier provider's `undelivered`, which therefore must not displace another receipt.
-            let key = |it: &DeliveryUpdate<'_>| it.generation.unwrap_or(u32::MAX);
-            let is_earlier = one.provider != other.provider && key(one) < key(other);
-            (
-                !is_earlier || one.delivery != Delivery::Undelivered,
-                one.delivery,
-                one.error_code,
-            )
-        };
-        if rank(best, &this) < rank(&this, best) {
-            *best = this;
-        }
-    }
-    updates.into_values().collect()
 }
 
 /// The row's provider id, if the receipt has a different one.

@@ -9,8 +9,10 @@ use sqlx::Connection;
 use uuid::Uuid;
 
 use super::{Move, MoveRow};
+use crate::domain::phase::Phase;
 use crate::ledger::claim::content::read_segments;
 use crate::ledger::control::bulk_action::BulkAction;
+use crate::ledger::request::LockedRequests;
 use crate::ledger::{Ledger, LedgerError};
 
 /// Receives each SMS that this process records as sent, whatever the evidence.
@@ -25,6 +27,7 @@ struct MovedRow {
     channel: String,
     /// The content, if it is an SMS that is now `sent`.
     sent_sms: Option<Vec<u8>>,
+    is_sent_with_records: bool,
 }
 
 impl Ledger {
@@ -94,6 +97,8 @@ impl Ledger {
         let rows = serde_json::to_string(&rows).unwrap_or_default();
         let mut inferred: Vec<&str> = moves.iter().filter_map(|m| m.inferred()).collect();
         inferred.sort_unstable();
+        // A first attempt has a record only if a receipt has already shown that it was accepted.
+        let has_acceptance = moves.iter().any(|m| m.to() == Phase::Sent && m.attempt > 1);
         self.run(async |connection| {
             let moved = sqlx::query_as!(
                 MovedRow,
@@ -105,7 +110,8 @@ impl Ledger {
                         provider text, provider_id text, last_text text, reason text, error_code text,
                         uncounted bool, requested bool, new_key bool, checked bool, empty_read bool,
                         possible_duplicate bool, unless_expired bool, has_send_key_reference bool,
-                        without_form bool, resets_window bool, actor text, event text, detail text)
+                        is_failed_resend bool, without_form bool, resets_window bool,
+                        actor text, event text, detail text)
                 ), moved as (
                     update entry n set
                         phase = u.becomes,
@@ -147,11 +153,30 @@ impl Ledger {
                         -- so that the next pass sees the receipt.
                         and (n.delivery is null or u.becomes in ('sent', 'sending'))
                         and (u.proof is distinct from 'inferred' or not exists (
-                            select from record_owners(n.provider, u.provider_id, n.recipient) o where o.id <> n.id))
+                            select from message_owners(n.provider, u.provider_id, n.recipient) o where o.id <> n.id))
                     returning n.id, n.attempt, n.recipient = no_recipient() as is_erased, n.channel,
+                        n.phase = 'sent' and (select true from provider_request where notification_id = n.id limit 1)
+                            is true as is_sent_with_records,
                         case when n.phase = 'sent' and is_sms_recipient(n.recipient) then n.content end as sent_sms
                 ), done as (
-                    select u.*, is_erased, channel from u join moved on moved.id = u.id and moved.attempt = u.attempt
+                    select u.*, is_erased, channel, is_sent_with_records
+                    from u join moved on moved.id = u.id and moved.attempt = u.attempt
+                ), recorded as (
+                    -- The function sees the request as it was before this statement.
+                    insert into provider_request (
+                        notification_id, sends, provider, send_key, requested_at, ended_at, outcome)
+                    select id, r.sends, r.provider, r.send_key, r.requested_at,
+                        case when requested then now() else r.ended_at end,
+                        case when is_failed_resend then 'not_sent' else 'unknown' end
+                    from done, lateral (select * from notification_requests(done.id) offset 0) r
+                    where (possible_duplicate or is_failed_resend or is_sent_with_records) and recorded_at is null
+                    on conflict do nothing
+                ), replayed as (
+                    -- A replay may have sent what the request itself did not.
+                    update provider_request r set ended_at = now(),
+                        outcome = case when r.outcome = 'not_sent' then 'unknown' else r.outcome end
+                    where notification_id = any(array(select id from done where requested))
+                        and r.sends = (select sends from entry where id = notification_id)
                 ), named as (
                     insert into provider_message (provider_id, notification_id, at)
                     select provider_id, id, now() from done
@@ -209,25 +234,34 @@ impl Ledger {
                     from described where repeated_id is null
                     returning id
                 )
-                select id as "id!", channel as "channel!", sent_sms
+                select id as "id!", channel as "channel!", sent_sms, is_sent_with_records as "is_sent_with_records!"
                 from moved, record_bulk_lines($2, 'history', array(select id from logged))
                 "#,
                 rows,
                 action.map(BulkAction::param),
             );
-            if inferred.is_empty() {
+            if inferred.is_empty() && !has_acceptance {
                 return moved.fetch_all(connection).await;
             }
+            let mut transaction = connection.begin().await?;
             // Two similar notifications may match the same record concurrently; the second must see the first's
             // write.
-            let mut transaction = connection.begin().await?;
-            sqlx::query!(
-                "select pg_advisory_xact_lock(hashtextextended(record, 0))::text from unnest($1::text[]) as record",
-                &inferred as &[&str],
-            )
-            .fetch_all(&mut *transaction)
-            .await?;
+            if !inferred.is_empty() {
+                sqlx::query!(
+                    "select pg_advisory_xact_lock(hashtextextended(record, 0))::text from unnest($1::text[]) as record",
+                    &inferred as &[&str],
+                )
+                .fetch_all(&mut *transaction)
+                .await?;
+            }
             let moved = moved.fetch_all(&mut *transaction).await?;
+            let sent = moved.iter().filter(|row| row.is_sent_with_records);
+            let sent: Vec<Uuid> = sent.map(|row| row.id).collect();
+            if !sent.is_empty() {
+                // Puts each acceptance on its request.
+                let requests = LockedRequests::lock(&mut transaction, &sent).await?;
+                requests.store(&mut transaction).await?;
+            }
             transaction.commit().await?;
             Ok(moved)
         })

@@ -62,6 +62,8 @@ pub struct Move {
     /// The row's `first_request_at` is that of the claim that this move settles.
     started_window: bool,
     unless_expired: bool,
+    /// The last outcome was certain to have no effect.
+    sent_nothing: bool,
     text: Option<String>,
     failure: Option<Failure>,
     note: Option<HistoryNote>,
@@ -95,6 +97,7 @@ impl Move {
             segments: None,
             started_window: false,
             unless_expired: false,
+            sent_nothing: false,
             text: None,
             failure: None,
             note: None,
@@ -235,6 +238,10 @@ impl Move {
     #[must_use]
     pub fn caused_by(mut self, outcome: Option<&Outcome>) -> Self {
         self.failure = Failure::of(self.change.to, outcome);
+        self.sent_nothing = matches!(
+            outcome,
+            Some(Outcome::Refused { .. } | Outcome::NotSent { .. })
+        );
         match outcome {
             Some(Outcome::Refused { text, .. }) if self.failure.is_some() => self.text(text),
             Some(_) | None => self,
@@ -331,6 +338,9 @@ impl Move {
             checked: change.checked,
             empty_read: change.empty_read,
             possible_duplicate: change.possible_duplicate,
+            is_failed_resend: self.sent_nothing
+                && change.doubt == DoubtAfter::Kept
+                && !change.uncounted,
             unless_expired: self.unless_expired,
             has_send_key_reference: self.has_send_key_reference,
             without_form: self.without_form,
@@ -386,6 +396,8 @@ pub(super) struct MoveRow<'m> {
     empty_read: bool,
     #[serde(skip_serializing_if = "is_false")]
     possible_duplicate: bool,
+    #[serde(skip_serializing_if = "is_false")]
+    is_failed_resend: bool,
     #[serde(skip_serializing_if = "is_false")]
     unless_expired: bool,
     #[serde(skip_serializing_if = "is_false")]

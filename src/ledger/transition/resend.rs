@@ -63,6 +63,13 @@ impl Ledger {
                     and coalesce(e.expires_at > now(), true)
                     and e.recipient <> no_recipient() and not is_content_erased(e.content)
                 returning e.id, e.attempt, e.generation, n.provider_id as was
+             ), recorded as (
+                -- The function sees the request as it was before this statement.
+                insert into provider_request (notification_id, sends, provider, send_key, requested_at, ended_at,
+                    outcome, provider_id, delivery, delivery_at)
+                select id, sends, provider, send_key, requested_at, ended_at, outcome, provider_id, delivery, delivery_at
+                from again, lateral (select * from notification_requests(again.id) offset 0) r where recorded_at is null
+                on conflict do nothing
              ), unnamed as (
                 delete from provider_message m using again
                 where m.provider_id = again.was and m.notification_id = again.id

@@ -1,0 +1,392 @@
+//! The delivery resend: one more copy, through a spare, of a message that was accepted and did not arrive.
+//!
+//! The row stays `sent`, and the resend is a record beside it:
+//!
+//! | step | outcome | `due_at` |
+//! |---|---|---|
+//! | queued, by a receipt or the timer | pending | now, or after a wait |
+//! | leased, while a worker obtains its permits | pending | the end of the lease |
+//! | claimed and counted | unknown, then accepted | the end of the wait for its receipt |
+//! | closed | any but pending | none |
+//!
+//! Only the holder of a claim can make it pending again, so a crash never causes a further request.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use uuid::Uuid;
+
+use super::{ProviderRequest, RequestOutcome, Requests, ResendReason};
+use crate::domain::evidence::receipt::Delivery;
+use crate::domain::gate::final_phase;
+use crate::domain::gate::quota::Quota;
+use crate::domain::message::identity::{GENERATIONS, generation_of, of_generation};
+use crate::domain::phase::Phase;
+use crate::domain::send::breaker::Availability;
+use crate::domain::send::choice::Candidate;
+use crate::domain::send::outcome::{NotSent, Outcome, describe};
+
+/// How long a resend waits for a healthy spare, the budget, or the end of a pause.
+pub const MAX_WAIT: Duration = Duration::from_secs(86_400);
+
+/// How long the row's `undelivered` waits for the resend's final receipt.
+pub const RECEIPT_WAIT: Duration = Duration::from_secs(600);
+
+/// The bounds of the pause before a waiting resend is tried again, which is an eighth of its age.
+const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+
+/// The part of a budget that resends may use. The last fifth is for messages that have had no request.
+#[must_use]
+pub const fn usable_budget(budget: Quota) -> Quota {
+    Quota {
+        limit: budget.limit - budget.limit.div_ceil(5),
+        ..budget
+    }
+}
+
+/// The providers that can take a resend now, best first, or why it waits or is dropped. One whose breaker awaits a probe
+/// comes last: a spare may get no other message to probe with.
+pub fn spares(candidates: &[Candidate]) -> Result<Vec<usize>, Outcome> {
+    let mut spares: Vec<usize> = (0..candidates.len()).collect();
+    spares.retain(|index| candidates[*index].serves && !candidates[*index].has_refused);
+    if spares.is_empty() {
+        return Err(Outcome::not_sent(
+            NotSent::ProviderLeft,
+            "no other provider can send it".to_owned(),
+        ));
+    }
+    spares.retain(|index| {
+        let spare = candidates[*index];
+        let if_available = Candidate {
+            availability: Availability::Available,
+            ..spare
+        };
+        spare.availability != Availability::Unavailable && if_available.is_healthy()
+    });
+    if spares.is_empty() {
+        return Err(Outcome::not_sent(
+            NotSent::NoRoute,
+            "no spare is healthy".to_owned(),
+        ));
+    }
+    spares.sort_by_key(|index| !candidates[*index].is_healthy());
+    Ok(spares)
+}
+
+/// A worker's exclusive right to claim a resend.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ResendLease {
+    pub attempt: u32,
+    /// New for each claim. Generations count down from the highest, so the row never uses the same key.
+    pub send_key: Uuid,
+    /// The providers that have accepted or refused the message.
+    pub excluded: Vec<String>,
+    /// An earlier claim has counted the possible duplicate.
+    pub is_counted: bool,
+}
+
+impl Requests {
+    /// The delivery resend, if one was ever queued.
+    #[must_use]
+    pub fn resend(&self) -> Option<&ProviderRequest> {
+        self.list.iter().find(|it| it.resend_reason.is_some())
+    }
+
+    /// Queues the resend of a message whose final receipt is overdue.
+    pub fn queue_late_resend(&mut self) {
+        if let Some(index) = self.accepted_request()
+            && self.row.phase == Phase::Sent
+        {
+            self.queue_resend(index, ResendReason::Late);
+        }
+    }
+
+    pub(super) fn queue_resend(&mut self, index: usize, reason: ResendReason) {
+        let request = &self.list[index];
+        let (applies, cause) = match reason {
+            ResendReason::Undelivered => (
+                request.delivery == Some(Delivery::Undelivered) && request.cause.is_some(),
+                "did not deliver it",
+            ),
+            ResendReason::Late => (
+                !request.has_final_receipt(),
+                "gave no final receipt in time",
+            ),
+        };
+        let is_recent = self
+            .enabled_since(reason)
+            .is_some_and(|since| request.ended_at >= Some(since));
+        // Once the row is undelivered, the application may act on that itself.
+        let is_unreported = self.row.delivery < Some(Delivery::Undelivered);
+        if !(applies && is_recent && is_unreported)
+            || self.resend().is_some()
+            || self.obstacle().is_some()
+        {
+            return;
+        }
+        self.notes.push(format!(
+            "{} {cause}, so a resend through a spare is queued",
+            self.row.provider
+        ));
+        self.list.push(ProviderRequest {
+            recorded_at: Some(self.now),
+            resend_reason: Some(reason),
+            due_at: Some(self.now),
+            ..ProviderRequest::PENDING
+        });
+    }
+
+    /// Acts on a resend that is due: leases, postpones or closes it.
+    pub fn lease_resend(&mut self, max_duplicates: u32, lease: Duration) -> Option<ResendLease> {
+        self.close_needless_resend();
+        let now = self.now;
+        let resend = self
+            .resend()
+            .filter(|it| it.due_at.is_some_and(|due| due <= now))?;
+        let is_counted = resend.requested_at.is_some();
+        if resend.outcome != RequestOutcome::Pending {
+            self.close_resend("it had no final receipt");
+        } else if !is_counted && self.row.possible_duplicates >= max_duplicates {
+            self.close_resend("`max_possible_duplicates` is reached");
+        } else if self.resend_age() >= MAX_WAIT {
+            self.close_resend("it has waited for a day");
+        } else if self.row.phase != Phase::Sent {
+            // The receipt has overtaken the response.
+            self.postpone_resend(None);
+        } else {
+            let accepted = self
+                .list
+                .iter()
+                .filter(|it| it.outcome == RequestOutcome::Accepted);
+            let mut excluded: Vec<String> = accepted.filter_map(|it| it.provider.clone()).collect();
+            excluded.push(self.row.provider.clone());
+            excluded.extend_from_slice(&self.row.refused_by);
+            let id = self.row.id;
+            let resend = self.resend_mut()?;
+            resend.attempt += 1;
+            resend.due_at = Some(now + lease);
+            let generation = resend
+                .send_key
+                .map_or(GENERATIONS, |key| generation_of(key) - 1);
+            return Some(ResendLease {
+                attempt: resend.attempt,
+                send_key: of_generation(id, generation),
+                excluded,
+                is_counted,
+            });
+        }
+        None
+    }
+
+    /// Claims a leased resend for one request to `provider`, and counts it. No request may be made on `false`.
+    #[must_use]
+    pub fn claim_resend(&mut self, lease: &ResendLease, provider: &str) -> bool {
+        self.close_needless_resend();
+        let now = self.now;
+        let Some(resend) = self.resend_mut().filter(|it| {
+            it.attempt == lease.attempt
+                && it.outcome == RequestOutcome::Pending
+                && it.due_at > Some(now)
+        }) else {
+            return false;
+        };
+        resend.outcome = RequestOutcome::Unknown;
+        resend.provider = Some(provider.to_owned());
+        resend.send_key = Some(lease.send_key);
+        (resend.requested_at, resend.ended_at) = (Some(now), resend.due_at);
+        resend.due_at = resend.due_at.map(|end| end + RECEIPT_WAIT);
+        if !lease.is_counted {
+            self.row.possible_duplicates += 1;
+            self.notes.push(format!(
+                "sending it again through {provider}, under a new key and as a possible duplicate"
+            ));
+        }
+        self.store_all();
+        true
+    }
+
+    /// Ends a lease with the outcome of its request, or the reason why none was made.
+    pub fn finish_resend(&mut self, lease: &ResendLease, outcome: &Outcome) {
+        let now = self.now;
+        let Some(resend) = self.resend_mut().filter(|it| it.attempt == lease.attempt) else {
+            return;
+        };
+        // A claim whose commit was delayed must not follow its own outcome.
+        resend.attempt += 1;
+        let was_claimed = resend.send_key == Some(lease.send_key);
+        if was_claimed {
+            resend.ended_at = Some(now);
+            resend.due_at = resend.due_at.and(Some(now + RECEIPT_WAIT));
+        }
+        let is_open = resend.due_at.is_some();
+        let description = describe(outcome).1;
+        match outcome {
+            Outcome::Accepted { provider_id, .. } => resend.accept(provider_id.as_deref()),
+            Outcome::Unknown { .. } => {}
+            // A receipt outweighs the response.
+            Outcome::Refused { .. } | Outcome::NotSent { .. }
+                if resend.outcome == RequestOutcome::Accepted =>
+            {
+                return;
+            }
+            Outcome::NotSent {
+                cause, retry_after, ..
+            } if is_open && *cause != NotSent::ProviderLeft && final_phase(*cause).is_none() => {
+                resend.outcome = RequestOutcome::Pending;
+                self.postpone_resend(*retry_after);
+                // It may be tried hundreds of times.
+                if lease.attempt == 1 || was_claimed && !lease.is_counted {
+                    self.notes.push(format!("the resend waits, {description}"));
+                }
+                return;
+            }
+            Outcome::Refused { .. } | Outcome::NotSent { .. } => {
+                resend.outcome = RequestOutcome::NotSent;
+                return self.close_resend(&description);
+            }
+        }
+        self.notes.push(format!("the resend is {description}"));
+    }
+
+    /// Closes the resend if it is open, and no longer withholds `undelivered`. `why` explains it if nothing was sent.
+    pub fn close_resend(&mut self, why: &str) {
+        let is_awaited = self.awaits_resend();
+        let Some(resend) = self.resend_mut().filter(|it| it.due_at.is_some()) else {
+            return;
+        };
+        resend.due_at = None;
+        if resend.outcome <= RequestOutcome::Pending {
+            resend.outcome = RequestOutcome::NotSent;
+            self.notes.push(format!("the resend is dropped, {why}"));
+        }
+        self.released = self
+            .list
+            .iter()
+            .filter(|it| {
+                it.resend_reason.is_some() || it.provider.as_ref() == Some(&self.row.provider)
+            })
+            .max_by_key(|it| it.delivery)
+            .filter(|it| is_awaited && it.delivery == Some(Delivery::Undelivered))
+            .cloned();
+    }
+
+    /// Closes a resend that has its final receipt, or must not be made after all.
+    pub fn close_needless_resend(&mut self) {
+        let Some(resend) = self.resend() else { return };
+        let why = if resend.outcome != RequestOutcome::Pending {
+            resend.has_final_receipt().then_some("it has its receipt")
+        } else if resend
+            .resend_reason
+            .and_then(|it| self.enabled_since(it))
+            .is_none()
+        {
+            Some(TURNED_OFF)
+        } else {
+            self.obstacle()
+        };
+        if let Some(why) = why {
+            self.close_resend(why);
+        }
+    }
+
+    /// Whether the row's `undelivered` is withheld.
+    pub(super) fn awaits_resend(&self) -> bool {
+        self.resend()
+            .is_some_and(|it| it.due_at.is_some() && !self.is_replaced(it))
+    }
+
+    /// Why the message must not be resent, whatever the settings. The send gate has further reasons.
+    fn obstacle(&self) -> Option<&'static str> {
+        let row = &self.row;
+        let reported = self
+            .list
+            .iter()
+            .filter_map(|it| it.delivery)
+            .chain(row.delivery)
+            .max();
+        let is_forbidden = self
+            .list
+            .iter()
+            .filter_map(|it| it.cause)
+            .any(|cause| !cause.allows_resend());
+        // The gap may hide a resend, a receipt or an opt-out.
+        let precedes_gap = self
+            .list
+            .iter()
+            .filter_map(|it| it.requested_at)
+            .any(|at| Some(at) <= row.gap_noticed_at);
+        let obstacles = [
+            (
+                reported == Some(Delivery::Delivered),
+                "the message was delivered",
+            ),
+            (
+                is_forbidden || reported > Some(Delivery::Delivered),
+                "the recipient cannot or will not receive it",
+            ),
+            // As an earlier release does, which records no cause.
+            (
+                row.delivery == Some(Delivery::Undelivered),
+                "the message is already reported as undelivered",
+            ),
+            (row.phase.certainly_not_sent(), "the notification has ended"),
+            (
+                row.expires_at.is_some_and(|end| end <= self.now),
+                "the message has expired",
+            ),
+            (row.is_erased, "the content is erased"),
+            (row.is_pinned, "the message was cancelled or refused"),
+            (
+                row.is_resent_by_operator,
+                "an operator has resent the message",
+            ),
+            (
+                precedes_gap,
+                "the ledger has a gap since the message was sent",
+            ),
+        ];
+        obstacles
+            .into_iter()
+            .find_map(|(applies, why)| applies.then_some(why))
+    }
+
+    fn postpone_resend(&mut self, retry_after: Option<Duration>) {
+        let age = self.resend_age();
+        let pause = (age / 8)
+            .clamp(PAUSES.0, PAUSES.1)
+            .max(retry_after.unwrap_or_default());
+        let due = self.now + pause.min(MAX_WAIT.saturating_sub(age));
+        let due = self.row.expires_at.map_or(due, |end| end.min(due));
+        if let Some(resend) = self.resend_mut() {
+            resend.due_at = Some(due);
+        }
+    }
+
+    fn resend_age(&self) -> Duration {
+        let queued_at = self.resend().and_then(|it| it.recorded_at);
+        queued_at
+            .and_then(|at| (self.now - at).to_std().ok())
+            .unwrap_or_default()
+    }
+
+    const fn enabled_since(&self, reason: ResendReason) -> Option<DateTime<Utc>> {
+        match reason {
+            ResendReason::Undelivered => self.row.undelivered_since,
+            ResendReason::Late => self.row.late_since,
+        }
+    }
+
+    fn accepted_request(&self) -> Option<usize> {
+        self.list.iter().rposition(|it| {
+            it.outcome == RequestOutcome::Accepted
+                && it.provider.as_ref() == Some(&self.row.provider)
+        })
+    }
+
+    fn resend_mut(&mut self) -> Option<&mut ProviderRequest> {
+        self.list.iter_mut().find(|it| it.resend_reason.is_some())
+    }
+}
+
+/// Why a resend is dropped after its setting or its channel was removed.
+pub const TURNED_OFF: &str = "the channel no longer resends";
