@@ -30,19 +30,22 @@
 //! - The [`resolver`] takes over rows whose lease has expired, gathers evidence, and decides with [`domain::evidence::resolve`].
 //!   Its replays take the step "send". [`resolver::reconcile`] compares a provider's whole log with the ledger.
 //! - [`receipts`] records delivery reports, which are evidence too. [`events`] reports results to the application.
+//! - A message that was accepted and did not arrive enters at "render" once more, for a spare ([`worker::delivery_resend`]).
+//!   [`domain::request`] keeps the requests of a notification apart.
 //! - Operators decide the rest through [`ops`], from the [`cli`] or the [`console`]. [`import`] reads their files.
 //!
 //! # Invariants
 //!
-//! 1. No request without a committed claim that has enough lease left for the whole request. Only the test message of
-//!    `nuncio check --send-to` has no row.
+//! 1. No request without a committed claim that has enough lease left for the whole request. The claim is on the row, or
+//!    on the record of a delivery resend. Only the test message of `nuncio check --send-to` has no row.
 //! 2. No ack before the ledger has the message, and none that waits for a provider.
-//! 3. Every phase change is a compare-and-set on id, attempt and phase.
+//! 3. Every phase change is a compare-and-set on id, attempt and phase. A delivery resend changes no phase: its record has
+//!    its own fence, and changes only under the row's lock.
 //! 4. Only evidence ends doubt.
 //! 5. At-most-once: no request while in doubt, except a replay of the same key and bytes inside the provider's
 //!    deduplication window.
 //! 6. At-least-once: doubt ends as sent or in a bounded number of resends, unless the message has expired, its attempts
-//!    are exhausted, or an operator closes it.
+//!    are exhausted, or an operator closes it. A sent message has at most one delivery resend, counted by its claim.
 //! 7. Same generation, same key, same bytes.
 //! 8. The database's clock decides; a worker's clock only measures durations.
 //! 9. No connection, transaction or lock is held across a provider call, so a pool of one is enough.

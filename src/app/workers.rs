@@ -19,6 +19,7 @@ use crate::intake::log_throttle::LogThrottle;
 use crate::intake::submit::Submissions;
 use crate::reconnect::retry;
 use crate::worker::breakers::Breakers;
+use crate::worker::delivery_resend::resend_undelivered;
 use crate::worker::due::claim_due_rows;
 use crate::worker::lane::{Lane, LaneContext};
 use crate::worker::limiter::Limiters;
@@ -77,6 +78,8 @@ impl RunningProcess {
         }
         let polling = poll_channels(workers.lanes.clone(), ledger.clone(), stop.clone());
         supervisor.spawn(&workers.intake, polling);
+        let resending = resend_undelivered(workers.lanes.clone(), ledger.clone(), stop.clone());
+        supervisor.spawn(&workers.sending, resending);
     }
 
     pub(super) fn ingester(&self, fails_fast: bool) -> Ingester {

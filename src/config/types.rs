@@ -14,6 +14,7 @@ use super::events::EventsConfig;
 use super::intake::IntakeConfig;
 use super::names::ConfiguredNames;
 use super::outbox::Outbox;
+use crate::domain::evidence::capability::ReceiptSupport;
 use crate::domain::gate::only_to::OnlyTo;
 use crate::domain::limit::Priority;
 use crate::domain::message::attachment::max_body_bytes;
@@ -164,6 +165,7 @@ pub enum LogFormat {
 }
 
 /// `[channels.NAME]`: a queue with its policy and providers.
+#[derive(Clone)]
 pub struct Channel {
     pub name: Arc<str>,
     pub kind: Kind,
@@ -220,6 +222,18 @@ pub struct Channel {
 }
 
 impl Channel {
+    /// Whether it is set to [resend undelivered messages](crate::domain::request::delivery_resend), and can.
+    #[must_use]
+    pub fn has_delivery_resends(&self) -> bool {
+        let has_receipts =
+            |provider: &Provider| provider.adapter.capability().receipts != ReceiptSupport::None;
+        (self.resends.undelivered || self.resends.undelivered_after.is_some())
+            && self.policy == Policy::AtLeastOnce
+            && !matches!(self.ordering, Some(Ordering::Strict { .. }))
+            && self.providers.len() > 1
+            && self.providers.iter().any(has_receipts)
+    }
+
     /// The suppression list that applies, if any.
     #[must_use]
     pub fn suppression(&self) -> Option<Kind> {

@@ -31,6 +31,11 @@ pub(crate) struct ResolveRequest {
 }
 
 impl ResolveRequest {
+    /// Whether it comes too late for the row, and can only stop its delivery resend.
+    pub(crate) fn cancels_resend_of(&self, row: &Row) -> bool {
+        self.decision == Decision::Cancel && row.phase == Phase::Sent
+    }
+
     /// Whether it names the state that the operator saw.
     pub(crate) const fn is_fenced(&self) -> bool {
         self.attempt.is_some() || self.sends.is_some()
@@ -128,6 +133,18 @@ pub(super) async fn apply_verified(
     mut row: Row,
 ) -> Result<ResolveOutcome, OpsError> {
     for _ in 0..MAX_TRIES {
+        if request.cancels_resend_of(&row)
+            && !ledger
+                .cancel_resends(&[row.id], &request.by, &request.reason, None)
+                .await?
+                .is_empty()
+        {
+            let why = Declined::new(
+                "It is already sent, but no further resend will start if it is not delivered.",
+                &[],
+            );
+            return Ok(ResolveOutcome::unchanged(row, why));
+        }
         let (change, warnings) = match plan(ledger, names, request, &row).await? {
             Ok(planned) => planned,
             Err(why) => return Ok(ResolveOutcome::unchanged(row, why)),

@@ -18,6 +18,7 @@ pub mod record;
 mod rejections;
 mod side_effects;
 mod unsubscribe;
+mod uptime;
 pub mod writer;
 
 pub use describe::RESULTS;
@@ -40,6 +41,7 @@ use listener::{LogThrottle, MAX_PER_SECOND, Permits, ReceiptState};
 use parse::ReceiptParser;
 use record::ReceiptRecorder;
 use rejections::RejectionReporter;
+use uptime::UptimeReporter;
 use writer::ReceiptWriter;
 
 /// How often unmatched receipts are retried, such as one that arrives before its row has the provider's id.
@@ -49,6 +51,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub struct ReceiptService {
     parser: ReceiptParser,
     recorder: ReceiptRecorder,
+    uptime: UptimeReporter,
 }
 
 impl ReceiptService {
@@ -60,9 +63,11 @@ impl ReceiptService {
         client: Client,
         metrics: Arc<Metrics>,
     ) -> Option<Self> {
+        let recorder = ReceiptRecorder { ledger, metrics };
         Some(Self {
             parser: ReceiptParser::new(config, client)?,
-            recorder: ReceiptRecorder { ledger, metrics },
+            uptime: UptimeReporter::new(config, recorder.clone()),
+            recorder,
         })
     }
 
@@ -85,6 +90,9 @@ impl ReceiptService {
         let reporting = repeat(stop.clone(), Duration::ZERO, reporter, |reporter| {
             reporter.run_once().boxed()
         });
+        let uptime = repeat(stop.clone(), Duration::ZERO, self.uptime, |uptime| {
+            uptime.run_once().boxed()
+        });
         let state = ReceiptState {
             permits: self
                 .parser
@@ -100,7 +108,7 @@ impl ReceiptService {
         let serving = listener.serve(routes, stop.clone());
         let maintenance = maintain(self.recorder, rate_limit, stop);
         // The writer ends with the last request.
-        let (served, ..) = tokio::join!(serving, writing, maintenance, reporting);
+        let (served, ..) = tokio::join!(serving, writing, maintenance, reporting, uptime);
         served
     }
 }

@@ -3,14 +3,12 @@
 use std::time::Instant;
 
 use super::{Lease, RATE_LIMIT_WAIT, Resolver};
-use crate::config::Channel;
 use crate::domain::evidence::resolve::{Case, PAUSED_RECHECK};
 use crate::domain::gate::final_phase;
 use crate::domain::message::attachment::total_size;
 use crate::domain::send::breaker::Availability;
 use crate::domain::send::outcome::{Doubt, Outcome, UnclassifiedResponse};
 use crate::ledger::LedgerError;
-use crate::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 use crate::ledger::transition::takeover::StaleRow;
 use crate::ledger::transition::unclassified::NewUnclassified;
 use crate::provider::{Provider, Request};
@@ -18,7 +16,7 @@ use crate::worker::admission::Admission;
 use crate::worker::attachments::run_blocking;
 use crate::worker::breakers::provider_unavailable;
 use crate::worker::gate::Gate;
-use crate::worker::request::{report_unclassified, suppression_reason};
+use crate::worker::request::report_unclassified;
 
 /// The result of [`Resolver::announce`].
 pub(super) enum Announcement {
@@ -89,9 +87,7 @@ impl Resolver {
             }
             Err(blocked) => Outcome::from(blocked).into(),
         };
-        if let Some(reason) = suppression_reason(provider, &tried.outcome) {
-            self.suppress(row, gate.channel, reason).await?;
-        }
+        gate.suppress_refused(provider, &tried.outcome).await?;
         let outcome = tried.outcome.of_replay(&case.capability.dedupe);
         case.learn(&outcome);
         if case.cause == Doubt::Unclassified && case.replay_exhausted {
@@ -120,27 +116,6 @@ impl Resolver {
             response: unclassified.map(|unclassified| *unclassified),
         };
         self.ledger.store_unclassified(&[unclassified]).await
-    }
-
-    /// Suppresses a recipient who has opted out or does not exist, according to the response to a replay.
-    async fn suppress(
-        &self,
-        row: &StaleRow,
-        channel: &Channel,
-        reason: SuppressionReason,
-    ) -> Result<(), LedgerError> {
-        let cause = SuppressionCause {
-            reason,
-            told_by: &row.provider,
-            detail: "refused a message",
-        };
-        let address = std::slice::from_ref(&row.notification.to);
-        let list = SuppressionList {
-            kind: channel.kind,
-            category: self.ledger.consent().scope(&channel.name, cause.reason),
-        };
-        self.ledger.suppress(list, address, cause).await?;
-        Ok(())
     }
 }
 

@@ -10,10 +10,12 @@ use futures_util::FutureExt as _;
 use super::breakers::{BreakerPermit, provider_unavailable};
 use super::gate::Gate;
 use super::limiter::{Limiter, Permit, Reservation, Upload};
-use super::request::{AttemptResult, attempt};
+use super::request::{AttemptResult, attempt, suppression_reason};
 use crate::domain::send::breaker::Availability;
 use crate::domain::send::outcome::{NotSent, Outcome};
+use crate::ledger::LedgerError;
 use crate::ledger::claim::gate::BudgetState;
+use crate::ledger::suppression::{SuppressionCause, SuppressionList};
 use crate::provider::client::Client;
 use crate::provider::{Provider, Request};
 
@@ -96,6 +98,30 @@ impl Gate<'_> {
                 unclassified,
             }
         })
+    }
+
+    /// Suppresses a recipient who has opted out or does not exist, according to the outcome. The settler does that for
+    /// a row's own claims.
+    pub async fn suppress_refused(
+        &self,
+        provider: &Provider,
+        outcome: &Outcome,
+    ) -> Result<(), LedgerError> {
+        let Some(reason) = suppression_reason(provider, outcome) else {
+            return Ok(());
+        };
+        let cause = SuppressionCause {
+            reason,
+            told_by: &provider.name,
+            detail: "refused a message",
+        };
+        let address = std::slice::from_ref(&self.notification.to);
+        let list = SuppressionList {
+            kind: self.channel.kind,
+            category: self.ledger.consent().scope(&self.channel.name, reason),
+        };
+        self.ledger.suppress(list, address, cause).await?;
+        Ok(())
     }
 
     /// Refunds the charge of this gate, unless its request has sent a message or may have.

@@ -128,6 +128,11 @@ impl Gate<'_> {
         evaluate(self.path, &facts)
     }
 
+    /// Reads all facts, for a request whose lease has read none.
+    pub async fn read_facts(&mut self) -> Result<(), LedgerError> {
+        self.run(Step::ReadFacts).await
+    }
+
     /// Reads whether `per_recipient` blocks it, and reserves nothing.
     pub async fn inspect_recipient_quota(&mut self) -> Result<(), LedgerError> {
         if let Some(quota) = self.channel.limits.per_recipient

@@ -5,6 +5,7 @@ pub mod attachments;
 pub mod breakers;
 mod budget;
 mod closed_window;
+pub mod delivery_resend;
 mod dispatch;
 pub mod due;
 mod due_uploads;

@@ -22,6 +22,7 @@ mod steps;
 mod worker;
 
 mod assumptions;
+mod delivery_resend;
 mod exhaustive;
 mod mutations;
 

@@ -254,7 +254,7 @@ async fn decide_one(
     if args.dry_run {
         return resolve::preview(ledger, names, request, row).await;
     }
-    if !(yes || request.is_fenced()) {
+    if !(yes || request.is_fenced() || request.cancels_resend_of(&row)) {
         let (change, warnings) = match resolve::plan(ledger, names, request, &row).await? {
             Ok(planned) => planned,
             Err(why) => return Ok(ResolveOutcome::unchanged(row, why)),

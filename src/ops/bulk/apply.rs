@@ -97,8 +97,19 @@ impl Applier<'_> {
         let mut rows: HashMap<Uuid, Row> =
             rows.await?.into_iter().map(|row| (row.id, row)).collect();
         let (mut results, mut changed_since, mut present) = (Vec::new(), Vec::new(), Vec::new());
+        let stopped = self.cancel_resends(page, &rows).await?;
         for item in page {
             match rows.remove(&item.id) {
+                // One that was sent since the plan was not stopped, although its resend is.
+                Some(row) if stopped.contains(&item.id) => {
+                    let is_as_shown = row.phase.as_str() == item.phase;
+                    let result = if is_as_shown {
+                        ItemResult::Done
+                    } else {
+                        ItemResult::Moved
+                    };
+                    results.push((item.position, result, None));
+                }
                 Some(row) if is_unchanged(item, &row) => present.push((item, row)),
                 Some(_) | None => changed_since.push(item),
             }
@@ -170,6 +181,28 @@ impl Applier<'_> {
             }
         }
         Ok(results)
+    }
+
+    /// Stops the delivery resends of the items to cancel that are sent.
+    async fn cancel_resends(
+        &self,
+        page: &[DecisionItem],
+        rows: &HashMap<Uuid, Row>,
+    ) -> Result<Vec<Uuid>, OpsError> {
+        let sent: Vec<Uuid> = page
+            .iter()
+            .filter(|item| item.action == Action::Cancel)
+            .map(|item| item.id)
+            .filter(|id| rows.get(id).is_some_and(|row| row.phase == Phase::Sent))
+            .collect();
+        if sent.is_empty() {
+            return Ok(sent);
+        }
+        let action = BulkAction::from(self.decision);
+        Ok(self
+            .ledger
+            .cancel_resends(&sent, &self.decision.by, &self.reason, Some(&action))
+            .await?)
     }
 
     async fn lift_bounces(&self, page: &[DecisionItem]) -> Result<Vec<ItemOutcome>, OpsError> {

@@ -48,6 +48,9 @@ pub(crate) async fn plan(
             for row in rows(ledger, &request.filter, phases(decision.action(), request)).await? {
                 plan.add(names, request, row, decision.clone());
             }
+            if *decision == Decision::Cancel && request.filter.phases.is_empty() {
+                plan.add_pending_resends(ledger, &request.filter).await?;
+            }
         }
         BulkAction::ByFile(file) => {
             let rows = rows(ledger, &request.filter, &[Phase::Sending, Phase::Parked]).await?;
@@ -104,6 +107,36 @@ impl BulkPlan {
             }),
             Err(why) => *self.refused.entry(why).or_default() += 1,
         }
+    }
+
+    /// Adds the matching notifications that are sent, and whose delivery resend is waiting.
+    async fn add_pending_resends(
+        &mut self,
+        ledger: &Ledger,
+        filter: &Filter,
+    ) -> Result<(), OpsError> {
+        let mut ids = ledger.pending_resends().await?;
+        if let Some(selected) = &filter.ids {
+            let selected: HashSet<&Uuid> = selected.iter().collect();
+            ids.retain(|id| selected.contains(id));
+        }
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let filter = Filter {
+            ids: Some(ids),
+            ..filter.clone()
+        };
+        for row in rows(ledger, &filter, &[Phase::Sent]).await? {
+            self.now = row.now;
+            self.changes.push(PlannedChange {
+                row,
+                action: Action::Cancel,
+                proof: None,
+                provider_id: None,
+            });
+        }
+        Ok(())
     }
 
     /// Counts as refused the resends that the gate would stop, and those whose suppression has another cause.

@@ -173,7 +173,7 @@ impl BulkPlan {
                 format!("These may have been sent: up to {count} recipients get a duplicate.")
             }
             Some(Action::Cancel) => {
-                let doubtful = self.changes.iter().filter(|change| change.row.in_doubt_since().is_some());
+                let doubtful = self.changes.iter().filter(|it| it.row.in_doubt_since().is_some() || it.row.phase == Phase::Sent);
                 match doubtful.count() {
                     0 => "These will not be sent.".to_owned(),
                     some => format!("These will not be sent; {some} of them may have been sent before."),

@@ -2,8 +2,10 @@
 
 mod avoidance;
 mod breaker;
+mod delivery_resends;
 mod refusals;
 mod replays;
+mod requests;
 mod resends;
 mod routes;
 mod routing;

@@ -1,0 +1,130 @@
+//! Finds the [delivery resends](crate::domain::request::delivery_resend) that are due, and starts a task for each.
+
+mod send;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use self::send::ResendLane;
+use super::lane::Lane;
+use crate::domain::request::delivery_resend::TURNED_OFF;
+use crate::ledger::request::delivery_resend::ResendingChannel;
+use crate::ledger::{Ledger, LedgerError};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause while resends are in flight, since a backlog may be waiting for them.
+const BUSY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often the settings are written again. A restore, or a worker with another configuration, may have replaced them.
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Runs until `stop`, and then until the resends in flight are recorded.
+pub async fn resend_undelivered(lanes: Vec<Arc<Lane>>, ledger: Ledger, stop: CancellationToken) {
+    let resending = lanes
+        .iter()
+        .filter(|lane| lane.channel.has_delivery_resends());
+    let mut scheduler = Scheduler {
+        resending: resending
+            .map(|lane| Arc::new(ResendLane::new(lane.clone(), stop.clone())))
+            .collect(),
+        lanes,
+        ledger,
+        settings_due: Instant::now(),
+        running: HashMap::new(),
+        tasks: JoinSet::new(),
+    };
+    let passes = async {
+        loop {
+            let is_busy = scheduler.run_once().await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot look for undelivered messages to resend");
+                false
+            });
+            tokio::time::sleep(if is_busy {
+                BUSY_INTERVAL
+            } else {
+                POLL_INTERVAL
+            })
+            .await;
+        }
+    };
+    stop.run_until_cancelled(passes).await;
+    scheduler.tasks.join_all().await;
+}
+
+struct Scheduler {
+    lanes: Vec<Arc<Lane>>,
+    resending: Vec<Arc<ResendLane>>,
+    ledger: Ledger,
+    settings_due: Instant,
+    /// The notifications of `tasks`, with their index in `resending`.
+    running: HashMap<Uuid, usize>,
+    tasks: JoinSet<Uuid>,
+}
+
+impl Scheduler {
+    /// Returns whether more may be due at once.
+    async fn run_once(&mut self) -> Result<bool, LedgerError> {
+        if self.settings_due <= Instant::now() {
+            self.apply_settings().await?;
+        }
+        if self.resending.is_empty() {
+            return Ok(false);
+        }
+        self.start_due_resends().await?;
+        Ok(!self.running.is_empty())
+    }
+
+    async fn apply_settings(&mut self) -> Result<(), LedgerError> {
+        let settings = self.lanes.iter().map(|lane| {
+            let (channel, applies) = (&lane.channel, lane.channel.has_delivery_resends());
+            ResendingChannel {
+                name: &channel.name,
+                undelivered: applies && channel.resends.undelivered,
+                late: applies && channel.resends.undelivered_after.is_some(),
+            }
+        });
+        let settings: Vec<_> = settings.collect();
+        self.ledger.set_resending_channels(&settings).await?;
+        let abandoned = self.ledger.abandoned_resends().await?;
+        if abandoned.is_empty() {
+            self.settings_due = Instant::now() + SETTINGS_INTERVAL;
+            return Ok(());
+        }
+        self.ledger
+            .edit_requests(&abandoned, &mut |it| it.close_resend(TURNED_OFF))
+            .await
+    }
+
+    async fn start_due_resends(&mut self) -> Result<(), LedgerError> {
+        while let Some(finished) = self.tasks.try_join_next() {
+            // No task is aborted, so an error is a panic, which must stop the process.
+            let id = finished.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
+            self.running.remove(&id);
+        }
+        // Half of a channel's slots stay free for new messages.
+        let mut limits: Vec<(&str, usize)> = self
+            .resending
+            .iter()
+            .map(|lane| (&*lane.channel.name, lane.channel.concurrency.div_ceil(2)))
+            .collect();
+        for index in self.running.values() {
+            limits[*index].1 -= 1;
+        }
+        let running: Vec<Uuid> = self.running.keys().copied().collect();
+        for (index, id) in self.ledger.due_resends(&limits, &running).await? {
+            let lane = self.resending[index].clone();
+            self.running.insert(id, index);
+            self.tasks.spawn(async move {
+                lane.resend(id).await;
+                id
+            });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,244 @@
+//! One delivery resend: its lease, its permits, its claim, the request, and the outcome.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use futures_util::FutureExt as _;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use crate::config::{Channel, LEASE_MARGIN};
+use crate::domain::gate::Path;
+use crate::domain::gate::quota::budget_units;
+use crate::domain::message::attachment::total_size;
+use crate::domain::message::identity::generation_of;
+use crate::domain::message::notification::{Kind, Notification};
+use crate::domain::request::Requests;
+use crate::domain::request::delivery_resend::{ResendLease, spares, usable_budget};
+use crate::domain::send::outcome::{NotSent, Outcome, label};
+use crate::ledger::claim::gate::Snapshot;
+use crate::ledger::request::delivery_resend::SentNotification;
+use crate::ledger::{LedgerError, SegmentCounter as _};
+use crate::provider::{Message, Request};
+use crate::reconnect::retry;
+use crate::telemetry::metrics::{channel, result};
+use crate::worker::attachments::run_blocking;
+use crate::worker::gate::Gate;
+use crate::worker::lane::Lane;
+use crate::worker::request::report_unclassified;
+
+/// A lane, as its delivery resends use it.
+pub(super) struct ResendLane {
+    lane: Arc<Lane>,
+    /// The lane's channel, with the limits of a resend.
+    pub channel: Channel,
+    stop: CancellationToken,
+}
+
+impl ResendLane {
+    pub fn new(lane: Arc<Lane>, stop: CancellationToken) -> Self {
+        let mut channel = Channel::clone(&lane.channel);
+        channel.limits.per_recipient = None;
+        channel.limits.budget = channel.limits.budget.map(usable_budget);
+        Self {
+            lane,
+            channel,
+            stop,
+        }
+    }
+
+    /// Acts on a resend that is due. After an error, its `due_at` brings it back.
+    pub async fn resend(&self, id: Uuid) {
+        let Some(Ok(_slot)) = self
+            .stop
+            .run_until_cancelled(self.lane.slots.acquire())
+            .await
+        else {
+            return;
+        };
+        let (ledger, channel) = (&self.lane.ledger, &self.channel);
+        let (leased_at, mut lease) = (Instant::now(), None);
+        let should_retry = |error: &LedgerError| {
+            self.lane.metrics.ledger_errors.inc();
+            tracing::warn!(%id, channel = %channel.name, %error, "cannot record the resend of an undelivered message");
+            leased_at.elapsed() < 2 * channel.lease
+        };
+        let take = &mut |requests: &mut Requests| {
+            lease = requests.lease_resend(channel.resends.max, channel.lease)
+        };
+        if let Err(error) = ledger.edit_requests(&[id], take).await {
+            should_retry(&error);
+            return;
+        }
+        let Some(lease) = &lease else { return };
+        let (Ok(outcome) | Err(outcome)) = &self.attempt(id, lease, leased_at).await;
+        let finish = || {
+            async move {
+                ledger
+                    .edit_requests(&[id], &mut |it| it.finish_resend(lease, outcome))
+                    .await
+            }
+            .boxed()
+        };
+        // Not `stop`: the outcome is still written during a shutdown.
+        retry(&CancellationToken::new(), finish, should_retry).await;
+    }
+
+    /// The outcome of the request, or why none was made.
+    async fn attempt(
+        &self,
+        id: Uuid,
+        lease: &ResendLease,
+        leased_at: Instant,
+    ) -> Result<Outcome, Outcome> {
+        let (lane, channel) = (&self.lane, &self.channel);
+        let mut row = lane
+            .ledger
+            .sent_notification(&channel.name, id)
+            .await
+            .map_err(unchecked)?;
+        let (index, request) = self.render(&mut row, lease, leased_at).await?;
+        self.check_budget(&row.notification).await?;
+        let mut gate = Gate {
+            ledger: &lane.ledger,
+            breakers: &lane.breakers,
+            metrics: &lane.metrics,
+            stop: &self.stop,
+            channel,
+            provider: Some(&channel.providers[index]),
+            notification: &row.notification,
+            path: Path::Resend,
+            attempt: lease.attempt,
+            sends: 0,
+            lease_ends: leased_at + channel.lease,
+            expires: row.expires,
+            snapshot: Snapshot::of_claim(leased_at),
+        };
+        let outcome = self.send(&mut gate, index, request, lease).await;
+        gate.refund_unused_budget().await;
+        outcome
+    }
+
+    /// Chooses the spare, and builds its request.
+    async fn render(
+        &self,
+        row: &mut SentNotification,
+        lease: &ResendLease,
+        leased_at: Instant,
+    ) -> Result<(usize, Request), Outcome> {
+        let (lane, channel, notification) = (&self.lane, &self.channel, &mut row.notification);
+        if let Some(error) = &row.undecodable {
+            return Err(Outcome::not_sent(NotSent::Undecodable, error.to_string()));
+        }
+        let mut candidates = lane.candidates(Some(notification));
+        for (candidate, provider) in candidates.iter_mut().zip(&channel.providers) {
+            candidate.has_refused = lease.excluded.iter().any(|name| **name == *provider.name);
+        }
+        let mut usable = spares(&candidates)?;
+        let attachments = &mut notification.content.attachments;
+        let size = total_size(attachments);
+        let memory = lane
+            .attachments
+            .load(&lane.ledger, attachments, leased_at + LEASE_MARGIN)
+            .await?;
+        loop {
+            for index in usable {
+                let message = Message::new(channel, notification, generation_of(lease.send_key));
+                if let Ok(request) =
+                    run_blocking(size, || channel.providers[index].request(&message))
+                {
+                    return Ok((
+                        index,
+                        memory.transfer(&mut notification.content.attachments, request),
+                    ));
+                }
+                candidates[index].serves = false;
+            }
+            usable = spares(&candidates)?;
+        }
+    }
+
+    /// The gate decides this too, but the charge that it rejects could make the whole budget look exhausted.
+    async fn check_budget(&self, notification: &Notification) -> Result<(), Outcome> {
+        let Some(budget) = self.channel.limits.budget else {
+            return Ok(());
+        };
+        let budgets = [(&self.channel.name, budget)];
+        let usages = self
+            .lane
+            .ledger
+            .budget_usages(&budgets)
+            .await
+            .map_err(unchecked)?;
+        let units = i64::from(budget_units(self.channel.kind, notification));
+        if usages
+            .iter()
+            .any(|usage| usage.used + units > budget.limit.into())
+        {
+            return Err(Outcome::not_sent(
+                NotSent::OverBudget,
+                "resends leave its last fifth unused".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
+    async fn send(
+        &self,
+        gate: &mut Gate<'_>,
+        index: usize,
+        request: Request,
+        lease: &ResendLease,
+    ) -> Result<Outcome, Outcome> {
+        let (lane, name, notification) = (&self.lane, &self.channel.name, gate.notification);
+        let (provider, limiter) = (&self.channel.providers[index], &lane.limiters[index]);
+        gate.read_facts().await.map_err(unchecked)?;
+        let upload = limiter.upload(request.body.len(), self.channel.priority, None);
+        let admission = gate
+            .admit(provider, limiter, None, upload, gate.lease_ends)
+            .await?;
+        // After all waits, so that a late receipt can still stop it, and a crash rarely wastes it.
+        if !lane
+            .ledger
+            .claim_resend(notification.id, lease, &provider.name)
+            .await
+            .map_err(unchecked)?
+        {
+            return Err(Outcome::not_sent(
+                NotSent::LeaseTooShort,
+                "its lease was lost".to_owned(),
+            ));
+        }
+        if !lease.is_counted {
+            lane.metrics
+                .possible_duplicates
+                .get_or_create(&channel(name))
+                .inc();
+        }
+        gate.pass().await?;
+        let tried = gate.send(admission, &lane.client, provider, request).await;
+        lane.metrics
+            .outcomes
+            .get_or_create(&result(name, label(&tried.outcome)))
+            .inc();
+        if let Some(unclassified) = &tried.unclassified {
+            report_unclassified(&lane.metrics, provider, unclassified, notification);
+        }
+        if matches!(tried.outcome, Outcome::Accepted { .. }) && self.channel.kind == Kind::Sms {
+            lane.metrics
+                .count_segments(name, budget_units(Kind::Sms, notification));
+        }
+        let gate = &*gate;
+        let suppress = || gate.suppress_refused(provider, &tried.outcome).boxed();
+        let should_retry = |error: &LedgerError| {
+            tracing::warn!(%error, "cannot suppress the recipient of a refused resend yet");
+            Instant::now() < gate.lease_ends
+        };
+        retry(&CancellationToken::new(), suppress, should_retry).await;
+        Ok(tried.outcome)
+    }
+}
+
+fn unchecked(error: LedgerError) -> Outcome {
+    Outcome::not_sent(NotSent::LedgerError, error.to_string())
+}

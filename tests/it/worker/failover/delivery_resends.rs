@@ -1,0 +1,253 @@
+//! The one resend through a spare after a failed or late delivery. `domain::request::tests` has the rules' cases.
+
+use nuncio::domain::evidence::receipt::Delivery::{self, Bounced, Delivered, Undelivered};
+use nuncio::domain::evidence::receipt::FailureCause;
+use nuncio::domain::phase::Phase::Sent;
+use nuncio::domain::policy::Policy::AtLeastOnce;
+use nuncio::domain::request::ProviderRequest;
+use nuncio::domain::request::RequestOutcome::{self, Accepted, NotSent, Pending, Unknown};
+use nuncio::receipts::record::ReceiptRecorder;
+use nuncio::simulation::sandbox::Fault;
+use nuncio::telemetry::metrics::Metrics;
+
+use super::breaker::always;
+use super::requests::requests;
+use super::resends::{operate, with_spare};
+use super::routes::{american, execute, ledger, message, send};
+use super::routing::sent;
+use crate::harness::{Channel, Config, Publisher, Sandbox, Supports, Worker, World, wait_until};
+use crate::receipts::phases::receipt;
+
+const ROLES: &str = "worker,resolver,receipts";
+
+struct Shop {
+    world: World,
+    spare: Sandbox,
+    config: Config,
+    worker: Worker,
+    publisher: Publisher,
+}
+
+impl Shop {
+    async fn start(settings: &str) -> Self {
+        let channel = Channel::new("sms", AtLeastOnce, Supports::Lookup);
+        let (world, spare, config) = with_spare(
+            channel
+                .setting("resend.undelivered = true")
+                .setting(settings),
+        )
+        .await;
+        let config = config.receipts().pool(1);
+        let worker = world.start_with_roles(&config, ROLES).await;
+        let publisher = world.publisher(&config).await;
+        let shop = Self {
+            world,
+            spare,
+            config,
+            worker,
+            publisher,
+        };
+        shop.wait_for_rows("select from resending_channel").await;
+        shop
+    }
+
+    async fn wait_for_rows(&self, query: &'static str) {
+        let pool = &self.world.database.pool;
+        wait_until(query, async || {
+            sqlx::query(query).fetch_optional(pool).await.unwrap()
+        })
+        .await;
+    }
+
+    async fn send(&self, key: &str, to: &str) {
+        let row = send(&self.world, &self.publisher, "sms", message(key, to)).await;
+        assert_eq!((row.phase, &*row.provider), (Sent, "sms"));
+    }
+
+    /// Posts a receipt for the request with this index. `Undelivered` blames the route.
+    async fn report(&self, key: &str, index: usize, delivery: Delivery) {
+        let request = requests(&self.world, key).await.remove(index);
+        let mut incoming = receipt(request.send_key, request.provider_id.as_deref(), delivery);
+        incoming.provider = request.provider.unwrap().into();
+        incoming.receipt = incoming.receipt.caused_by(Some(FailureCause::Route));
+        let recorder = ReceiptRecorder {
+            ledger: ledger(&self.world),
+            metrics: Metrics::new().into(),
+        };
+        recorder.receive(&[incoming]).await.unwrap();
+    }
+
+    /// A pending resend counts once a worker has postponed it.
+    async fn wait_for_resend(&self, key: &str, outcome: RequestOutcome) -> ProviderRequest {
+        wait_until(&format!("the resend of {key} is {outcome}"), async || {
+            let resend = requests(&self.world, key).await.into_iter().nth(1);
+            resend.filter(|it| it.outcome == outcome && (outcome != Pending || it.attempt > 1))
+        })
+        .await
+    }
+
+    /// Sends these messages, each to its own recipient, and leaves their resends waiting for the paused spare.
+    async fn fail_during_pause(&mut self, keys: &[&str]) {
+        operate(&self.world, &self.config, &["pause", "--provider", "spare"]).await;
+        self.worker.wait_for_log("paused by an operator").await;
+        for (index, key) in (0..).zip(keys) {
+            self.send(key, &american(index)).await;
+            self.report(key, 0, Undelivered).await;
+        }
+        for key in keys {
+            self.wait_for_resend(key, Pending).await;
+        }
+    }
+
+    async fn status(&self, key: &str) -> (Option<Delivery>, i32) {
+        let row = self.world.row("sms", key).await;
+        assert_eq!((row.phase, &*row.provider, row.sends), (Sent, "sms", 1));
+        (row.delivery, row.possible_duplicates)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undelivered_message_goes_through_the_spare_once_and_gets_the_higher_delivery() {
+    let mut shop = Shop::start("per_recipient = \"1/h\"").await;
+    shop.spare
+        .script([(
+            nuncio::domain::message::identity::send_key("sms", "delivered", 65_535),
+            vec![Fault::Refuse503],
+        )])
+        .await;
+    for (index, delivery) in (0..).zip([Delivered, Undelivered, Bounced]) {
+        let key = delivery.as_str();
+        shop.send(key, &american(index)).await;
+        shop.report(key, 0, Undelivered).await;
+        shop.wait_for_resend(key, Accepted).await;
+        shop.report(key, 0, Undelivered).await;
+        assert_eq!(shop.status(key).await, (Some(Delivery::Accepted), 1));
+        shop.report(key, 1, delivery).await;
+        assert_eq!(shop.status(key).await, (Some(delivery), 1));
+    }
+    shop.wait_for_rows("select from suppression").await;
+    assert_eq!(
+        shop.worker
+            .metrics()
+            .await
+            .sum("nuncio_possible_duplicates_total", "sms"),
+        3.0
+    );
+    assert_eq!(
+        (sent(&shop.world.sandbox).await, sent(&shop.spare).await),
+        (3, 3)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_resend_is_stopped_by_a_delivery_an_opt_out_or_a_cancel() {
+    let mut shop = Shop::start("").await;
+    shop.fail_during_pause(&["opted-out", "delivered", "cancelled", "bulk/1", "wanted"])
+        .await;
+    let (world, config) = (&shop.world, &shop.config);
+    shop.report("delivered", 0, Delivered).await;
+    operate(world, config, &["suppress", "add", &american(0)]).await;
+    let cancel = world
+        .nuncio(
+            config,
+            &["cancel", "cancelled", "--reason", "wrong", "--by", "ann"],
+        )
+        .await;
+    assert!(cancel.stdout.contains("no further resend"), "{cancel:?}");
+    operate(
+        world,
+        config,
+        &[
+            "cancel",
+            "--expect",
+            "1",
+            "--channel",
+            "sms",
+            "--key-prefix",
+            "bulk/",
+        ],
+    )
+    .await;
+    operate(world, config, &["resume", "--provider", "spare"]).await;
+    for key in ["opted-out", "delivered", "cancelled", "bulk/1"] {
+        shop.wait_for_resend(key, NotSent).await;
+        let delivery = if key == "delivered" {
+            Delivered
+        } else {
+            Undelivered
+        };
+        assert_eq!(shop.status(key).await, (Some(delivery), 0), "{key}");
+    }
+    shop.wait_for_resend("wanted", Accepted).await;
+    assert_eq!(sent(&shop.spare).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_resend_is_dropped_after_a_restore_or_when_the_setting_is_removed() {
+    for is_restored in [true, false] {
+        let mut shop = Shop::start("").await;
+        shop.fail_during_pause(&["k"]).await;
+        shop.worker.kill().await;
+        if is_restored {
+            let backup = shop.world.database.dump().await;
+            shop.world.database.restore(&backup).await;
+        } else {
+            shop.config.channels[0].more.clear();
+        }
+        execute(
+            &shop.world,
+            "update provider_request set due_at = now() where due_at is not null",
+        )
+        .await;
+        shop.worker = shop.world.start_with_roles(&shop.config, ROLES).await;
+        shop.wait_for_resend("k", NotSent).await;
+        assert_eq!(shop.status("k").await, (Some(Undelivered), 0));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_is_counted_before_its_request_and_not_repeated_after_a_crash() {
+    let mut shop = Shop::start("").await;
+    shop.spare.plan(always(Fault::Hang)).await;
+    shop.send("k", &american(0)).await;
+    shop.report("k", 0, Undelivered).await;
+    let key = shop.wait_for_resend("k", Unknown).await.send_key.unwrap();
+    shop.spare.wait_for_sends(key, 1).await;
+    shop.worker.kill().await;
+    assert_eq!(shop.status("k").await, (Some(Delivery::Accepted), 1));
+    execute(
+        &shop.world,
+        "update provider_request set due_at = now() where due_at is not null",
+    )
+    .await;
+    shop.worker = shop.world.start_with_roles(&shop.config, ROLES).await;
+    shop.wait_for_rows("select from entry where delivery = 'undelivered'")
+        .await;
+    assert_eq!(
+        (
+            sent(&shop.spare).await,
+            requests(&shop.world, "k").await[1].outcome
+        ),
+        (1, Unknown)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resends_leave_the_last_fifth_of_the_budget_to_new_messages() {
+    let shop = Shop::start("budget = \"5/d\"\nmax_segments = 1").await;
+    for (index, key) in (0..).zip(["a", "b", "c"]) {
+        shop.send(key, &american(index)).await;
+    }
+    // Midnight must not renew it.
+    execute(
+        &shop.world,
+        "update budget_usage set used = 3, period_start = period_start + interval '1 day'",
+    )
+    .await;
+    for (key, outcome) in [("a", Accepted), ("b", Pending)] {
+        shop.report(key, 0, Undelivered).await;
+        shop.wait_for_resend(key, outcome).await;
+    }
+    shop.send("d", &american(3)).await;
+    assert_eq!(sent(&shop.spare).await, 1);
+}
