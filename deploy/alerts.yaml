@@ -185,7 +185,7 @@ groups:
         for: 2m
         labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
         annotations:
-          summary: "Provider {{ $labels.provider }} is not delivering many messages of channel {{ $labels.channel }}{{ with $labels.country }} to {{ . }}{{- end }}"
+          summary: "Provider {{ $labels.provider }} is not delivering many messages{{ with $labels.channel }} of channel {{ . }}{{- end }}{{ with $labels.country }} to {{ . }}{{- end }}"
           runbook_url: runbook.md#task-messages-are-not-being-delivered
 
       - alert: NuncioDeferred
@@ -281,6 +281,14 @@ groups:
         annotations:
           summary: "The rate of {{ $labels.code }} endangers the account at provider {{ $labels.provider }}"
           runbook_url: runbook.md#task-bounces-or-complaints-are-high
+
+      - alert: NuncioLateDelivery
+        expr: max by (cluster, namespace, job, code, level, provider, country) (nuncio_health_finding{code="late_delivery"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Messages through provider {{ $labels.provider }}{{ with $labels.country }} to {{ . }}{{- end }} are late, or their receipts are"
+          runbook_url: runbook.md#task-delivery-is-late
 
       - alert: NuncioReceiptsStopped
         expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="receipts_stopped"}) > 0

@@ -28,6 +28,7 @@ use crate::resolver::Resolver;
 use crate::resolver::reconcile::Reconciler;
 use crate::telemetry::metrics::Metrics;
 use crate::worker::breakers::Breakers;
+use crate::worker::breakers::route_monitor::RouteMonitor;
 use crate::worker::limiter::Limiters;
 use crate::worker::templates;
 
@@ -178,6 +179,8 @@ impl RunningProcess {
         self.start_outboxes(tables, &workers, &submissions);
         if is_worker {
             self.start_sending(&workers);
+            let routes = RouteMonitor::new(self.ledger.clone(), workers.lanes.clone());
+            self.spawn_periodic(routes, |routes| routes.run_once().boxed());
         }
         if let Some(sockets) = intake {
             self.start_intake(sockets, submissions);

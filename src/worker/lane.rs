@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::LINGER;
 use super::attachments::AttachmentBudget;
 use super::breakers::Breakers;
+use super::breakers::route_monitor::NewAcceptances;
 use super::limiter::{Limiter, Limiters, Upload};
 pub use super::routing::Route;
 use super::settler::Settler;
@@ -93,6 +94,7 @@ pub struct Lane {
     pub watermark: Watermark,
     /// See [`super::budget`].
     pub(super) over_budget: AtomicBool,
+    pub(super) acceptances: NewAcceptances,
 }
 
 impl Lane {
@@ -136,6 +138,7 @@ impl Lane {
             attachments: AttachmentBudget::default(),
             due: Notify::new(),
             watermark: Watermark::default(),
+            acceptances: NewAcceptances::default(),
             over_budget: AtomicBool::new(false),
         }
     }

@@ -8,6 +8,7 @@ use tracing::Instrument as _;
 use super::finish::finish;
 use super::gate::Gate;
 use super::lane::{Job, Lane};
+use crate::domain::send::outcome::Outcome;
 use crate::ledger::claim::gate::Snapshot;
 use crate::telemetry::trace_of;
 
@@ -57,6 +58,10 @@ fn send<'l>(
                     .await
             }
         };
+        if matches!(tried.outcome, Outcome::Accepted { .. }) {
+            lane.acceptances
+                .record(&lane.channel, provider, job.claim.id, &job.notification.to);
+        }
         lane.hold_if_exhausted(gate.snapshot.budget);
         gate.refund_unused_budget().await;
         let slot = job.slot.permit;

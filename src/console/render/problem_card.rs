@@ -143,7 +143,9 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         FindingCode::Refusals => ended(&[("phase", "refused")]),
         FindingCode::Bounces => ended(&[("delivery", "bounced")]),
         FindingCode::Complaints => ended(&[("delivery", "complained")]),
-        FindingCode::ReceiptsStopped | FindingCode::ReceiptsRejected => list(("phase", "sent")),
+        FindingCode::LateDelivery
+        | FindingCode::ReceiptsStopped
+        | FindingCode::ReceiptsRejected => list(("phase", "sent")),
         FindingCode::Parked => ("Decide", filtered(&[("cause", cause)])),
         FindingCode::Dropped => ended(&[("phase", "suppressed"), ("error", cause)]),
         FindingCode::Unsent => ended(&[("phase", "lost")]),

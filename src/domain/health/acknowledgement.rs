@@ -7,8 +7,9 @@ use super::FindingCode::{self, *};
 use crate::domain::stats::period::{MINUTE, ceil};
 
 /// The findings about the past. Any other describes a present state, and ends with it.
-pub const ACKNOWLEDGEABLE: [FindingCode; 15] = [
+pub const ACKNOWLEDGEABLE: [FindingCode; 16] = [
     Undelivered,
+    LateDelivery,
     Deferred,
     Refusals,
     Bounces,

@@ -1,4 +1,4 @@
-//! Judges a route that has too few messages for a rate, by its latest unbroken run of failures.
+//! Judges a route that has too few messages for a rate, by its latest failures.
 
 use chrono::{DateTime, TimeDelta, Utc};
 
@@ -14,7 +14,13 @@ const MIN_FAILURES: u64 = 10;
 /// A shorter run can be one person who keeps trying a wrong number.
 const MIN_SPAN: TimeDelta = TimeDelta::hours(1);
 
-/// `periods` has each period's start with its failed, successful and total messages, newest first.
+/// As for the warning of the rates: this many failures that are one in [`MESSAGES_PER_FAILURE`]. As many newer
+/// successes end it.
+const MIN_MIXED_FAILURES: u64 = 20;
+const MESSAGES_PER_FAILURE: u64 = 4;
+
+/// Finds an unbroken run. `periods` has each period's start with its failed, successful and total messages,
+/// newest first.
 pub(super) fn find(
     periods: impl Iterator<Item = (DateTime<Utc>, (u64, u64, u64))>,
 ) -> Option<Sample> {
@@ -35,4 +41,29 @@ pub(super) fn find(
         }
     }
     found
+}
+
+/// Like [`find`], for failures among successes.
+pub(super) fn find_share(
+    periods: impl Iterator<Item = (DateTime<Utc>, (u64, u64, u64))>,
+) -> Option<Sample> {
+    let (mut count, mut total, mut latest) = (0, 0, None);
+    for (since, (failed, _, all)) in periods {
+        (count, total) = (count + failed, total + all);
+        if total >= count * MESSAGES_PER_FAILURE + MIN_MIXED_FAILURES {
+            break;
+        }
+        let is_lasting = failed > 0
+            && failed * MESSAGES_PER_FAILURE >= all
+            && *latest.get_or_insert(since) - since > MIN_SPAN;
+        if is_lasting && count >= MIN_MIXED_FAILURES && total <= count * MESSAGES_PER_FAILURE {
+            return Some(Sample {
+                level: Level::Warning,
+                count,
+                total,
+                since,
+            });
+        }
+    }
+    None
 }

@@ -10,6 +10,7 @@ pub mod rates;
 #[cfg(test)]
 mod rates_tests;
 pub mod receipts;
+pub mod route;
 pub mod runs;
 pub mod silence;
 #[cfg(test)]
@@ -40,7 +41,7 @@ codes! {
         ProviderUnavailable = "provider_unavailable",
         /// A channel's requests keep failing, and none is accepted.
         ChannelFailing = "channel_failing",
-        /// Channels prefer a spare to a provider whose requests end in doubt, or to its route to a country.
+        /// Channels prefer a spare to a provider whose requests end in doubt, or to its route to a country or domain.
         ProviderAvoided = "provider_avoided",
         /// The processes of one host keep crashing.
         CrashLoop = "crash_loop",
@@ -54,6 +55,8 @@ codes! {
         OutboxDelayed = "outbox_delayed",
         /// A high share of sent messages is reported undelivered.
         Undelivered = "undelivered",
+        /// A route that usually confirms deliveries promptly does not.
+        LateDelivery = "late_delivery",
         /// Mail servers keep deferring a high share of emails.
         Deferred = "deferred",
         /// A channel sends to a range of consecutive numbers.

@@ -256,8 +256,12 @@ pub(super) fn judge(code: FindingCode, cohorts: &[&Cohort], now: DateTime<Utc>) 
         *sum = (sum.0 + bad, sum.1 + good, sum.2 + total);
     }
     let mut rules = RULES.iter().filter(|rule| rule.code == code);
+    let newest_first = || periods.iter().rev().map(|(since, sums)| (*since, *sums));
     match rules.find_map(|rule| rule.apply(&periods, now)) {
-        None if has_runs => failure_run::find(periods.into_iter().rev()),
+        None if code == Undelivered => {
+            failure_run::find(newest_first()).or_else(|| failure_run::find_share(newest_first()))
+        }
+        None if has_runs => failure_run::find(newest_first()),
         sample => sample,
     }
 }

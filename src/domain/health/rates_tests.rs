@@ -232,3 +232,14 @@ fn a_quiet_route_is_judged_by_an_unbroken_run_of_ten_failures_over_more_than_an_
     // It never had receipts.
     assert_healthy(&[sent(9000, "FR", 50), sent(600, "FR", 50)]);
 }
+
+#[test]
+fn successes_do_not_hide_a_quiet_routes_share_of_failures() {
+    let week = |delivered, undelivered| {
+        Vec::from_iter((1..50).map(|index| reported(index * 180, "FR", delivered, undelivered)))
+    };
+    assert_eq!(findings(&week(2, 3)), ["warning undelivered FR 21/35"]);
+    assert_eq!(findings(&week(3, 1)), ["warning undelivered FR 20/80"]);
+    assert_healthy(&week(4, 1));
+    assert_healthy(&[week(2, 3), vec![reported(1, "FR", 20, 0)]].concat());
+}

@@ -1,6 +1,8 @@
 //! Groups of recipients: the domain of an email address, and the number range of a phone number.
 
-use super::mailbox;
+use std::sync::LazyLock;
+
+use super::{country, mailbox};
 use crate::domain::recipient;
 
 /// The group of all domains or prefixes that statistics do not name.
@@ -8,6 +10,40 @@ pub const OTHER: &str = "other";
 
 /// The longest phone number has four more digits. Prefixes are audited and appear in URLs, so they should not be numbers.
 const MAX_PREFIX_DIGITS: usize = 11;
+
+/// The domains that have a route of their own. Any other could identify a person.
+const MAILBOX_DOMAINS: &str = "\
+    126.com 163.com aol.com att.net bigpond.com bluewin.ch btinternet.com comcast.net daum.net docomo.ne.jp \
+    fastmail.com free.fr freenet.de gmail.com gmx.at gmx.ch gmx.com gmx.de gmx.net googlemail.com hotmail.co.uk \
+    hotmail.com hotmail.de hotmail.es hotmail.fr hotmail.it icloud.com laposte.net libero.it live.co.uk live.com \
+    mac.com mail.com mail.ru me.com msn.com naver.com onet.pl orange.fr outlook.com outlook.de outlook.fr \
+    privaterelay.appleid.com proton.me protonmail.com qq.com rediffmail.com sbcglobal.net seznam.cz sfr.fr \
+    t-online.de ukr.net uol.com.br verizon.net wanadoo.fr web.de wp.pl yahoo.co.jp yahoo.co.uk yahoo.com yahoo.de \
+    yahoo.fr yandex.ru ymail.com";
+
+/// Where a recipient's route leads: to a country, a well-known mailbox domain, or [`OTHER`].
+#[must_use]
+pub fn of_route(recipient: &str) -> &'static str {
+    static DOMAINS: LazyLock<Vec<&str>> = LazyLock::new(|| MAILBOX_DOMAINS.split(' ').collect());
+    let known = match recipient.rsplit_once('@') {
+        Some((_, domain)) => DOMAINS
+            .iter()
+            .copied()
+            .find(|known| known.eq_ignore_ascii_case(domain)),
+        None => country::of(recipient),
+    };
+    known.unwrap_or(OTHER)
+}
+
+/// A result of [`of_route`] in words.
+#[must_use]
+pub fn describe_route(destination: &str) -> &str {
+    if destination == OTHER {
+        "other destinations"
+    } else {
+        destination
+    }
+}
 
 /// Parses a domain, with or without `@`, into the form that canonical addresses have.
 ///
@@ -70,6 +106,19 @@ pub fn range_pattern(prefix: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_route_names_only_a_country_or_a_well_known_domain() {
+        for (recipient, destination) in [
+            ("+14155552000", "US"),
+            ("+49@GMail.com", "gmail.com"),
+            ("ann@ann-smith.example", OTHER),
+            ("ann@smith.gmail.com", OTHER),
+            ("", OTHER),
+        ] {
+            assert_eq!(of_route(recipient), destination);
+        }
+    }
 
     #[test]
     fn a_domain_is_parsed_like_that_of_an_address() {

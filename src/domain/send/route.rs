@@ -15,12 +15,12 @@ pub const AVOIDED_FOR: Duration = Duration::from_secs(5 * 60);
 /// The longest that relapses make that time. A sender's registration takes days, and `nuncio providers try` ends the wait.
 pub const MAX_AVOIDED_FOR: Duration = Duration::from_secs(6 * 3600);
 
-/// A channel's SMS to one country through one provider.
+/// A channel's messages to one country or mailbox domain through one provider.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CountryRoute {
     pub channel: String,
     pub provider: String,
-    /// See [`crate::domain::recipient::country`].
+    /// See [`crate::domain::recipient::destination::of_route`].
     pub country: String,
 }
 

@@ -12,4 +12,5 @@ pub mod pace;
 pub mod pauses;
 pub mod rate_limits;
 pub mod refusals;
+mod route_profiles;
 pub mod routes;

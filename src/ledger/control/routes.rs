@@ -78,7 +78,10 @@ impl Ledger {
             .record_provider_event(provider, ProviderEvent::Ended)
             .await?;
         let query = sqlx::query!(
-            "update failing_route set avoided_until = null where provider = $1 and avoided_until > now()",
+            "with profiles as (
+                update route_profile set record = record || jsonb_build_object('avoided_until', now())
+                where provider = $1 and (record->>'avoided_until')::timestamptz > now())
+             update failing_route set avoided_until = null where provider = $1 and avoided_until > now()",
             provider,
         );
         Ok(self.execute(query).await? > 0 || before.avoidance.is_some())

@@ -7,7 +7,7 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::IncomingReceipt;
-use crate::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
+use crate::domain::evidence::receipt::{Delivery, FailureCause, Receipt, ReceiptScope};
 use crate::domain::message::identity::notification_of;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
@@ -33,6 +33,9 @@ impl Ledger {
         let timestamps: Vec<Option<DateTime<Utc>>> = each().map(|of| of.receipt.at).collect();
         let texts: Vec<&str> = each().map(|of| &*of.receipt.text).collect();
         let codes: Vec<Option<&str>> = each().map(|of| of.receipt.error_code.as_deref()).collect();
+        let causes: Vec<Option<&str>> = each()
+            .map(|of| of.receipt.cause.map(FailureCause::as_str))
+            .collect();
         let query = sqlx::query!(
             "with explained as (
                 insert into receipt_error (provider, message, delivery, code)
@@ -40,6 +43,12 @@ impl Ledger {
                 from unnest($1::uuid[], $2::text[], $3::text[], $4::delivery[], $8::text[])
                     as u(id, provider, provider_id, delivery, code)
                 where code is not null
+             ), caused as (
+                insert into receipt_cause (provider, message, cause)
+                select provider, coalesce(id::text, provider_id), cause
+                from unnest($1::uuid[], $2::text[], $3::text[], $4::delivery[], $9::text[])
+                    as u(id, provider, provider_id, delivery, cause)
+                where cause is not null and delivery = 'undelivered'
              )
              insert into receipt
                 (notification_id, provider, provider_id, delivery, opted_out, at, said)
@@ -53,6 +62,7 @@ impl Ledger {
             &timestamps as &[Option<DateTime<Utc>>],
             &texts as &[&str],
             &codes as &[Option<&str>],
+            &causes as &[Option<&str>],
         );
         self.execute(query).await?;
         Ok(())
@@ -81,7 +91,11 @@ impl Ledger {
                 r.delivery as "delivery: Delivery", r.opted_out, r.at, ready.said as "said!", (
                     select min(code) from receipt_error e
                     where message = coalesce(r.notification_id::text, r.provider_id)
-                        and e.provider = r.provider and e.delivery = r.delivery::text) as code
+                        and e.provider = r.provider and e.delivery = r.delivery::text) as code, (
+                    -- The causes that forbid a resend sort first.
+                    select min(cause) from receipt_cause c
+                    where message = coalesce(r.notification_id::text, r.provider_id)
+                        and c.provider = r.provider) as "cause: FailureCause"
             "#,
             i64::from(limit),
             seconds(max_age),
@@ -96,7 +110,7 @@ impl Ledger {
                 at: row.at,
                 text: row.said,
                 error_code: row.code,
-                cause: None,
+                cause: FailureCause::of(row.delivery, row.cause),
                 beyond: ReceiptScope::Nothing,
             };
             let provider = Arc::from(row.provider);
@@ -147,6 +161,8 @@ impl Ledger {
         let query = sqlx::query!(
             "with codes as (
                 delete from receipt_error where received_at < now() - make_interval(secs => $1)
+             ), causes as (
+                delete from receipt_cause where received_at < now() - make_interval(secs => $1)
              )
              delete from receipt where id in (
                 select id from receipt where received_at < now() - make_interval(secs => $1)

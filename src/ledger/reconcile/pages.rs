@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::runs::RunClaim;
 use crate::domain::evidence::matching::{DueTimes, Period};
-use crate::domain::evidence::receipt::Delivery;
+use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::phase::Phase;
 use crate::domain::stored_text::RESENT_ON_ABSENCE;
 use crate::ledger::claim::content::{read_content, read_segments};
@@ -120,6 +120,8 @@ pub struct StagedRecord {
     /// The time of the record with that status.
     pub delivery_at: DateTime<Utc>,
     pub error_code: Option<String>,
+    /// Why it is undelivered.
+    pub cause: Option<FailureCause>,
     /// The time of the last record with an opt-out.
     pub opted_out_at: Option<DateTime<Utc>>,
     /// SMS segments.
@@ -192,8 +194,11 @@ impl Ledger {
             r#"select case when has_id then split_part(identity, chr(10), 1) end as "provider_id?",
                 is_rejected, reference, owner, recipient,
                 content, sender, at, delivery::delivery as "delivery?: Delivery", delivery_at, error_code,
-                opted_out_at, segments, cost_micros, currency
-               from reconcile_record where run = $1 and position >= $2 and position < $3 order by at"#,
+                opted_out_at, segments, cost_micros, currency,
+                -- The causes that forbid a resend sort first.
+                case when delivery = 'undelivered' then (select min(cause) from reconcile_cause c
+                    where c.run = r.run and c.identity = r.identity) end as "cause?: FailureCause"
+               from reconcile_record r where run = $1 and position >= $2 and position < $3 order by at"#,
             claim.id,
             positions.start,
             positions.end,

@@ -61,6 +61,8 @@ pub struct NewRecord {
     /// See [`Delivery::as_str`].
     pub delivery: Option<&'static str>,
     pub error_code: Option<String>,
+    /// See [`crate::domain::evidence::receipt::FailureCause`].
+    pub cause: Option<&'static str>,
     /// The recipient has opted out.
     pub opted_out: bool,
     /// SMS segments.
@@ -141,7 +143,7 @@ impl Ledger {
                 from json_to_recordset($4::text::json) as u(
                     identity text, has_id bool, is_rejected bool, reference uuid, named uuid, recipient text,
                     content text, sender text, at timestamptz, delivery text, error_code text, opted_out bool,
-                    segments int, cost_micros bigint, currency text, is_relayed bool)
+                    segments int, cost_micros bigint, currency text, is_relayed bool, cause text)
                 cross join lateral (select u.has_id and (not u.is_relayed or u.recipient is null) as by_id) search
                 left join lateral (
                     select id, reconcile_position(recipient, id::text) as position,
@@ -160,6 +162,10 @@ impl Ledger {
             ), named as (
                 insert into reconcile_row (run, notification_id, position)
                 select $1, owner, position from linked where owner is not null
+                on conflict do nothing
+            ), caused as (
+                insert into reconcile_cause (run, identity, cause)
+                select $1, identity, cause from linked where cause is not null and delivery = 'undelivered'
                 on conflict do nothing
             )
             insert into reconcile_record as r (run, identity, position, has_id, is_rejected, reference, owner,

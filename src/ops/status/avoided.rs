@@ -4,6 +4,7 @@ use super::findings::HealthFinding;
 use super::outages::Outages;
 use crate::config::ConfiguredNames;
 use crate::domain::health::{FindingCode, Level};
+use crate::domain::recipient::destination::describe_route;
 use crate::ledger::control::routes::{AvoidedRoute, FailingProvider};
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
@@ -51,15 +52,18 @@ fn provider(failing: &FailingProvider) -> Option<HealthFinding> {
 
 fn route(AvoidedRoute { route, until, now }: &AvoidedRoute) -> HealthFinding {
     let details = text![
-        "Receipts report that its sender cannot reach this country. The channel prefers its other providers, if it has any, until ",
+        "Receipts show that its sender cannot reach this destination, or that only a spare delivers there promptly. The channel prefers its other providers, if it has any, until ",
         RichText::ago(*until, *now),
         ".",
     ];
-    let scope = format!(" on {} to {}", format::name(&route.channel), route.country);
+    let scope = format!(
+        " on {} to {}",
+        format::name(&route.channel),
+        describe_route(&route.country)
+    );
     HealthFinding {
         channel: Some(route.channel.clone()),
-        country: Some(route.country.clone()),
-        ..finding(&route.provider, &scope, details)
+        ..finding(&route.provider, &scope, details).at_destination(&route.country)
     }
 }
 

@@ -4,7 +4,9 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
-use super::{StatusSnapshot, database, evidence, intake_refusals, losses, outboxes, pumping};
+use super::{
+    StatusSnapshot, database, evidence, intake_refusals, losses, outboxes, pumping, routes,
+};
 use crate::config::ConfiguredNames;
 use crate::domain::evidence::capability::ReceiptSupport;
 use crate::domain::evidence::reconciliation::Reconciliation;
@@ -115,6 +117,7 @@ const fn runbook(code: FindingCode) -> &'static str {
             "runbook.md#task-an-outbox-is-not-relayed"
         }
         FindingCode::Deferred => "runbook.md#task-a-mailbox-provider-defers-or-bounces-email",
+        FindingCode::LateDelivery => "runbook.md#task-delivery-is-late",
         FindingCode::Pumping => "runbook.md#task-sms-pumping",
         FindingCode::Refusals => "runbook.md#task-most-messages-are-refused",
         FindingCode::Budget => "runbook.md#task-a-budget-is-running-out",
@@ -188,6 +191,7 @@ impl StatusSnapshot {
         let acknowledgements = &self.health.acknowledgements;
         let rates = rates::evaluate(&self.health.cohorts, acknowledgements, now, posts_receipts);
         let mut all: Vec<_> = rates.iter().map(|one| rate(one, now)).collect();
+        all.extend(routes::findings(&self.health, names, &rates, now));
         let channels = names.channels.iter();
         all.extend(channels.filter_map(|channel| self.backlog(names, channel, now)));
         let budgets = self.health.budgets.iter();

@@ -17,6 +17,7 @@ use crate::domain::health::balance::ChannelOutcomes;
 use crate::domain::health::failure_run::LOOKBACK;
 use crate::domain::health::outbox::OutboxStatus;
 use crate::domain::health::rates::Cohort;
+use crate::domain::health::route::RouteProfiles;
 use crate::domain::health::runs::ReconciliationHistory;
 use crate::domain::health::silence::{SendHistory, Silence};
 use crate::ledger::claim::quota::BudgetUsage;
@@ -41,6 +42,7 @@ pub(crate) struct HealthData {
     pub cohorts: Vec<Cohort>,
     /// When the cohorts were last updated; `None` if never.
     pub counted_until: Option<DateTime<Utc>>,
+    pub routes: RouteProfiles,
     /// The last result of each provider.
     pub reconciliations: Vec<Reconciliation>,
     continuous: Vec<Reconciliation>,
@@ -105,6 +107,7 @@ impl HealthData {
                 None => false,
             },
             now: Some(recent.now),
+            routes: ledger.route_profiles().await?,
             cohorts: recent.cohorts,
             counted_until: recent.counted_until,
             reconciliations,

@@ -21,6 +21,7 @@ mod outboxes;
 pub(crate) mod overdue;
 mod pumping;
 pub mod queues;
+mod routes;
 mod silence;
 mod stalls;
 #[cfg(test)]

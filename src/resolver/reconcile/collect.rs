@@ -208,6 +208,7 @@ fn new_record(record: LogRecord, line: Option<u64>, repeats_ids: bool) -> NewRec
         at: record.at,
         delivery: record.delivery.map(|delivery| delivery.as_str()),
         error_code: record.error_code.as_deref().and_then(error_code::clean),
+        cause: record.cause.map(|cause| cause.as_str()),
         opted_out: record.opted_out,
         segments: record.segments.and_then(|count| count.try_into().ok()),
         cost_micros: record.cost.as_ref().map(|cost| cost.micros),

@@ -2,7 +2,9 @@
 
 use super::assign::{Assigned, Basis, Link};
 use super::scope::Scope;
-use crate::domain::evidence::receipt::{Delivery, Receipt, ReceiptEffect, ReceiptScope};
+use crate::domain::evidence::receipt::{
+    Delivery, FailureCause, Receipt, ReceiptEffect, ReceiptScope,
+};
 use crate::domain::evidence::reconciliation::LimitationReason;
 use crate::domain::message::identity::of_generation;
 use crate::domain::phase::Phase;
@@ -176,7 +178,7 @@ fn receipt(
         at: opted_out_at.or(Some(best.record.delivery_at)),
         text: "found in its log".to_owned(),
         error_code: best.record.error_code.clone(),
-        cause: None,
+        cause: FailureCause::of(delivery, best.record.cause),
         beyond: ReceiptScope::Nothing,
     })
 }

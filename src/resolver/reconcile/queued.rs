@@ -85,6 +85,7 @@ fn staged(owner: Uuid, record: LogRecord) -> StagedRecord {
         delivery: record.delivery,
         delivery_at: record.at,
         error_code: record.error_code.as_deref().and_then(error_code::clean),
+        cause: record.cause,
         opted_out_at: record.opted_out.then_some(record.at),
         segments: record.segments.and_then(|count| count.try_into().ok()),
         cost_micros: record.cost.as_ref().map(|cost| cost.micros),

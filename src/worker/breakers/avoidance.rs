@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Breakers, POLL_INTERVAL, PROBE_MARGIN};
 use crate::domain::message::notification::Notification;
-use crate::domain::recipient::country;
+use crate::domain::recipient::destination;
 use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord, RequestTally};
 use crate::domain::send::breaker::Availability;
 use crate::domain::send::outcome::Outcome;
@@ -22,7 +22,7 @@ use crate::lock::Mutex;
 use crate::provider::Provider;
 use crate::provider::client::Client;
 
-/// The penalty of a route that receipts blame. It is the highest, because nothing resends what such a route loses.
+/// The penalty of a route that receipts blame. It is the highest, because only some channels resend what it loses.
 const ROUTE_PENALTY: u32 = u32::MAX;
 
 /// What this process knows of the providers and routes to avoid.
@@ -44,7 +44,7 @@ impl AvoidanceCache {
         for route in routes.iter().filter(|route| !known.contains(route)) {
             tracing::warn!(
                 provider = %route.provider, channel = %route.channel, country = %route.country,
-                "receipts report that the sender cannot reach this country: the channel prefers its other providers, if it has any"
+                "receipts show that this route fails or is late: the channel prefers its other providers, if it has any"
             );
         }
         *known = routes;
@@ -106,13 +106,13 @@ impl Breakers {
             && self.penalty(provider, notification) == 0
     }
 
-    /// Whether receipts show that the provider does not deliver the notification's channel to its country.
+    /// Whether receipts show that the provider does not deliver the notification's channel to its country or domain.
     #[must_use]
     pub fn is_route_avoided(&self, provider: &Provider, notification: &Notification) -> bool {
         self.avoidance.routes.lock().iter().any(|route| {
             *route.provider == *provider.name
                 && *route.channel == *notification.channel
-                && country::of(&notification.to) == Some(&route.country)
+                && destination::of_route(&notification.to) == route.country
         })
     }
 

@@ -12,6 +12,7 @@
 mod avoidance;
 mod pauses;
 mod refusals;
+pub mod route_monitor;
 mod state;
 
 use std::collections::HashMap;

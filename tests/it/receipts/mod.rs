@@ -8,6 +8,7 @@ mod order;
 pub mod phases;
 pub mod postmark;
 mod resend;
+mod routes;
 mod suppression;
 mod unmatched;
 mod without_message;

@@ -1,6 +1,9 @@
 //! Receipts that match no notification.
 
-use nuncio::domain::evidence::receipt::Delivery::Delivered;
+use std::time::Duration;
+
+use nuncio::domain::evidence::receipt::Delivery::{Delivered, Undelivered};
+use nuncio::domain::evidence::receipt::FailureCause::{Refused, Route};
 use uuid::Uuid;
 
 use super::phases::{receipt, receipt_recorder};
@@ -47,5 +50,35 @@ fn unmatched_receipts_are_counted_and_pruned_after_a_week() {
             (dry.receipts, report.receipts, count("receipt").await),
             (1, 1, 1)
         );
+    });
+}
+
+#[test]
+fn an_unmatched_failure_keeps_its_cause_and_a_refusal_outweighs_another() {
+    on_a_fresh_ledger(async |h| {
+        let failures = [
+            ("a", Some(Route)),
+            ("b", None),
+            ("c", Some(Route)),
+            ("c", Some(Refused)),
+        ];
+        let batch = failures.map(|(id, cause)| {
+            let mut incoming = receipt(None, Some(id), Undelivered);
+            incoming.receipt.cause = cause;
+            incoming
+        });
+        receipt_recorder(&h).receive(&batch).await.unwrap();
+        sqlx::query("update receipt set look_at = now()")
+            .execute(&h.pool)
+            .await
+            .unwrap();
+        let mut taken = h
+            .ledger
+            .take_due_unmatched_receipts(9, Duration::from_secs(3600))
+            .await
+            .unwrap();
+        taken.sort_by_key(|(number, _)| *number);
+        let causes = Vec::from_iter(taken.iter().map(|(_, it)| it.receipt.cause));
+        assert_eq!(causes, [Some(Route), None, Some(Refused), Some(Refused)]);
     });
 }
