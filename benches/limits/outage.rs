@@ -1,4 +1,4 @@
-//! How many messages get through while the first provider leaves its requests in doubt.
+//! How many messages get through while the first provider leaves its requests in doubt, or does not deliver.
 
 use std::ops::Range;
 use std::path::Path;
@@ -33,31 +33,49 @@ struct Outage {
     /// Of the failing requests, those that the provider sends anyway.
     sent_percent: u8,
     has_spare: bool,
+    /// The provider accepts the failing requests, and then reports them as undelivered.
+    fails_delivery: bool,
 }
 
 /// At 40 %, the circuit breaker never trips.
-const OUTAGES: [Outage; 4] = [
+const OUTAGES: [Outage; 5] = [
     Outage {
         failing_percent: 100,
         sent_percent: 25,
         has_spare: true,
+        fails_delivery: false,
     },
     Outage {
         failing_percent: 40,
         sent_percent: 25,
         has_spare: true,
+        fails_delivery: false,
     },
     Outage {
         failing_percent: 100,
         sent_percent: 25,
         has_spare: false,
+        fails_delivery: false,
     },
     Outage {
         failing_percent: 100,
         sent_percent: 0,
         has_spare: false,
+        fails_delivery: false,
+    },
+    Outage {
+        failing_percent: 100,
+        sent_percent: 0,
+        has_spare: true,
+        fails_delivery: true,
     },
 ];
+
+const RECEIPTS: &str = r#"
+receipts = { auth = { bearer = "sandbox" }, records = "$.events", reference = "$.reference", status = "$.status" }
+statuses.delivered = "delivered"
+statuses.undelivered = "undelivered"
+"#;
 
 /// What became of one channel's messages.
 #[derive(Clone, Copy, Default, Serialize)]
@@ -84,11 +102,11 @@ struct Comparison {
 pub async fn compare(nuncio: &Path, baseline: &Path, json: bool) -> ExitCode {
     eprintln!("running the outages; this takes five minutes");
     let runs = OUTAGES.map(|outage| {
-        [(nuncio, "resend.within = \"20s\""), (baseline, "")].map(|(binary, deadline)| {
+        [(nuncio, false), (baseline, true)].map(|(binary, is_baseline)| {
             let binary = binary.to_owned();
             // The harness blocks while it cleans up.
             tokio::task::spawn_blocking(move || {
-                Handle::current().block_on(outage.run(&binary, deadline))
+                Handle::current().block_on(outage.run(&binary, is_baseline))
             })
         })
     });
@@ -117,12 +135,16 @@ pub async fn compare(nuncio: &Path, baseline: &Path, json: bool) -> ExitCode {
 
 impl Outage {
     /// The deliveries under each of [`Policy::ALL`].
-    async fn run(self, binary: &Path, deadline: &str) -> [Deliveries; 2] {
+    async fn run(self, binary: &Path, is_baseline: bool) -> [Deliveries; 2] {
         let spare = Sandbox::serve(Settings::default()).await;
-        let setup = self.configure(&spare, deadline).await;
+        let setup = self.configure(&spare, is_baseline).await;
         let (first, publisher) = (&setup.world.sandbox, setup.publisher().await);
         join_all([first, &spare].map(|sandbox| sandbox.plan(plan("none", "none")))).await;
-        let workers = setup.start(binary, 2).await;
+        let mut workers = setup.start(binary, 2).await;
+        if self.fails_delivery {
+            first.post_receipts_to(&mut workers[0], "first").await;
+            spare.post_receipts_to(&mut workers[1], "spare").await;
+        }
 
         let mut published = Vec::new();
         let mut seconds = tokio::time::interval(Duration::from_secs(1));
@@ -160,16 +182,32 @@ impl Outage {
         deliveries
     }
 
-    async fn configure(self, spare: &Sandbox, deadline: &str) -> Setup {
+    async fn configure(self, spare: &Sandbox, is_baseline: bool) -> Setup {
         let mut setup = Setup::new().await;
-        setup.add_provider("first", &sandbox_provider(&setup.world.sandbox));
+        let mut receipts = String::new();
+        if self.fails_delivery {
+            setup.listen_for_receipts();
+            receipts += RECEIPTS;
+        }
+        let resend = if is_baseline {
+            ""
+        } else if self.fails_delivery {
+            receipts += "statuses.causes.route = \"undelivered\"";
+            "resend.undelivered = true"
+        } else {
+            "resend.within = \"20s\""
+        };
+        setup.add_provider(
+            "first",
+            &(sandbox_provider(&setup.world.sandbox) + &receipts),
+        );
         let mut providers = vec!["first"];
         if self.has_spare {
-            setup.add_provider("spare", &sandbox_provider(spare));
+            setup.add_provider("spare", &(sandbox_provider(spare) + &receipts));
             providers.push("spare");
         }
-        for (policy, deadline) in [(Policy::AtMostOnce, ""), (Policy::AtLeastOnce, deadline)] {
-            let settings = format!("expires_after = \"{}s\"\n{deadline}", LIFETIME.as_secs());
+        for (policy, resend) in [(Policy::AtMostOnce, ""), (Policy::AtLeastOnce, resend)] {
+            let settings = format!("expires_after = \"{}s\"\n{resend}", LIFETIME.as_secs());
             setup.add_channel_with(policy.as_str(), "sms", policy, &providers, &settings);
         }
         setup
@@ -179,6 +217,10 @@ impl Outage {
         let share = f64::from(self.failing_percent) / 100.0;
         let sent = f64::from(self.sent_percent) / 100.0;
         let mut faults = plan("none", "none");
+        if self.fails_delivery {
+            faults.undelivered = vec![share.to_string().parse().expect("a share")];
+            return faults;
+        }
         faults.rates = [
             (Fault::Fail500, (1.0 - sent) * share),
             (Fault::AcceptThen502, sent * share),
@@ -195,6 +237,8 @@ impl Outage {
             _ if !self.has_spare && self.sent_percent == 0 => own.lost <= baseline.lost + NOISE,
             // Chance decides which failing requests are sent.
             _ if !self.has_spare => own.lost <= baseline.lost + TOLERANCE,
+            // It follows after three rescues, which workers notice within six seconds.
+            Policy::AtMostOnce if self.fails_delivery => late <= 2 * TOLERANCE,
             Policy::AtMostOnce => late <= TOLERANCE,
             Policy::AtLeastOnce => {
                 own.lost == 0 && late <= MESSAGES / 100 && own.duplicates <= TOLERANCE
@@ -215,7 +259,7 @@ impl Deliveries {
     }
 }
 
-/// When a provider sent each copy of a message, under any send key.
+/// When a provider delivered each copy of a message, under any send key.
 async fn sent_at(http: &HttpClient, sandbox: &Sandbox, key: &str) -> Vec<DateTime<Utc>> {
     let to = recipient(key).replace('+', "%2B");
     let url = format!("http://{}/log?to={to}", sandbox.address);
@@ -223,12 +267,14 @@ async fn sent_at(http: &HttpClient, sandbox: &Sandbox, key: &str) -> Vec<DateTim
     let records = log["records"].as_array().expect("a list of records");
     records
         .iter()
+        .filter(|record| record["status"] != "undelivered")
         .map(|record| serde_json::from_value(record["at"].clone()).expect("a time"))
         .collect()
 }
 
 fn print_table(comparisons: &[Comparison]) {
     let mut table = table([
+        "fault",
         "failing",
         "sent anyway",
         "spare",
@@ -245,6 +291,12 @@ fn print_table(comparisons: &[Comparison]) {
             format!("{} ({})", figure(one.nuncio), figure(one.baseline))
         };
         table.add_row([
+            if one.outage.fails_delivery {
+                "undelivered"
+            } else {
+                "5xx"
+            }
+            .to_owned(),
             format!("{} %", one.outage.failing_percent),
             format!("{} %", one.outage.sent_percent),
             if one.outage.has_spare { "yes" } else { "no" }.to_owned(),

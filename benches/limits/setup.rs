@@ -70,6 +70,10 @@ impl Setup {
         self.toml += &format!("[providers.{name}]\n{settings}\n");
     }
 
+    pub fn listen_for_receipts(&mut self) {
+        self.toml += "[receipts]\nlisten = \"127.0.0.1:0\"\nurl = \"https://hooks.example.com\"\n";
+    }
+
     pub async fn publisher(&self) -> Publisher {
         self.world.publisher(&self.queues).await
     }
