@@ -171,6 +171,8 @@ impl Ledger {
         let query = sqlx::query!(
             "with runs as (delete from refusal_run where last_at < now() - interval '1 day'),
                 routes as (delete from failing_route where last_at < now() - interval '1 day'),
+                -- A quiet route needs weeks to learn its profile.
+                profiles as (delete from route_profile where updated_at < now() - interval '90 days'),
                 providers as (delete from failing_provider where updated_at < now() - interval '1 day'),
                 pins as (delete from pinned_resend where not exists (
                     select from entry where id = notification_id

@@ -2,16 +2,18 @@
 
 mod send;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chrono::{DateTime, Utc};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::send::ResendLane;
 use super::lane::Lane;
+use crate::domain::request::Requests;
 use crate::domain::request::delivery_resend::TURNED_OFF;
 use crate::ledger::request::delivery_resend::ResendingChannel;
 use crate::ledger::{Ledger, LedgerError};
@@ -36,6 +38,7 @@ pub async fn resend_undelivered(lanes: Vec<Arc<Lane>>, ledger: Ledger, stop: Can
         lanes,
         ledger,
         settings_due: Instant::now(),
+        positions: HashMap::new(),
         running: HashMap::new(),
         tasks: JoinSet::new(),
     };
@@ -62,6 +65,8 @@ struct Scheduler {
     resending: Vec<Arc<ResendLane>>,
     ledger: Ledger,
     settings_due: Instant,
+    /// For each value of `resend.undelivered_after`: the time of the last acceptance that was checked.
+    positions: HashMap<Duration, DateTime<Utc>>,
     /// The notifications of `tasks`, with their index in `resending`.
     running: HashMap<Uuid, usize>,
     tasks: JoinSet<Uuid>,
@@ -76,8 +81,9 @@ impl Scheduler {
         if self.resending.is_empty() {
             return Ok(false);
         }
+        let is_behind = self.queue_late_resends().await?;
         self.start_due_resends().await?;
-        Ok(!self.running.is_empty())
+        Ok(is_behind || !self.running.is_empty())
     }
 
     async fn apply_settings(&mut self) -> Result<(), LedgerError> {
@@ -99,6 +105,39 @@ impl Scheduler {
         self.ledger
             .edit_requests(&abandoned, &mut |it| it.close_resend(TURNED_OFF))
             .await
+    }
+
+    /// Returns whether more acceptances wait to be checked.
+    async fn queue_late_resends(&mut self) -> Result<bool, LedgerError> {
+        let mut timers: BTreeMap<Duration, Vec<&str>> = BTreeMap::new();
+        for lane in &self.resending {
+            if let Some(wait) = lane.channel.resends.undelivered_after {
+                timers.entry(wait).or_default().push(&lane.channel.name);
+            }
+        }
+        let mut is_behind = false;
+        for (wait, channels) in timers {
+            let position = self.positions.get(&wait).copied();
+            let mut page = self
+                .ledger
+                .overdue_receipts(&channels, wait, position)
+                .await?;
+            if !page.rows.is_empty() {
+                let routes = self.ledger.route_profiles().await?;
+                page.rows
+                    .retain(|(_, provider, to)| routes.usually_reports_within(provider, to, wait));
+            }
+            let late: Vec<Uuid> = page.rows.iter().map(|(id, ..)| *id).collect();
+            if !late.is_empty() {
+                self.ledger
+                    .edit_requests(&late, &mut Requests::queue_late_resend)
+                    .await?;
+            }
+            self.positions
+                .extend(page.position.map(|position| (wait, position)));
+            is_behind |= page.has_more;
+        }
+        Ok(is_behind)
     }
 
     async fn start_due_resends(&mut self) -> Result<(), LedgerError> {

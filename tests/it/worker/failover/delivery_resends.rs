@@ -251,3 +251,29 @@ async fn resends_leave_the_last_fifth_of_the_budget_to_new_messages() {
     shop.send("d", &american(3)).await;
     assert_eq!(sent(&shop.spare).await, 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_receipt_causes_a_resend_only_on_a_confirming_route_and_if_receipts_could_be_taken()
+ {
+    let shop = Shop::start("resend.undelivered_after = \"5m\"").await;
+    shop.wait_for_rows("select from receipt_uptime").await;
+    let profiles = r#"insert into route_profile (provider, destination, record) values
+        ('sms', 'US', '{"lateness": {"usual": {"total": 100}}}'),
+        ('sms', 'GB', '{"lateness": {"usual": {"total": 10, "bad": 10}}}')"#;
+    execute(&shop.world, profiles).await;
+    shop.send("before the listener", &american(0)).await;
+    execute(&shop.world, "update receipt_uptime set since = now()").await;
+    shop.send("delivered", &american(1)).await;
+    shop.report("delivered", 0, Delivered).await;
+    shop.send("never confirms", "+447400123456").await;
+    shop.send("late", &american(2)).await;
+    let age = "with listening as (update receipt_uptime set since = since - interval '5 min')
+        update provider_message set at = at - interval '5 min'";
+    execute(&shop.world, age).await;
+    shop.wait_for_resend("late", Accepted).await;
+    assert_eq!(shop.status("late").await, (None, 1));
+    for key in ["before the listener", "delivered", "never confirms"] {
+        let made = requests(&shop.world, key).await;
+        assert_eq!((made.len(), made[0].recorded_at), (1, None), "{key}");
+    }
+}
