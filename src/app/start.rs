@@ -1,6 +1,7 @@
 //! Startup order: probes and the console first, then the database, then the roles that need it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio_util::sync::CancellationToken;
@@ -22,6 +23,7 @@ use crate::ledger::query::filter::Filter;
 use crate::ledger::status::orphans;
 use crate::ledger::transition::templates::StoredTemplate;
 use crate::outbox::{OutboxMonitor, OutboxRelay, OutboxTable};
+use crate::periodic::repeat;
 use crate::receipts::ReceiptService;
 use crate::reconnect::retry;
 use crate::resolver::Resolver;
@@ -180,7 +182,13 @@ impl RunningProcess {
         if is_worker {
             self.start_sending(&workers);
             let routes = RouteMonitor::new(self.ledger.clone(), workers.lanes.clone());
-            self.spawn_periodic(routes, |routes| routes.run_once().boxed());
+            // It holds the lanes, whose outcome writer ends only after the last of them is dropped.
+            self.spawn_background(repeat(
+                self.stop.clone(),
+                Duration::ZERO,
+                routes,
+                |routes| routes.run_once().boxed(),
+            ));
         }
         if let Some(sockets) = intake {
             self.start_intake(sockets, submissions);
