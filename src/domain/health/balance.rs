@@ -97,6 +97,7 @@ const fn classify_guard(guard: NotSent, has_lossy_limits: bool) -> FinalClass {
         | N::Account
         | N::Unattributed
         | N::RefusalRun
+        | N::AccountLimit
         | N::Unrenderable
         | N::Unavailable
         | N::Paused

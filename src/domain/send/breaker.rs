@@ -77,7 +77,7 @@ pub fn health_signal(outcome: &Outcome) -> HealthSignal {
     match outcome {
         Outcome::Accepted { .. } | Outcome::Refused { .. } => HealthSignal::Healthy,
         Outcome::NotSent { cause, .. } => match cause {
-            NotSent::Unattributed => HealthSignal::Healthy,
+            NotSent::Unattributed | NotSent::AccountLimit => HealthSignal::Healthy,
             NotSent::Account | NotSent::RefusalRun => HealthSignal::Trips(TripCause::Account),
             NotSent::Throttled => HealthSignal::Trips(TripCause::Throttled),
             NotSent::Unreachable | NotSent::NotProcessed => HealthSignal::Failure,

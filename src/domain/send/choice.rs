@@ -151,6 +151,15 @@ impl Candidates<'_> {
         self.for_new().is_none() && !self.0.iter().all(|one| one.serves)
     }
 
+    /// Whether this provider stands in for an earlier one that serves the message and has not refused it. Its account's
+    /// limits then do not end the message. Otherwise they do, since they may be a deliberate guard against fraud.
+    #[must_use]
+    pub fn is_stand_in(self, index: usize) -> bool {
+        self.0[..index]
+            .iter()
+            .any(|one| one.serves && !one.has_refused)
+    }
+
     fn for_resend(self, own: usize, resend: Resend) -> Vec<usize> {
         let current = self.0[own];
         let moves = resend.starts_at_spare(current.is_healthy());
@@ -187,7 +196,8 @@ impl Candidates<'_> {
                 let spare = self.0[*spare];
                 let is_last_resort =
                     cause == NotSent::Unattributed && spare.availability == Availability::Available;
-                is_last_resort || spare.is_healthy()
+                // After an account's limit, waiting for an unavailable provider is better than staying.
+                is_last_resort || spare.is_healthy() || cause == NotSent::AccountLimit
             });
             return Failover {
                 another: spare.filter(|_| resend.fails_over(cause)),
@@ -201,7 +211,10 @@ impl Candidates<'_> {
         let preferred = self.prefer(&providers, if has_failed { TRIAL_PENALTY } else { 0 });
         let takes_any = matches!(
             cause,
-            NotSent::Unattributed | NotSent::Unavailable | NotSent::Unrenderable
+            NotSent::Unattributed
+                | NotSent::AccountLimit
+                | NotSent::Unavailable
+                | NotSent::Unrenderable
         );
         if preferred != providers && !takes_any {
             first = route::next(&preferred, None, false).unwrap_or(first);

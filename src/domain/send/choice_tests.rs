@@ -170,3 +170,40 @@ fn a_row_backs_off_only_while_its_channel_claims_for_providers_that_it_cannot_us
         assert_eq!(backs_off, expected, "{providers:?} {resend:?}");
     }
 }
+
+#[test]
+fn a_provider_stands_in_only_for_an_earlier_one_that_could_still_send_the_message() {
+    for (providers, index, expected) in [
+        (&[UP, UP][..], 0, false),
+        (&[AVOIDED, UP], 1, true),
+        (&[DOWN, UP], 1, true),
+        (&[FOREIGN, UP, UP], 1, false),
+        (&[REFUSED, UP], 1, false),
+        (&[REFUSED, DOWN, UP], 2, true),
+    ] {
+        assert_eq!(
+            Candidates(providers).is_stand_in(index),
+            expected,
+            "{providers:?}"
+        );
+    }
+}
+
+#[test]
+fn an_account_limit_returns_the_message_under_a_new_key_with_its_doubt_and_count() {
+    use crate::domain::change::DoubtAfter;
+    let deduplicated = Resend {
+        is_deduplicated: true,
+        ..CRASHED
+    };
+    for skipped in [UP, AVOIDED, PROBE, DOWN] {
+        for resend in [None, Some(FAILED), Some(deduplicated)] {
+            let change = fail(&[skipped, UP], 1, resend, NotSent::AccountLimit);
+            assert_eq!(change.next_provider, Some(0), "{skipped:?} {resend:?}");
+            assert!(change.new_key && change.uncounted && !change.possible_duplicate);
+            assert_eq!(change.doubt == DoubtAfter::Kept, resend.is_some());
+        }
+    }
+    let pinned = fail(&[UP, UP], 1, Some(PINNED), NotSent::AccountLimit);
+    assert_eq!(pinned.next_provider, None);
+}

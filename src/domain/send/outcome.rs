@@ -111,6 +111,8 @@ codes! {
         Unattributed = "account_refused",
         /// One of a run of equal refusals, which shows that the account is at fault. Only the breaker sees this cause.
         RefusalRun = "account_refused",
+        /// A spare refused it for its account's limits, and a provider that was skipped can still send it.
+        AccountLimit = "account_refused",
         /// No request can be built for it with the present configuration.
         Unrenderable = "no_form",
         /// The provider is unavailable: no request was made.
@@ -213,6 +215,7 @@ impl NotSent {
                 | Self::Account
                 | Self::Unattributed
                 | Self::RefusalRun
+                | Self::AccountLimit
         )
     }
 
@@ -233,6 +236,7 @@ impl NotSent {
                 | Self::Account
                 | Self::Unattributed
                 | Self::RefusalRun
+                | Self::AccountLimit
                 | Self::Unrenderable
                 | Self::Unavailable
         )
@@ -381,6 +385,7 @@ fn describe_not_sent(cause: NotSent) -> &'static str {
         NotSent::NotProcessed => "not sent, the provider did not process it",
         NotSent::Account | NotSent::RefusalRun => "not sent, the provider refuses the account",
         NotSent::Unattributed => "not sent, the provider refuses this message or the account",
+        NotSent::AccountLimit => "not sent, the spare refuses it for the limits of its account",
         NotSent::Unrenderable => "not sent, no request can be built for it with this configuration",
         NotSent::Unavailable => "not sent, the provider is unavailable",
         NotSent::Paused => "not sent, the channel is paused",

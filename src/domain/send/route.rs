@@ -67,7 +67,9 @@ impl Resend {
     #[must_use]
     pub fn fails_over(self, cause: NotSent) -> bool {
         // A provider that refuses it does not deduplicate it.
-        self.may_move() && (!self.is_deduplicated || cause == NotSent::Unattributed)
+        self.may_move()
+            && (!self.is_deduplicated
+                || matches!(cause, NotSent::Unattributed | NotSent::AccountLimit))
     }
 
     const fn may_move(self) -> bool {

@@ -128,6 +128,8 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
                 Change {
                     wait: match spare {
                         Some(spare) if spare > attempt.provider => Some(Duration::ZERO),
+                        // It cannot come back, so there is no round to slow down.
+                        Some(_) if *cause == NotSent::AccountLimit => Some(Duration::ZERO),
                         Some(_) => pause(None),
                         None => wait_for(*cause, *retry_after),
                     },

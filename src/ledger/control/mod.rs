@@ -11,6 +11,7 @@ pub mod lookup_failures;
 pub mod pace;
 pub mod pauses;
 pub mod rate_limits;
+mod recovery;
 pub mod refusals;
 mod route_profiles;
 pub mod routes;

@@ -13,6 +13,7 @@ mod avoidance;
 mod pauses;
 mod refusals;
 pub mod route_monitor;
+mod stand_in;
 mod state;
 
 use std::collections::HashMap;
@@ -227,6 +228,10 @@ impl Breakers {
             }
             (Ok(true), BreakerTransition::Recovered { .. }) => {
                 tracing::info!(provider = %name, "provider is available again");
+                if let Err(error) = Box::pin(self.ledger.wake_retries(name)).await {
+                    self.metrics.ledger_errors.inc();
+                    tracing::warn!(provider = %name, %error, "cannot wake its retries; they keep their schedule");
+                }
             }
             (Ok(true), BreakerTransition::Tripped { trip, pause }) => {
                 let (why, seconds) = (detail(outcome), pause.as_secs());

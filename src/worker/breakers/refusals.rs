@@ -68,9 +68,14 @@ impl Breakers {
         gate: &Gate<'_>,
         provider: &Provider,
         permit: BreakerPermit,
-        outcome: Outcome,
+        mut outcome: Outcome,
     ) -> Outcome {
         let (channel, notification) = (gate.channel, gate.notification);
+        if provider.is_account_limit(&outcome)
+            && Box::pin(self.record_account_limit(gate, provider)).await
+        {
+            outcome = Outcome::not_sent(NotSent::AccountLimit, describe(&outcome).0.to_owned());
+        }
         // A replay may get a stored acceptance, which says nothing about the account as it is now.
         if matches!(outcome, Outcome::Accepted { already: false, .. }) && gate.path != Path::Replay
         {
