@@ -23,10 +23,10 @@ use crate::worker::gate::Gate;
 
 /// What can be known of a row only with its attachments.
 #[derive(Default)]
-struct Rendered {
+struct Rendered<'c> {
     request: Option<Request>,
-    /// See [`Case::has_spare`].
-    has_spare: bool,
+    /// The other providers that its resend may use while they are healthy.
+    spares: Vec<&'c Provider>,
 }
 
 impl Resolver {
@@ -55,13 +55,16 @@ impl Resolver {
         row: &StaleRow,
         channel: &Channel,
         lease: &Lease,
-        Rendered { request, has_spare }: Rendered,
+        Rendered { request, spares }: Rendered<'_>,
         gate: &mut Gate<'_>,
     ) -> Result<(Case, bool), LedgerError> {
         let provider = self.providers.get(&*row.provider);
         let size = total_size(&row.notification.content.attachments);
         let mut case = run_blocking(size, || case(row, channel, provider, request.as_ref()));
-        case.has_spare = has_spare;
+        case.has_spare = spares
+            .iter()
+            .any(|spare| self.breakers.is_healthy(spare, Some(&row.notification)));
+        case.has_recovered = self.has_recovered(row, &spares);
         case.provider_is_failing =
             provider.is_some_and(|own| !self.breakers.is_healthy(own, Some(&row.notification)));
         // Only a replay needs it, and it may hold memory for attachments.
@@ -111,6 +114,10 @@ impl Resolver {
                     is_quota_read = true;
                     continue;
                 }
+                (Verdict::Wait { .. }, ..) if !lease.dry_run => {
+                    self.await_recovery(row, &case, &spares).await?;
+                    return Ok((case, requested));
+                }
                 _ => return Ok((case, requested)),
             };
             case.evidence = gathered;
@@ -128,12 +135,12 @@ impl Resolver {
     }
 
     /// [`Resolver::request`] with the row's attachments, if a request can be built.
-    async fn load_request(
+    async fn load_request<'c>(
         &self,
         row: &StaleRow,
-        channel: &Channel,
+        channel: &'c Channel,
         since: Instant,
-    ) -> Result<Rendered, LoadError> {
+    ) -> Result<Rendered<'c>, LoadError> {
         let provider = self.providers.get(&*row.provider);
         let Some(provider) = provider.filter(|_| row.undecodable.is_none()) else {
             return Ok(Rendered::default());
@@ -146,19 +153,25 @@ impl Resolver {
             .await?;
         let size = total_size(attachments);
         let message = Message::new(channel, &notification, row.generation);
-        let has_spare = channel.policy == Policy::AtLeastOnce
-            && channel.providers.iter().any(|spare| {
-                spare.name != provider.name
+        let may_move = channel.policy == Policy::AtLeastOnce && !row.is_pinned;
+        let spares = channel
+            .providers
+            .iter()
+            .filter(|spare| {
+                may_move
+                    && spare.name != provider.name
                     && spare.serves(&notification)
-                    && self.breakers.is_healthy(spare, Some(&notification))
+                    && !row.refused_by.iter().any(|name| **name == *spare.name)
+                    && !self.breakers.is_route_avoided(spare, &notification)
                     && run_blocking(size, || spare.request(&message).is_ok())
-            });
+            })
+            .collect();
         let request = self
             .request(row, &notification, channel, provider, since)
             .await?;
         let request =
             request.map(|request| memory.transfer(&mut notification.content.attachments, request));
-        Ok(Rendered { request, has_spare })
+        Ok(Rendered { request, spares })
     }
 
     /// The request with the claimed bytes, even after a configuration change, if the provider would deduplicate it.
@@ -266,6 +279,7 @@ fn case(
             .map(|left| left.saturating_add(row.doubt_age)),
         has_spare: false,
         provider_is_failing: false,
+        has_recovered: false,
         replay_exhausted: row.replay_exhausted,
         empty_reads: row.empty_reads,
         checks: row.checks,

@@ -42,6 +42,7 @@ mod lookup;
 mod queue;
 mod reclassify;
 pub mod reconcile;
+mod recovery;
 mod replay;
 mod report;
 mod scheduler;

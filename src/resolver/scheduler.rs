@@ -147,6 +147,7 @@ impl Scheduler {
             .ledger
             .grant_lease_grace(&resolver.watched(), WORKER_GRACE)
             .await?;
+        resolver.wake_recovered().await?;
         resolver.ledger.prune_lookup_failures().await?;
         let mut report = self.report.lock();
         report.reclassified += reclassified;

@@ -247,6 +247,10 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
         }
         Verdict::Requeue { new_key: false } => RESENT_ON_ABSENCE.into(),
         Verdict::Requeue { new_key: true } => format!("{RESENT_ON_ABSENCE} under a new key"),
+        Verdict::SendAgain { .. } if case.has_recovered && case.recovery_delay().is_some() => format!(
+            "not settled, and a provider accepts messages again, so {} sends it again: a possible duplicate",
+            case.policy
+        ),
         Verdict::SendAgain { .. } if case.is_overdue() => format!(
             "not settled within its deadline of {}{}, so {} sends it again: a possible duplicate",
             rounded_duration(case.deadline().unwrap_or_default()),

@@ -11,7 +11,7 @@ use crate::domain::change::Change;
 use crate::domain::evidence::capability::ReceiptSupport;
 use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::message::segments::segments;
-use crate::domain::phase::IllegalTransition;
+use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::policy::Policy;
 use crate::domain::send::choice::Candidates;
 use crate::domain::send::outcome::{NotSent, Outcome, describe, label};
@@ -65,9 +65,11 @@ pub(super) async fn finish(
         reason,
         address: notification.to.clone(),
     });
-    // The resolver must see new doubt by its deadline.
-    if decided.requested && !claim.in_doubt && channel.policy == Policy::AtLeastOnce {
-        let lifetime = expires.map(|end| end.saturating_duration_since(Instant::now()));
+    // The resolver must see doubt by its deadline.
+    if decided.to == Phase::Sending && channel.policy == Policy::AtLeastOnce {
+        let lifetime = expires
+            .filter(|_| !claim.in_doubt)
+            .map(|end| end.saturating_duration_since(Instant::now()));
         decided.wait = decided
             .wait
             .min(channel.resends.deadline(lifetime).or(decided.wait));

@@ -337,6 +337,7 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
         lifetime: None,
         has_spare: scenario.fails_over,
         provider_is_failing: false,
+        has_recovered: false,
         controls: ControlResult::None,
         older_key_in_doubt: takeover.older_key_in_doubt,
         sends_left: takeover.sends < scenario.max_sends,

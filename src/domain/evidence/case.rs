@@ -80,6 +80,8 @@ pub struct Case {
     pub has_spare: bool,
     /// Its provider is unavailable or avoided, or has failed this pass's replay.
     pub provider_is_failing: bool,
+    /// A provider that its resend may use has accepted a request that began after this row's last one.
+    pub has_recovered: bool,
     /// The request was replayed, and another replay would give the same result.
     pub replay_exhausted: bool,
     /// Settled lookups by recipient that found nothing, before this pass. For a log by reference, 1 keeps
@@ -146,8 +148,8 @@ impl Case {
             }
     }
 
-    /// The `doubt_age` at which it is resent without evidence. `resend.within` hastens only the first resend, so that an
-    /// outage does not use up the others. One that would miss the expiry waits half of the remaining lifetime.
+    /// The `doubt_age` at which it is resent without evidence. `resend.within` hastens further resends only after a
+    /// recovery, so that an outage does not use them up.
     #[must_use]
     pub fn deadline(&self) -> Option<Duration> {
         if !self.may_be_doubled() || self.in_gap {
@@ -156,13 +158,31 @@ impl Case {
         if self.possible_duplicates == 0 {
             return self.resends.deadline(self.lifetime);
         }
-        let end = self.lifetime?;
         // Replays must not postpone it. Where they are possible, each resend starts a send key.
         let since_resend = match self.capability.dedupe.window() {
             Some(_) => self.key_age,
             None => self.last_request_age,
         };
         let last_resend = self.doubt_age.saturating_sub(since_resend);
+        self.recovery_delay()
+            .filter(|_| self.has_recovered)
+            .map(|delay| last_resend.saturating_add(delay))
+            .into_iter()
+            .chain(self.deadline_by_expiry(last_resend))
+            .min()
+    }
+
+    /// The time from a resend to the next once it [has recovered](Case::has_recovered). `None` if that changes nothing.
+    #[must_use]
+    pub fn recovery_delay(&self) -> Option<Duration> {
+        let is_further = self.possible_duplicates > 0 && self.may_be_doubled() && !self.in_gap;
+        let within = self.resends.within.filter(|_| is_further)?;
+        Some(within.max(self.resends.pause(self.possible_duplicates)))
+    }
+
+    /// A further resend that would miss the expiry waits half of the remaining lifetime.
+    fn deadline_by_expiry(&self, last_resend: Duration) -> Option<Duration> {
+        let end = self.lifetime?;
         // No earlier than without a deadline, if that is in time: the resends then outlast the same outages.
         let usual = (0..=self.possible_duplicates)
             .map(|before| self.usual_resend(before))

@@ -172,3 +172,30 @@ fn failed_replays_do_not_postpone_a_later_resend() {
     };
     assert_eq!(decide(&case), Verdict::SendAgain { new_key: true });
 }
+
+#[test]
+fn after_a_recovery_a_further_resend_waits_for_the_setting_its_pause_and_a_lookup() {
+    // In seconds. The pauses are 60 and 360, and a failed lookup asks for 900.
+    for (has_recovered, copies, within, since_resend, expected) in [
+        (false, 1, Some(20), 100, wait(900)),
+        (true, 1, None, 100, wait(900)),
+        (true, 1, Some(20), 50, wait(10)),
+        (true, 1, Some(20), 60, COUNTED),
+        (true, 1, Some(90), 60, wait(30)),
+        (true, 2, Some(20), 60, wait(300)),
+        (true, 3, Some(20), 400, wait(900)),
+    ] {
+        let mut case = Case {
+            has_recovered,
+            possible_duplicates: copies,
+            last_request_age: since_resend * SECOND,
+            ..aged(500, Dedupe::None, FUZZY, failed_lookup(900))
+        };
+        case.resends.within = within.map(Duration::from_secs);
+        assert_eq!(decide(&case), expected, "{case:?}");
+        case.evidence = Evidence::None;
+        assert_eq!(decide(&case), Verdict::LookUp);
+        case.in_gap = true;
+        assert_eq!(case.recovery_delay(), None);
+    }
+}

@@ -60,6 +60,7 @@ fn case(policy: Policy, dedupe: Dedupe, look_up: Lookup, evidence: Evidence) -> 
         lifetime: None,
         has_spare: false,
         provider_is_failing: false,
+        has_recovered: false,
         replay_exhausted: false,
         empty_reads: 0,
         checks: 0,

@@ -67,6 +67,12 @@ pub struct StaleRow {
     pub expires_in: Option<Duration>,
     /// The recipient is on the suppression list that the row's channel obeys.
     pub suppressed: bool,
+    /// Its resends may not leave its provider.
+    pub is_pinned: bool,
+    /// The providers that have refused this message rather than the account.
+    pub refused_by: Vec<String>,
+    /// The providers that have accepted a request which began after `last_request_at`.
+    pub accepting: Vec<String>,
 }
 
 /// A channel that a resolver handles, and the suppression list that applies to it.
@@ -313,6 +319,10 @@ async fn take(
                 (select scope from scoped where notification_id = n.id),
                 (select scope from request_scope r where r.notification_id = n.id and r.generation = n.generation)
             ) as scope,
+            (select true from pinned_resend where notification_id = n.id) is true as "is_pinned!",
+            array(select r.provider from refusal r
+                where notification_id = n.id and (not names_account or strikes > 0)) as "refused_by!",
+            array(select a.provider from last_acceptance a where requested_at > n.last_request_at) as "accepting!",
             s.kind is not null as "suppressed!"
         "#,
         &names as &[&str],
@@ -371,6 +381,9 @@ async fn take(
             delivery: row.delivery,
             expires_in: row.expires_in.map(age),
             suppressed: row.suppressed,
+            is_pinned: row.is_pinned,
+            refused_by: row.refused_by,
+            accepting: row.accepting,
         })
         .collect())
 }

@@ -210,6 +210,7 @@ fn decide(
         lifetime: situation.expires_after,
         has_spare: false,
         provider_is_failing: false,
+        has_recovered: false,
         replay_exhausted: false,
         other_scope: false,
         hidden_by: None,

@@ -27,8 +27,10 @@ use self::avoidance::AvoidanceCache;
 use self::refusals::AcceptanceBuffer;
 pub use self::state::BreakerPermit;
 use self::state::{BreakerState, BreakerTransition, Trip};
+use crate::domain::message::notification::Notification;
 use crate::domain::recipient::destination::in_range;
 use crate::domain::send::breaker::{Availability, HealthSignal, TripCause, health_signal};
+use crate::domain::send::choice::Candidate;
 use crate::domain::send::outcome::{NotSent, Outcome, label};
 use crate::domain::send::schedule::Schedule;
 use crate::domain::stored_text::{RUN_DETAIL, response_status};
@@ -91,6 +93,17 @@ impl Breakers {
             (Availability::Available, Duration::ZERO),
             BreakerState::availability,
         )
+    }
+
+    /// A provider as it is now for this notification, or for any. Omits refusals and trials.
+    #[must_use]
+    pub fn candidate(&self, provider: &Provider, notification: Option<&Notification>) -> Candidate {
+        Candidate {
+            availability: self.availability(provider).0,
+            penalty: self.penalty(provider, notification),
+            serves: notification.is_none_or(|it| provider.serves(it)),
+            ..Candidate::HEALTHY
+        }
     }
 
     /// The minimum remaining time of a channel's pause, if it is paused.
