@@ -127,6 +127,7 @@ impl Resolver {
     /// Updates what may change while evidence is gathered.
     fn refresh(&self, case: &mut Case, gate: &Gate<'_>, lease: &Lease) {
         case.since_read = lease.since.elapsed();
+        case.overtaken = gate.is_overtaken();
         case.paused = self.breakers.channel_paused(&gate.channel.name).is_some()
             || gate.window_wait().is_some();
         if let Some(phase) = gate.check().err().and_then(|b| final_phase(b.cause)) {
@@ -257,6 +258,7 @@ fn case(
         failing_for: Duration::ZERO,
         expired: false,
         superseded: false,
+        overtaken: false,
         suppressed: false,
         paused: false,
         // A worker that is lost before it records the hash has made no request, so any bytes may use the key.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::domain::change::Change;
 use crate::domain::evidence::controls::{AbsenceTrust, ControlResult};
 use crate::domain::evidence::resolve::{Case, Evidence, Verdict};
+use crate::domain::gate::OVERTAKEN;
 use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::policy::Policy;
 use crate::domain::send::outcome::{
@@ -112,7 +113,10 @@ pub(super) fn as_move(
         | Verdict::Replay
         | Verdict::LookUp => change,
     };
-    Ok(change.note("resolver", "decision", description.to_owned()))
+    // Findings count what the ledger closes as closed on purpose, as after a producer's cancellation.
+    let is_closed = case.overtaken && *verdict == Verdict::Unconfirmed;
+    let actor = if is_closed { "ledger" } else { "resolver" };
+    Ok(change.note(actor, "decision", description.to_owned()))
 }
 
 /// The history message: the evidence and the decision.
@@ -238,6 +242,7 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
         }
         Verdict::Failed => "proved not sent, and no attempts are left: failed".into(),
         Verdict::Expired => "proved not sent, and expired by now".into(),
+        Verdict::Superseded if case.overtaken => format!("proved not sent, and superseded, since {OVERTAKEN}"),
         Verdict::Superseded => "proved not sent, and superseded by a newer notification in its stream".into(),
         Verdict::Suppressed if matches!(case.evidence, Evidence::Replay(_)) => {
             "the provider never accepted it, suppressed".into()
@@ -261,6 +266,9 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
             "cannot be settled, so {} sends it again: a possible duplicate",
             case.policy
         ),
+        Verdict::Wait { pause, .. } if case.overtaken => {
+            format!("not sent again, since {OVERTAKEN}; next check in {}", rounded_duration(*pause))
+        }
         Verdict::Wait { pause, .. } if case.paused && !case.lookup_failed() => format!(
             "nothing is sent while the channel is paused or its send window is closed, next check in {}",
             rounded_duration(*pause)
@@ -296,6 +304,9 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
             "cannot be settled, so {} parks it for an operator",
             case.policy
         ),
+        Verdict::Unconfirmed if case.overtaken => {
+            format!("not sent again, since {OVERTAKEN}; the first request may have sent it")
+        }
         Verdict::Unconfirmed if case.superseded && !case.expired => {
             "not sent again, since its stream has a newer notification; the first request may have sent it"
                 .into()

@@ -36,6 +36,8 @@ const MAX_PAUSES_AGE: Duration = Duration::from_secs(2);
 enum Step {
     /// Reads the category's list and the clock, which a claim does not.
     ReadFacts,
+    /// For `resend.latest_only`.
+    FindNewer,
     ReserveText,
     /// Applies `per_recipient` and `budget`, and reads all facts.
     ApplyLimits,
@@ -44,8 +46,9 @@ enum Step {
 
 /// A notification that one step blocks uses up nothing of the later ones. The snapshot is last, so that it is fresh
 /// however long the others took.
-const STEPS: [Step; 4] = [
+const STEPS: [Step; 5] = [
     Step::ReadFacts,
+    Step::FindNewer,
     Step::ReserveText,
     Step::ApplyLimits,
     Step::RefreshSnapshot,
@@ -103,6 +106,7 @@ impl Gate<'_> {
         let facts = Facts {
             expired: self.expires.is_some_and(|end| end <= now),
             superseded: snapshot.superseded && self.channel.ordering.is_some(),
+            overtaken: self.is_overtaken(),
             suppressed: snapshot.suppressed,
             not_in_only_to: not_in_only_to(self.channel, self.notification),
             region_fault: region_fault(self.channel, self.notification),
@@ -133,6 +137,11 @@ impl Gate<'_> {
         self.run(Step::ReadFacts).await
     }
 
+    /// Whether `resend.latest_only` was found to block it.
+    pub fn is_overtaken(&self) -> bool {
+        matches!(self.snapshot.overtaken, Some((true, _)))
+    }
+
     /// Reads whether `per_recipient` blocks it, and reserves nothing.
     pub async fn inspect_recipient_quota(&mut self) -> Result<(), LedgerError> {
         if let Some(quota) = self.channel.limits.per_recipient
@@ -150,6 +159,9 @@ impl Gate<'_> {
     pub async fn inspect(&mut self) -> Result<(), LedgerError> {
         if self.lacks_facts() {
             self.run(Step::ReadFacts).await?;
+        }
+        if self.needs(Step::FindNewer) {
+            self.run(Step::FindNewer).await?;
         }
         if self.channel.same_text_within.is_some()
             && let Some(sent) = self.ledger.find_same_text(self.notification).await?
@@ -184,6 +196,15 @@ impl Gate<'_> {
     fn needs(&self, step: Step) -> bool {
         match step {
             Step::ReadFacts => self.lacks_facts() && !self.can_read_with_limits(),
+            Step::FindNewer => {
+                // A resend after proved absence follows a claim and a takeover.
+                let is_first =
+                    matches!(self.path, Path::FirstClaim | Path::DueClaim) && self.attempt <= 2;
+                let is_old = |(_, at): (bool, Instant)| at.elapsed() > MAX_SNAPSHOT_AGE;
+                self.channel.resends.latest_only
+                    && !is_first
+                    && self.snapshot.overtaken.is_none_or(is_old)
+            }
             Step::ReserveText => {
                 self.channel.same_text_within.is_some()
                     && self.snapshot.same_text == SameText::Unreserved
@@ -222,6 +243,12 @@ impl Gate<'_> {
 
     async fn run(&mut self, step: Step) -> Result<(), LedgerError> {
         let (ledger, channel, notification) = (self.ledger, self.channel, self.notification);
+        if step == Step::FindNewer {
+            let (within, read_at) = (channel.expires_after.unwrap_or_default(), Instant::now());
+            let found = ledger.is_overtaken(notification.id, within, self.path == Path::Replay);
+            self.snapshot.overtaken = Some((found.await?, read_at));
+            return Ok(());
+        }
         if step == Step::ReserveText {
             // The request may wait for the limiter for as long as the lease lasts.
             let duration = channel.same_text_within.unwrap_or_default() + channel.lease;

@@ -326,6 +326,7 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
         failing_for: ticks(RESOLVE_WITHIN),
         expired: false,
         superseded: false,
+        overtaken: false,
         suppressed: false,
         paused: state.paused > 0 && !scenario.mutated(Mutation::ReplaySkipsTheGate),
         request_unchanged: takeover.request == Some(rendered(scenario, state, takeover)),

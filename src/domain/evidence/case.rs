@@ -49,6 +49,8 @@ pub struct Case {
     pub expired: bool,
     /// A newer notification of its stream was claimed, so it must not be sent.
     pub superseded: bool,
+    /// `resend.latest_only` stopped it before it expired.
+    pub overtaken: bool,
     /// A guard of the [gate](crate::domain::gate) suppresses it.
     pub suppressed: bool,
     /// The channel is paused, or its send window is closed: no request may be made now.
@@ -256,6 +258,6 @@ impl Case {
 
     /// Whether no further request may be made, whatever the evidence.
     pub(super) fn is_over(&self) -> bool {
-        self.expired || self.superseded || self.suppressed
+        self.expired || self.superseded || self.overtaken || self.suppressed
     }
 }

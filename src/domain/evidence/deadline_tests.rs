@@ -199,3 +199,21 @@ fn after_a_recovery_a_further_resend_waits_for_the_setting_its_pause_and_a_looku
         assert_eq!(case.recovery_delay(), None);
     }
 }
+
+#[test]
+fn an_overtaken_message_is_neither_replayed_nor_resent_and_never_counts_as_expired() {
+    for expired in [false, true] {
+        for (dedupe, log, evidence, expected) in [
+            (REPLAY, Lookup::None, Evidence::None, Verdict::Unconfirmed),
+            (REPLAY, EXACT, Evidence::None, Verdict::LookUp),
+            (Dedupe::None, EXACT, ABSENT, Verdict::Superseded),
+        ] {
+            let case = Case {
+                overtaken: true,
+                expired,
+                ..aged(3600, dedupe, log, evidence)
+            };
+            assert_eq!(decide(&case), expected, "{case:?}");
+        }
+    }
+}

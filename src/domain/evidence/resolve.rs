@@ -38,7 +38,7 @@ pub enum Verdict {
     Failed,
     /// `expired`: proved absent, and too old to be sent now.
     Expired,
-    /// `superseded`: proved absent, and a newer one of its stream was taken.
+    /// `superseded`: proved absent, and a newer one of its stream was taken, or has overtaken it.
     Superseded,
     /// `suppressed`: proved absent, and the recipient is suppressed.
     Suppressed,
@@ -274,9 +274,9 @@ fn unproved_absent(case: &Case, backoff: Duration) -> Verdict {
 /// Rows 7 and 14.
 fn proved_absent(case: &Case) -> Verdict {
     let receipt_within = case.capability.receipts.settle_within().unwrap_or_default();
-    if case.expired {
+    if case.expired && !case.overtaken {
         Verdict::Expired // 14, settled
-    } else if case.superseded {
+    } else if case.superseded || case.overtaken {
         Verdict::Superseded // 14, settled
     } else if case.suppressed {
         Verdict::Suppressed // 14, settled

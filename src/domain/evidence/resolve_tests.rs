@@ -45,6 +45,7 @@ fn case(policy: Policy, dedupe: Dedupe, look_up: Lookup, evidence: Evidence) -> 
         failing_for: Duration::ZERO,
         expired: false,
         superseded: false,
+        overtaken: false,
         suppressed: false,
         paused: false,
         request_unchanged: true,

@@ -46,6 +46,10 @@ pub struct Guard {
 /// Why `only_to` blocks a notification.
 pub const NOT_IN_ONLY_TO: &str = "`only_to` of this channel does not name the recipient";
 
+/// Why `resend.latest_only` blocks a resend or replay.
+pub const OVERTAKEN: &str =
+    "a provider has accepted a newer message to this recipient (`resend.latest_only`)";
+
 /// The first guard that blocks decides, so those that end a notification precede those that delay it.
 pub const GUARDS: &[Guard] = &[
     Guard {
@@ -59,6 +63,12 @@ pub const GUARDS: &[Guard] = &[
         paths: ALL,
         ends_as: Some(Phase::Superseded),
         blocks: |facts| when(facts.superseded, "its stream has a newer notification"),
+    },
+    Guard {
+        cause: NotSent::Superseded,
+        paths: ALL,
+        ends_as: Some(Phase::Superseded),
+        blocks: |facts| when(facts.overtaken, OVERTAKEN),
     },
     Guard {
         cause: NotSent::Suppressed,
@@ -177,6 +187,8 @@ pub struct Facts<'a> {
     pub expired: bool,
     /// A newer notification of its stream was claimed.
     pub superseded: bool,
+    /// The request would be an automatic resend or a replay, and `resend.latest_only` forbids that by now.
+    pub overtaken: bool,
     /// The recipient is on the suppression list that the channel obeys.
     pub suppressed: bool,
     /// The channel has an `only_to` that excludes the recipient.

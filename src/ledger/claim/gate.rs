@@ -3,10 +3,12 @@
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
+use uuid::Uuid;
 
 use super::content::hash;
 use super::quota::{BudgetCharge, RecipientQuota};
 use crate::domain::message::notification::Notification;
+use crate::domain::stored_text::CONTENT_SHOWN;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// The ledger's facts about one notification.
@@ -18,6 +20,8 @@ pub struct Snapshot {
     pub suppressed: bool,
     /// A newer notification of its stream was claimed.
     pub superseded: bool,
+    /// For channels with `resend.latest_only`: [`Ledger::is_overtaken`], and a moment before it was read.
+    pub overtaken: Option<(bool, Instant)>,
     /// A moment before the pauses were read. A claim does not read them.
     pub pauses_read_at: Option<Instant>,
     /// An operator has paused the channel.
@@ -57,6 +61,7 @@ impl Snapshot {
             read_at,
             suppressed: false,
             superseded: false,
+            overtaken: None,
             pauses_read_at: None,
             channel_paused: false,
             provider_paused: false,
@@ -72,6 +77,7 @@ impl Snapshot {
     pub fn update(&mut self, newer: Self) {
         *self = Self {
             same_text: std::mem::replace(&mut self.same_text, SameText::Unreserved),
+            overtaken: self.overtaken,
             recipient_quota: newer.recipient_quota.or(self.recipient_quota),
             budget: match newer.budget == BudgetState::Uncharged {
                 true => self.budget,
@@ -98,6 +104,38 @@ pub enum SameText {
 }
 
 impl Ledger {
+    /// Whether this notification's next request would be a replay or an automatic resend, although a provider has
+    /// accepted a newer one of its channel to its recipient. No index has the recipient, so only those count that
+    /// arrived `within` this time after it.
+    pub async fn is_overtaken(
+        &self,
+        id: Uuid,
+        within: Duration,
+        is_replay: bool,
+    ) -> Result<bool, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select exists (
+                select from notification newer
+                where newer.accepted_at > due and newer.accepted_at <= due + make_interval(secs => $2)
+                    and newer.channel = own.channel and newer.recipient = own.recipient and newer.phase = 'sent'
+                    and (newer.delivery in ('undelivered', 'bounced')) is not true
+                    -- One that had expired by then was lost, not overtaken.
+                    and (newer.settled_at > own.expires_at) is not true) as "overtaken!"
+             from notification own, greatest(own.accepted_at, own.send_at) as due
+             where own.id = $1 and own.recipient <> no_recipient() and ($3 or own.phase = 'sent' or (
+                -- A claim is an automatic resend if the resolver, and no operator since, has queued it.
+                select actor = 'resolver' from history
+                where notification_id = $1
+                    and (actor = 'resolver' or event = 'person' and not starts_with(detail, $4))
+                order by id desc limit 1))"#,
+            id,
+            seconds(within),
+            is_replay,
+            CONTENT_SHOWN,
+        );
+        Ok(self.fetch_optional(query).await?.unwrap_or_default())
+    }
+
     /// The [`SameText::Sent`] that [`Ledger::reserve_text`] would return, if any. Writes nothing.
     pub async fn find_same_text(
         &self,

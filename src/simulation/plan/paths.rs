@@ -194,6 +194,7 @@ fn decide(
         failing_for: Duration::ZERO,
         expired: false,
         superseded: false,
+        overtaken: false,
         suppressed: false,
         paused: false,
         request_unchanged: true,
