@@ -29,8 +29,8 @@ use crate::reconnect::retry;
 use crate::resolver::Resolver;
 use crate::resolver::reconcile::Reconciler;
 use crate::telemetry::metrics::Metrics;
-use crate::worker::breakers::Breakers;
 use crate::worker::breakers::route_monitor::RouteMonitor;
+use crate::worker::breakers::{Breakers, needs_watch};
 use crate::worker::limiter::Limiters;
 use crate::worker::templates;
 
@@ -151,7 +151,7 @@ impl RunningProcess {
         self.spawn_background(breakers.clone().keep_polling(self.background_stop.clone()));
         if is_worker || roles.contains(&Role::Resolver) {
             let providers = self.config.providers.iter();
-            for provider in providers.filter(|it| self.config.names.has_spare(&it.name)) {
+            for provider in providers.filter(|it| needs_watch(&self.config, it)) {
                 let (client, stop) = (self.client.clone(), self.background_stop.clone());
                 self.spawn_background(breakers.clone().watch(provider.clone(), client, stop));
             }

@@ -51,7 +51,7 @@ impl Gate<'_> {
                 Box::pin(self.wait_for(provider, limiter, reservation, upload, deadline)).await?
             }
         };
-        let breaker = self.breakers.permit(provider, self.notification.id).await;
+        let breaker = self.breakers.permit(self, provider).await;
         let breaker = breaker.ok_or_else(|| provider_unavailable(Duration::ZERO))?;
         self.pass().await?;
         Ok(Admission {

@@ -178,7 +178,10 @@ async fn pass(
                 .candidates(ledger, &channel.name, &unavailable())
                 .await?
         }
-        Some(since) => match ledger.least_tried(&channel.name, &unavailable()).await? {
+        Some(since) => match ledger
+            .least_tried(&channel.name, &unavailable(), lane.probes_need_expiry())
+            .await?
+        {
             Some((id, tries)) if may_probe(tries, since.elapsed()) => Some(vec![id]),
             Some(_) | None => return Ok(false),
         },

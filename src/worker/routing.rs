@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::lane::Lane;
 use crate::domain::message::notification::Notification;
-use crate::domain::send::avoidance::trial_delay;
+use crate::domain::send::avoidance::{is_risky_probe, trial_delay};
 use crate::domain::send::breaker::Availability;
 use crate::domain::send::choice::{Candidate, Candidates, Choice};
 use crate::ledger::transition::due::DueRow;
@@ -39,7 +39,11 @@ impl Lane {
             Some(index) => Route::Probe(index),
             None => {
                 let each = self.channel.providers.iter();
-                let waits = each.map(|provider| self.breakers.availability(provider).1);
+                let waits = each.map(|provider| {
+                    self.breakers
+                        .availability_for(&self.channel.name, provider)
+                        .1
+                });
                 Route::Unavailable(waits.min().unwrap_or(Duration::MAX))
             }
         }
@@ -49,8 +53,12 @@ impl Lane {
     #[must_use]
     pub fn availabilities(&self) -> Vec<Availability> {
         let each = self.channel.providers.iter();
-        each.map(|provider| self.breakers.availability(provider).0)
-            .collect()
+        each.map(|provider| {
+            self.breakers
+                .availability_for(&self.channel.name, provider)
+                .0
+        })
+        .collect()
     }
 
     /// The channel's providers for this notification, or for any. Omits refusals and trials.
@@ -58,10 +66,11 @@ impl Lane {
     pub fn candidates(&self, notification: Option<&Notification>) -> Vec<Candidate> {
         let each = self.channel.providers.iter();
         each.map(|provider| Candidate {
-            availability: self.breakers.availability(provider).0,
-            penalty: self.breakers.penalty(provider, notification),
-            serves: notification.is_none_or(|it| provider.serves(it)),
-            ..Candidate::HEALTHY
+            availability: self
+                .breakers
+                .availability_for(&self.channel.name, provider)
+                .0,
+            ..self.breakers.candidate(provider, notification)
         })
         .collect()
     }
@@ -85,6 +94,16 @@ impl Lane {
         let each = self.channel.providers.iter().zip(self.availabilities());
         let unavailable = each.filter(|(_, it)| *it == Availability::Unavailable);
         unavailable.map(|(provider, _)| &*provider.name).collect()
+    }
+
+    /// Whether only the channel's messages with an expiry may probe one of its providers now.
+    pub(super) fn probes_need_expiry(&self) -> bool {
+        is_risky_probe(self.channel.policy, false)
+            && self
+                .channel
+                .providers
+                .iter()
+                .any(|it| self.breakers.withholds_probes(it))
     }
 
     pub(super) fn has_responding_provider(&self) -> bool {

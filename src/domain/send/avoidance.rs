@@ -38,6 +38,10 @@ const MAX_WAIT: Duration = Duration::from_secs(600);
 const MIN_TEST_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_TEST_INTERVAL: Duration = Duration::from_secs(60);
 
+/// While a provider's test fails, the time between probes that an outage would park. They continue, because the test
+/// may be all that fails.
+const RISKY_PROBE_INTERVAL: Duration = Duration::from_secs(600);
+
 /// The [penalty](ProviderRecord::penalty) of an avoided provider that may be tried again.
 pub const TRIAL_PENALTY: u32 = 1;
 
@@ -49,6 +53,13 @@ pub fn trial_delay(policy: Policy, deadline: Option<Duration>) -> Duration {
         Policy::AtLeastOnce => MAX_WAIT / 4,
         Policy::AtMostOnce => MAX_WAIT / 2,
     }
+}
+
+/// Whether a message should rather wait than probe a provider whose test fails: doubt would park it, and waiting loses
+/// nothing.
+#[must_use]
+pub fn is_risky_probe(policy: Policy, expires: bool) -> bool {
+    policy == Policy::AtMostOnce && !expires
 }
 
 /// Whether the provider's error or timeout has left a request in doubt.
@@ -113,6 +124,8 @@ pub enum ProviderEvent {
         delay: Duration,
         lease: Duration,
     },
+    /// A process takes the [risky probe](is_risky_probe), if it is due.
+    RiskyProbeStarted,
     /// An operator ends the avoidance.
     Ended,
 }
@@ -142,6 +155,8 @@ pub struct Avoidance {
     next_test: DateTime<Utc>,
     /// The end of the lease of the trial in flight.
     next_trial: DateTime<Utc>,
+    /// Set while its test fails: when the next [risky probe](is_risky_probe) is due.
+    pub next_risky_probe: Option<DateTime<Utc>>,
 }
 
 impl Avoidance {
@@ -165,6 +180,8 @@ impl Avoidance {
             self.trials_from = self.trials_from.max(now + interval * 5 / 2);
         }
         (self.responds, self.next_test) = (passed, now + interval);
+        self.next_risky_probe =
+            (!passed).then(|| self.next_risky_probe.unwrap_or(now + RISKY_PROBE_INTERVAL));
     }
 }
 
@@ -214,6 +231,11 @@ impl ProviderRecord {
             {
                 avoidance.next_trial = now + lease;
             }
+            (ProviderEvent::RiskyProbeStarted, Some(avoidance))
+                if avoidance.next_risky_probe.is_some_and(|due| due <= now) =>
+            {
+                avoidance.next_risky_probe = Some(now + RISKY_PROBE_INTERVAL);
+            }
             (ProviderEvent::Ended, Some(_)) => self.end_avoidance(now),
             (_, _) => {}
         }
@@ -234,6 +256,7 @@ impl ProviderRecord {
             trials_from: now + wait.min(MAX_WAIT),
             next_test: now,
             next_trial: now,
+            next_risky_probe: None,
         });
     }
 

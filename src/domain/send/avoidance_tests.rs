@@ -192,3 +192,29 @@ fn each_failed_trial_lengthens_the_wait_and_at_most_once_returns_last() {
     assert_eq!(record.after(Served(5), at(now)).avoidance, None);
     assert_eq!(record.after(TestPassed, at(now + 600)).avoidance, None);
 }
+
+#[test]
+fn risky_probes_are_ten_minutes_apart_for_as_long_as_the_test_fails() {
+    let at = |seconds| DateTime::UNIX_EPOCH + Duration::from_secs(seconds);
+    let mut record = ProviderRecord::default();
+    for (seconds, event, next) in [
+        (0, ProviderEvent::Failed(2), None),
+        (1, ProviderEvent::TestFailed, Some(601)),
+        (60, ProviderEvent::TestFailed, Some(601)),
+        (600, ProviderEvent::RiskyProbeStarted, Some(601)),
+        (610, ProviderEvent::RiskyProbeStarted, Some(1210)),
+        (611, ProviderEvent::Failed(2), Some(1210)),
+        (620, ProviderEvent::TestPassed, None),
+    ] {
+        record = record.after(event, at(seconds));
+        assert_eq!(
+            record.avoidance.unwrap().next_risky_probe,
+            next.map(at),
+            "{seconds}"
+        );
+    }
+    assert!(is_risky_probe(Policy::AtMostOnce, false));
+    assert!(
+        !is_risky_probe(Policy::AtMostOnce, true) && !is_risky_probe(Policy::AtLeastOnce, false)
+    );
+}

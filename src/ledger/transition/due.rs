@@ -359,6 +359,7 @@ impl Ledger {
         &self,
         channel: &str,
         unavailable: &[&str],
+        prefers_expiring: bool,
     ) -> Result<Option<(Uuid, u32)>, LedgerError> {
         let query = sqlx::query!(
             r#"with run as (
@@ -373,13 +374,14 @@ impl Ledger {
                 union all
                 (select * from due where exists (select from run) order by due_at desc limit 1000)
              ) candidates
-             order by coalesce(expires_at <= now(), false),
+             order by coalesce(expires_at <= now(), false), $3 and expires_at is null,
                 case when exists (select from run)
                     then (content_fingerprint(content) in (select fingerprint from run))::int + random() end,
                 attempt, due_at
              limit 1"#,
             channel,
             unavailable as &[&str],
+            prefers_expiring,
         );
         let row = self.fetch_optional(query).await?;
         Ok(row.map(|row| (row.id, count(row.attempt))))

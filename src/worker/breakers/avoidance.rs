@@ -11,16 +11,17 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{Breakers, POLL_INTERVAL, PROBE_MARGIN};
+use crate::config::Config;
 use crate::domain::message::notification::Notification;
 use crate::domain::recipient::destination;
-use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord, RequestTally};
+use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord, RequestTally, is_risky_probe};
 use crate::domain::send::breaker::Availability;
 use crate::domain::send::outcome::Outcome;
 use crate::domain::send::route::CountryRoute;
 use crate::ledger::control::routes::{AvoidedRoute, FailingProvider};
 use crate::lock::Mutex;
-use crate::provider::Provider;
 use crate::provider::client::Client;
+use crate::provider::{Provider, Request};
 
 /// The penalty of a route that receipts blame. It is the highest, because only some channels resend what it loses.
 const ROUTE_PENALTY: u32 = u32::MAX;
@@ -63,14 +64,14 @@ impl AvoidanceCache {
             .insert(provider.clone(), (current, Instant::now()));
         let was_avoided = before.is_some_and(|(it, _)| it.record.avoidance.is_some());
         if is_avoided && !was_avoided {
-            tracing::warn!(%provider, "provider is avoided, because its requests end in doubt: channels prefer a healthy spare");
+            tracing::warn!(%provider, "provider is avoided, because its requests end in doubt: channels prefer a healthy spare, if they have one");
         } else if was_avoided && !is_avoided {
             tracing::info!(%provider, "provider is no longer avoided");
         }
     }
 
     /// A provider's record, and the database's clock if there is a record.
-    fn record(&self, provider: &Provider) -> (ProviderRecord, DateTime<Utc>) {
+    pub(super) fn record(&self, provider: &Provider) -> (ProviderRecord, DateTime<Utc>) {
         let records = self.records.lock();
         let known = records.get(&*provider.name);
         known
@@ -133,8 +134,8 @@ impl Breakers {
             .await
     }
 
-    /// Counts the requests to a provider that has a spare. The task that it returns shares them, and tests the provider
-    /// while it is avoided.
+    /// Counts the requests to a provider that [needs it](needs_watch). The task that it returns shares them, and tests
+    /// the provider while it is avoided.
     pub fn watch(
         self: Arc<Self>,
         provider: Provider,
@@ -187,7 +188,7 @@ impl Breakers {
     }
 
     /// Returns whether the event changed the ledger's record. One that cannot be written is dropped: others will follow.
-    async fn share(&self, provider: &Provider, event: ProviderEvent) -> bool {
+    pub(super) async fn share(&self, provider: &Provider, event: ProviderEvent) -> bool {
         let (known, now) = self.avoidance.record(provider);
         if known.after(event, now) == known || self.ledger.is_unavailable() {
             return false;
@@ -207,17 +208,32 @@ impl Breakers {
     }
 }
 
+/// Whether a provider's failures can change anything: it has a spare, or its test can save at-most-once a probe.
+#[must_use]
+pub fn needs_watch(config: &Config, provider: &Provider) -> bool {
+    let has_test = provider.adapter.transport().is_some() || test_request(provider).is_some();
+    let has_risky_probes = config.channels.iter().any(|channel| {
+        is_risky_probe(channel.policy, channel.expires_after.is_some())
+            && channel.providers.iter().any(|it| it.name == provider.name)
+    });
+    config.names.has_spare(&provider.name) || (has_test && has_risky_probes)
+}
+
+fn test_request(provider: &Provider) -> Option<Request> {
+    // That of an `http` provider reaches only its token server.
+    provider
+        .current_adapter()
+        .credentials_test()
+        .filter(|_| provider.kind() != Some("http"))
+}
+
 /// Makes a request that sends nothing. A provider that has none passes.
 async fn responds(provider: &Provider, client: &Client) -> bool {
     let (adapter, limit) = (provider.current_adapter(), provider.request_timeout);
     if let Some(transport) = adapter.transport() {
         return matches!(timeout(limit, transport.test(&[])).await, Ok(Ok(())));
     }
-    // That of an `http` provider reaches only its token server.
-    let Some(request) = adapter
-        .credentials_test()
-        .filter(|_| provider.kind() != Some("http"))
-    else {
+    let Some(request) = test_request(provider) else {
         return true;
     };
     let response = client.exchange(request, limit).await;

@@ -11,6 +11,7 @@
 
 mod avoidance;
 mod pauses;
+mod probes;
 mod refusals;
 pub mod route_monitor;
 mod stand_in;
@@ -24,6 +25,8 @@ use futures_util::FutureExt;
 use tokio_util::sync::CancellationToken;
 
 use self::avoidance::AvoidanceCache;
+pub use self::avoidance::needs_watch;
+use self::probes::WithheldProbes;
 use self::refusals::AcceptanceBuffer;
 pub use self::state::BreakerPermit;
 use self::state::{BreakerState, BreakerTransition, Trip};
@@ -63,6 +66,7 @@ pub struct Breakers {
     avoidance: AvoidanceCache,
     pauses_read_at: Mutex<Option<Instant>>,
     acceptances: AcceptanceBuffer,
+    withheld: WithheldProbes,
 }
 
 impl Breakers {
@@ -78,6 +82,7 @@ impl Breakers {
             avoidance: AvoidanceCache::default(),
             pauses_read_at: Mutex::default(),
             acceptances: AcceptanceBuffer::default(),
+            withheld: Mutex::default(),
         }
     }
 

@@ -9,9 +9,8 @@ use uuid::Uuid;
 
 use super::{BreakerPermit, Breakers};
 use crate::domain::gate::Path;
-use crate::domain::send::attribution::{Attribution, Hint, attribute, probe_delay, signature};
+use crate::domain::send::attribution::{Attribution, Hint, attribute, signature};
 use crate::domain::send::avoidance::is_failure;
-use crate::domain::send::breaker::Availability;
 use crate::domain::send::outcome::{NotSent, Outcome, describe};
 use crate::ledger::LedgerError;
 use crate::lock::Mutex;
@@ -49,19 +48,6 @@ impl AcceptanceBuffer {
 }
 
 impl Breakers {
-    /// Permits one request now. `None` if the provider is unavailable or another task is probing it. A notification
-    /// that resembles a run of refusals lets others probe first.
-    pub async fn permit(&self, provider: &Provider, id: Uuid) -> Option<BreakerPermit> {
-        if self.availability(provider).0 == Availability::ProbeDue
-            && let Ok(Some(candidate)) =
-                Box::pin(self.ledger.probe_candidate(id, &provider.name)).await
-            && candidate.due_for < probe_delay(candidate.same_channel, candidate.same_content)
-        {
-            return None;
-        }
-        self.take_permit(provider).await
-    }
-
     /// Attributes a refusal, and records the outcome of a permitted request. Returns the outcome to decide with.
     pub(crate) async fn record_request(
         &self,
