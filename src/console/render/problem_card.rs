@@ -5,6 +5,7 @@ use serde::Serialize;
 use super::links;
 use crate::domain::health::acknowledgement::ACKNOWLEDGEABLE;
 use crate::domain::health::{FindingCode, Level};
+use crate::domain::send::breaker::TripCause;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ops::status::findings::HealthFinding;
 use crate::ops::status::overdue::IN_QUEUE;
@@ -86,9 +87,10 @@ impl From<HealthFinding> for StatusProblem {
 }
 
 fn button(finding: &HealthFinding) -> Option<ProblemButton> {
-    let (label, path) = match (finding.code, finding.level) {
+    let cause = finding.cause.as_deref().and_then(TripCause::from_name);
+    let (label, path) = match (finding.code, cause.is_some_and(TripCause::needs_probe)) {
         (FindingCode::Paused, _) => ("Resume", "/resume"),
-        (FindingCode::ProviderUnavailable, Level::Critical) => ("Test now", "/test"),
+        (FindingCode::ProviderUnavailable, true) => ("Test now", "/test"),
         (FindingCode::ProviderAvoided, _) => ("Use again", "/test"),
         (_, _) => return None,
     };

@@ -10,6 +10,7 @@ use crate::ledger::control::breakers::UnavailableProvider;
 use crate::ledger::control::pauses::{Pause, PauseTarget};
 use crate::ledger::event::EventBacklog;
 use crate::ledger::quarantine::review::HeldMessages;
+use crate::ledger::status::channel_stats::ChannelCounts;
 use crate::ledger::status::waiting::capped;
 use crate::ops::workers::crash_loops;
 use crate::output::format::{self, number};
@@ -44,12 +45,22 @@ impl StatusSnapshot {
         provider: &UnavailableProvider,
     ) -> HealthFinding {
         let name = format::name(&provider.provider);
-        let (level, command) = match provider.cause.needs_probe() {
-            true => (Critical, format!("nuncio providers try {name}")),
-            false => (
-                Warning,
-                format!("nuncio list --phase queued --provider {name}"),
-            ),
+        let command = if provider.cause.needs_probe() {
+            format!("nuncio providers try {name}")
+        } else {
+            format!("nuncio list --phase queued --provider {name}")
+        };
+        let holds_messages = names.channel_providers.iter().any(|(channel, providers)| {
+            providers.contains(&provider.provider)
+                && !providers
+                    .iter()
+                    .any(|it| self.outages.is_healthy(channel, it))
+                && !self.is_idle(channel)
+        });
+        let level = if provider.cause.needs_probe() && holds_messages {
+            Critical
+        } else {
+            Warning
         };
         let (count, blocked) = self.blocked_by(names, PauseTarget::Provider, &provider.provider);
         let (code, headline) = (
@@ -64,6 +75,23 @@ impl StatusSnapshot {
             total: count,
             ..HealthFinding::with_times(code, level, headline, details, command)
         }
+    }
+
+    /// Whether a channel is known to have no message waiting or in doubt.
+    fn is_idle(&self, channel: &str) -> bool {
+        let is_empty = |it: &ChannelCounts| {
+            it.waiting + it.in_line + it.in_flight + it.in_doubt + it.retrying + it.parked == 0
+        };
+        self.channels
+            .iter()
+            .any(|it| it.channel == channel && is_empty(it))
+            && !self
+                .health
+                .failed_requests
+                .iter()
+                .any(|it| it.channel == channel && it.retrying > 0)
+            && self.queues.error.is_none()
+            && self.queues.waiting(channel).unwrap_or_default() == 0
     }
 
     fn paused(&self, names: &ConfiguredNames, pause: &Pause) -> HealthFinding {
@@ -171,5 +199,65 @@ fn late_events(waiting: &EventBacklog) -> HealthFinding {
         count: waiting.events.unsigned_abs(),
         total: waiting.events.unsigned_abs(),
         ..HealthFinding::new(FindingCode::EventsLate, Warning, text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use chrono::DateTime;
+
+    use super::*;
+    use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord};
+    use crate::domain::send::breaker::TripCause;
+    use crate::ledger::control::routes::FailingProvider;
+
+    #[test]
+    fn an_unavailable_provider_is_critical_only_while_messages_have_no_healthy_one() {
+        let now = DateTime::UNIX_EPOCH;
+        let down = UnavailableProvider {
+            provider: "down".into(),
+            cause: TripCause::Failing,
+            detail: String::new(),
+            since: now,
+            times: 1,
+            pause_left: Duration::ZERO,
+            probe_left: Duration::ZERO,
+            now,
+        };
+        for (providers, waiting, in_doubt, broker_error, expected) in [
+            ("up down", 1, 1, None, Warning),
+            ("avoided", 1, 1, None, Warning),
+            ("avoided down", 1, 0, None, Critical),
+            ("down", 0, 1, None, Critical),
+            ("down", 0, 0, None, Warning),
+            ("down", 0, 0, Some("unreachable"), Critical),
+        ] {
+            let listed = providers.split(' ').map(str::to_owned).collect();
+            let names = ConfiguredNames {
+                channel_providers: [("sms".into(), listed)].into(),
+                ..ConfiguredNames::default()
+            };
+            let mut status = StatusSnapshot::default();
+            status.queues.error = broker_error.map(str::to_owned);
+            status.channels.push(ChannelCounts {
+                channel: "sms".into(),
+                waiting,
+                in_doubt,
+                ..ChannelCounts::default()
+            });
+            status.outages.unavailable.push(down.clone());
+            status.outages.failing.push(FailingProvider {
+                provider: "avoided".into(),
+                record: ProviderRecord::default().after(ProviderEvent::Failed(2), now),
+                now,
+            });
+            assert_eq!(
+                status.unavailable(&names, &down).level,
+                expected,
+                "{providers}"
+            );
+        }
     }
 }

@@ -63,6 +63,20 @@ impl Outages {
         (self.pauses.iter()).find(|pause| pause.part == part && pause.name == name)
     }
 
+    /// Whether a provider takes all of a channel's messages, at worst slowly.
+    pub(super) fn is_healthy(&self, channel: &str, name: &str) -> bool {
+        self.pause(PauseTarget::Provider, name).is_none()
+            && !self.provider(name).is_some_and(|it| it.cause.needs_probe())
+            && !self
+                .failing
+                .iter()
+                .any(|it| it.provider == name && it.record.avoidance.is_some())
+            && !self
+                .avoided_routes
+                .iter()
+                .any(|it| it.route.provider == name && it.route.channel == channel)
+    }
+
     /// What stops a channel. Throttling does not: it only slows the channel down.
     pub(super) fn stop_of(
         &self,
