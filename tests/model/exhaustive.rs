@@ -196,6 +196,7 @@ fn every_property_holds_with_failover() {
     assert_all_hold(scenarios(|scenario| {
         (scenario.dedupe != Deduplication::Tombstone).then_some(Scenario {
             fails_over: true,
+            has_limited_spare: true,
             redeliveries: 0,
             ..scenario
         })
@@ -212,6 +213,7 @@ fn every_property_holds_with_a_deadline_alone_and_with_a_spare_beside_the_previo
                     fails_over,
                     is_upgrading: fails_over,
                     may_pause: !fails_over,
+                    may_recover: !fails_over,
                     max_sends: 3,
                     redeliveries: 0,
                     ..scenario
@@ -244,12 +246,13 @@ fn every_property_holds_when_the_channel_may_move_to_another_provider() {
 }
 
 #[test]
-fn every_property_holds_with_opt_outs_and_pauses() {
+fn every_property_holds_with_opt_outs_pauses_and_newer_messages() {
     assert_all_hold(scenarios(|scenario| {
         (scenario.dedupe != Deduplication::Tombstone && scenario.log != Log::ByRecipient).then_some(
             Scenario {
                 may_opt_out: true,
                 may_pause: true,
+                may_be_overtaken: true,
                 redeliveries: 0,
                 ..scenario
             },

@@ -4,8 +4,9 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 
 use crate::check::find_counterexample;
 use crate::properties::{
-    AT_MOST_ONE, BOUNDED, BY_DEADLINE, CLAIMED, COUNTED, GATED, IN_TIME, LEGAL, NO_EFFECT,
-    NOTHING_VANISHES, ONE_BODY, ONE_OWNER, ONE_PROVIDER, PROOF_KEPT, TERMINATES, UNCLASSIFIED,
+    AT_MOST_ONE, BOUNDED, BY_DEADLINE, CLAIMED, COUNTED, GATED, IN_TIME, LATEST_ONLY, LEGAL,
+    NO_EFFECT, NOTHING_VANISHES, ONE_BODY, ONE_OWNER, ONE_PROVIDER, PROOF_KEPT, TERMINATES,
+    UNCLASSIFIED, UNSENT_HAS_REASON,
 };
 use crate::scenario::{Deduplication, Log, LogFault, Mutation, Scenario};
 
@@ -333,4 +334,49 @@ fn detects_a_lost_row_treated_as_new() {
         ..NO_EVIDENCE
     };
     assert_detected(Mutation::LostRowIsNew, scenario, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_a_spare_whose_account_limit_ends_the_message() {
+    let scenario = Scenario {
+        fails_over: true,
+        has_limited_spare: true,
+        ..AT_LEAST_ONCE
+    };
+    assert_detected(Mutation::AccountLimitIsFinal, scenario, UNSENT_HAS_REASON);
+}
+
+#[test]
+fn detects_a_recovery_that_hastens_nothing_or_ends_a_lease() {
+    for (mutation, dedupe, property) in [
+        (
+            Mutation::RecoveryIsIgnored,
+            Deduplication::Nothing,
+            BY_DEADLINE,
+        ),
+        (Mutation::RecoveryEndsALease, Deduplication::Replay, CLAIMED),
+    ] {
+        let scenario = Scenario {
+            deadline: Some(1),
+            may_recover: true,
+            max_sends: 3,
+            redeliveries: 0,
+            ..Scenario::new(AtLeastOnce, dedupe, Log::ByRecipient)
+        };
+        assert_detected(mutation, scenario, property);
+    }
+}
+
+#[test]
+fn detects_a_resend_or_replay_of_an_overtaken_message() {
+    for (mutation, scenario) in [
+        (Mutation::ClaimSkipsTheGate, AT_LEAST_ONCE),
+        (Mutation::ReplaySkipsTheGate, REPLAY),
+    ] {
+        let scenario = Scenario {
+            may_be_overtaken: true,
+            ..scenario
+        };
+        assert_detected(mutation, scenario, LATEST_ONLY);
+    }
 }

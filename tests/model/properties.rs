@@ -28,13 +28,14 @@ pub const LEGAL: &str = "every transition is legal, and every row satisfies the 
 pub const CLAIMED: &str = "no request goes out without a committed claim that covers it";
 pub const IN_TIME: &str = "no request goes out for an expired message";
 pub const GATED: &str = "no request starts after an opt-out or during a pause";
+pub const LATEST_ONLY: &str =
+    "no resend in doubt or replay starts after a newer message was accepted";
 pub const NOT_IN_DOUBT: &str =
     "at-most-once: no worker sends in doubt, unless an operator requested it";
 pub const ONE_BODY: &str = "a send key never carries two bodies";
 pub const ONE_PROVIDER: &str =
     "at most one of a channel's providers sends the message, unless the copy is counted";
-pub const BY_DEADLINE: &str =
-    "at-least-once: the first resend waits for no evidence beyond the deadline";
+pub const BY_DEADLINE: &str = "at-least-once: the first resend, and any after a recovery, waits for no evidence beyond the deadline";
 pub const NOTHING_VANISHES: &str = "a message is in the queue, held by a worker, or in the ledger";
 pub const TERMINATES: &str = "every behaviour ends with the row final or parked";
 /// A reachability check, which shows that the invariants do not hold vacuously.
@@ -90,6 +91,7 @@ pub fn all() -> Vec<Property<Protocol>> {
         always(IN_TIME, |_, s| !s.history.late_request),
         always(BY_DEADLINE, |_, s| !s.history.late_resend),
         always(GATED, |_, s| !s.history.blocked_request),
+        always(LATEST_ONLY, |_, s| !s.history.overtaken_request),
         always(NOT_IN_DOUBT, |_, s| !s.history.sent_in_doubt),
         always(ONE_BODY, |m, s| {
             !s.provider.mismatch || resends_after_restore(m, s)
@@ -122,7 +124,9 @@ fn has_valid_reason(scenario: &Scenario, state: &State) -> bool {
         Phase::Failed => exhausted || state.provider.refuses(),
         Phase::Expired => state.expired,
         Phase::Cancelled => state.history.closed,
-        Phase::Unconfirmed => state.expired || state.opted_out || state.history.closed,
+        Phase::Unconfirmed => {
+            state.expired || state.opted_out || state.overtaken || state.history.closed
+        }
         Phase::Parked => {
             exhausted
                 || row.possible_duplicates >= scenario.max_possible_duplicates
@@ -133,7 +137,7 @@ fn has_valid_reason(scenario: &Scenario, state: &State) -> bool {
                 || (scenario.may_move && row.provider != state.provider_in_use(scenario))
         }
         Phase::Suppressed => state.opted_out,
-        Phase::Superseded => false,
+        Phase::Superseded => state.overtaken,
     }
 }
 

@@ -1,10 +1,11 @@
 //! The provider, or both providers if the channel has two: stored idempotency keys, delivered messages and possible
 //! responses.
 
+use nuncio::domain::send::choice::{Candidate, Candidates};
 use nuncio::domain::send::outcome::{Blame, Doubt, LookupResult, NotSent, Outcome};
 
 use crate::scenario::{
-    Assumption, Deduplication, Log, MAX_TRANSIT, MAX_TRANSIT_ABANDONED, Scenario,
+    Assumption, Deduplication, Log, MAX_TRANSIT, MAX_TRANSIT_ABANDONED, Mutation, Scenario,
 };
 
 /// A request in transit or being processed by the provider.
@@ -217,6 +218,16 @@ impl Provider {
                     all.push((failed, error, 1));
                 }
             }
+        }
+        if scenario.has_limited_spare
+            && Candidates(&[Candidate::HEALTHY; 2]).is_stand_in(flight.at.into())
+        {
+            let observed = if scenario.mutated(Mutation::AccountLimitIsFinal) {
+                Observed::Refused
+            } else {
+                Observed::NotSent(NotSent::AccountLimit)
+            };
+            all.push((self.clone(), observed, 1));
         }
         if scenario.unclassified {
             for mut provider in [refused.refusing(), accepted] {

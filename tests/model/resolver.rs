@@ -226,16 +226,23 @@ fn decided(steps: &Steps<'_>, index: usize, takeover: &Takeover, change: Change)
     let attempt = takeover.attempt;
     let mut next = with_state(steps, index, Resolver::Writing { attempt, change });
     let scenario = steps.scenario;
+    let is_first = takeover.possible_duplicates == 0;
     let is_hastened = scenario.policy == Policy::AtLeastOnce
         && (scenario.fails_over || scenario.dedupe == Deduplication::Nothing)
-        && takeover.possible_duplicates == 0
+        && (is_first || next.recovered)
+        && takeover.possible_duplicates < scenario.max_possible_duplicates
         && takeover.sends < scenario.max_sends
         && !(takeover.is_released || next.expired || next.paused > 0 || change.requested);
     if let Some(deadline) = scenario
         .deadline
         .filter(|_| is_hastened && change.to == Phase::Sending)
     {
-        next.history.late_resend |= takeover.doubt_age + change.wait.map_or(0, in_ticks) > deadline;
+        let age = if is_first {
+            takeover.doubt_age
+        } else {
+            takeover.last_request_age
+        };
+        next.history.late_resend |= age + change.wait.map_or(0, in_ticks) > deadline;
     }
     next
 }
@@ -326,7 +333,7 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
         failing_for: ticks(RESOLVE_WITHIN),
         expired: false,
         superseded: false,
-        overtaken: false,
+        overtaken: state.overtaken && !scenario.mutated(Mutation::ReplaySkipsTheGate),
         suppressed: false,
         paused: state.paused > 0 && !scenario.mutated(Mutation::ReplaySkipsTheGate),
         request_unchanged: takeover.request == Some(rendered(scenario, state, takeover)),
@@ -338,7 +345,7 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
         lifetime: None,
         has_spare: scenario.fails_over,
         provider_is_failing: false,
-        has_recovered: false,
+        has_recovered: state.recovered && !scenario.mutated(Mutation::RecoveryIsIgnored),
         controls: ControlResult::None,
         older_key_in_doubt: takeover.older_key_in_doubt,
         sends_left: takeover.sends < scenario.max_sends,

@@ -61,6 +61,8 @@ pub struct Row {
     pub repeated: bool,
     /// A worker has requeued its resend: `checks` is not 0.
     pub is_routed: bool,
+    /// A resolver has written a wait that a recovery may end: see `recovery_wait`.
+    pub awaits_recovery: bool,
 }
 
 /// The snapshot that a takeover reads.
@@ -117,6 +119,7 @@ impl Row {
             proved: false,
             repeated: false,
             is_routed: false,
+            awaits_recovery: false,
         }
     }
 
@@ -195,6 +198,7 @@ impl Row {
         }
         self.owner = 0;
         self.phase = Phase::Sending;
+        self.awaits_recovery = false;
         self.lease = Lease::Other;
         self.starts_window = false;
         let doubt = *self.doubt.get_or_insert(InDoubt {
@@ -263,6 +267,10 @@ impl Row {
             }),
         };
         self.source = change.source;
+        self.awaits_recovery = scenario.may_recover
+            && self.possible_duplicates > 0
+            && change.checked
+            && change.to == Phase::Sending;
         self.is_routed = scenario.fails_over && change.checked && change.to == Phase::Queued;
         self.sends = self.sends.wrapping_sub(u8::from(change.uncounted));
         if change.requested {

@@ -134,6 +134,9 @@ pub enum Mutation {
     NoClosingControl,
     NoLaterControlNeeded,
     ScopeIsIgnored,
+    AccountLimitIsFinal,
+    RecoveryIsIgnored,
+    RecoveryEndsALease,
 }
 
 /// One configuration of the model.
@@ -170,6 +173,12 @@ pub struct Scenario {
     pub fails_over: bool,
     /// `resend.within`.
     pub deadline: Option<u8>,
+    /// The spare may refuse the message for its account's limits.
+    pub has_limited_spare: bool,
+    /// After a resend, the provider may accept other messages again.
+    pub may_recover: bool,
+    /// With `resend.latest_only`, a provider may accept a newer message to the recipient.
+    pub may_be_overtaken: bool,
     /// Any claim or takeover may be by a process of 0.3.0, which knows no deadline and moves no resend.
     pub is_upgrading: bool,
     /// Some of the provider's responses match no rule.
@@ -209,6 +218,9 @@ impl Scenario {
             may_move: false,
             fails_over: false,
             deadline: None,
+            has_limited_spare: false,
+            may_recover: false,
+            may_be_overtaken: false,
             is_upgrading: false,
             unclassified: false,
             reliable_evidence: false,
@@ -410,6 +422,9 @@ impl fmt::Display for Scenario {
             (", provider may change", self.may_move),
             (", two providers", self.fails_over),
             (", deadline", self.deadline.is_some()),
+            (", limited spare", self.has_limited_spare),
+            (", recovery", self.may_recover),
+            (", newer message", self.may_be_overtaken),
             (", beside 0.3.0", self.is_upgrading),
             (", log forgets", self.retention.is_some()),
             (", log misbehaves", self.log_fault.is_some()),

@@ -25,6 +25,8 @@ pub struct History {
     pub late_resend: bool,
     /// A request started after an opt-out, or during a pause.
     pub blocked_request: bool,
+    /// A resend or replay started after a newer message was accepted.
+    pub overtaken_request: bool,
     /// Possible duplicates that were counted, and lost in the restore.
     pub lost_count: u8,
     /// Under at-most-once, a worker sent in doubt without an operator's request.
@@ -52,6 +54,9 @@ pub struct State {
     pub bytes: u8,
     pub expired: bool,
     pub opted_out: bool,
+    pub overtaken: bool,
+    /// The provider accepts other messages from now on.
+    pub recovered: bool,
     /// Ticks until the pause ends.
     pub paused: u8,
     pub backup: Backup,
@@ -75,6 +80,8 @@ impl State {
             bytes: 0,
             expired: false,
             opted_out: false,
+            overtaken: false,
+            recovered: false,
             paused: 0,
             backup: Backup::NotTaken,
             tokens: 0,
@@ -158,7 +165,7 @@ impl State {
         let flights = 2 * self.provider.orphans.len() - begun;
         let operator = u32::from(self.operator != Operator::Idle);
         [
-            u32::from(budgets),
+            u32::from(budgets) + u32::from(!self.recovered),
             u32::from(u8::MAX - attempt),
             10 * u32::from(self.queue) + steps + operator,
             u32::from(self.row.is_some_and(|row| row.lease == Lease::Claim)),
@@ -216,6 +223,8 @@ impl State {
             row.phase == Phase::Sending && row.attempt == attempt && row.due >= timeout
         });
         self.history.unclaimed_request |= !claimed;
+        self.history.overtaken_request |=
+            self.overtaken && self.row.is_some_and(|row| row.doubt.is_some());
         self.history.late_request |= self.expired;
         self.history.blocked_request |= self.opted_out || self.paused > 0;
     }

@@ -6,7 +6,7 @@ use nuncio::domain::change::Change;
 use nuncio::domain::phase::Phase;
 
 use crate::provider::Observed;
-use crate::scenario::{Assumption, PAUSE, Scenario};
+use crate::scenario::{Assumption, Mutation, PAUSE, Scenario};
 use crate::state::State;
 use crate::{operator, resolver, restore, worker};
 
@@ -156,6 +156,14 @@ impl<'a> Steps<'a> {
             next.opted_out = true;
             self.add("recipient", "opts out", 1, next);
         }
+        if scenario.may_be_overtaken && !self.state.overtaken {
+            let mut next = self.now();
+            next.overtaken = true;
+            self.add("provider", "accepts a newer message", 1, next);
+        }
+        if scenario.may_recover && !self.state.recovered {
+            self.recover();
+        }
         if scenario.may_pause && self.state.paused == 0 && !self.state.is_terminal() {
             let mut next = self.now();
             next.paused = PAUSE;
@@ -174,6 +182,20 @@ impl<'a> Steps<'a> {
             next.provider = provider;
             self.add("provider", "loses its keys", 1, next);
         }
+    }
+
+    /// Also wakes the row, as `Ledger::wake_resends` does.
+    fn recover(&mut self) {
+        let mut next = self.now();
+        let Some(row) = &mut next.row else { return };
+        if row.phase != Phase::Sending || row.possible_duplicates == 0 || row.last_request <= 0 {
+            return;
+        }
+        if row.awaits_recovery || self.scenario.mutated(Mutation::RecoveryEndsALease) {
+            row.due = 0;
+        }
+        next.recovered = true;
+        self.add("provider", "accepts other messages", 0, next);
     }
 
     /// Abandoned requests that still arrive.

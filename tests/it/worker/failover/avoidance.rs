@@ -19,7 +19,7 @@ use crate::harness::{Channel, Supports, World, wait_until};
 use crate::providers::fake::{Fake, Reply};
 
 const END_WAIT: &str = "update failing_provider set record = jsonb_set(record, '{avoidance,trials_from}', to_jsonb(now()))";
-const TEST_NOW: &str = "update failing_provider set record = jsonb_set(record, '{avoidance,next_test}', to_jsonb(now()))";
+pub(super) const TEST_NOW: &str = "update failing_provider set record = jsonb_set(record, '{avoidance,next_test}', to_jsonb(now()))";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_failures_move_all_workers_and_only_messages_with_a_deadline_try_the_provider_again() {

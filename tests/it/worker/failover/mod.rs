@@ -3,9 +3,12 @@
 mod avoidance;
 mod breaker;
 mod delivery_resends;
+mod latest_only;
+mod recovery;
 mod refusals;
 mod replays;
 mod requests;
 mod resends;
 mod routes;
 mod routing;
+mod stand_in;

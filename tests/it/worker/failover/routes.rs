@@ -81,7 +81,7 @@ async fn avoid_first_provider(world: &World) {
     execute(world, insert).await;
 }
 
-fn at_least_once(mut config: Config) -> Config {
+pub(super) fn at_least_once(mut config: Config) -> Config {
     config.whole = Some(config.toml().replace("at-most-once", "at-least-once"));
     config
 }

@@ -1,0 +1,128 @@
+//! A spare whose account may not send a message returns it to the provider that was skipped.
+
+use nuncio::domain::phase::Phase::{Failed, Queued, Sent};
+use nuncio::domain::send::attribution::RUN_LENGTH;
+use nuncio::domain::send::avoidance::ProviderEvent;
+use serde_json::json;
+
+use super::breaker::make_unavailable;
+use super::refusals::{config, twilio};
+use super::routes::{american, at_least_once, execute, ledger, message, send};
+use crate::harness::{World, wait_until};
+use crate::providers::fake::{Fake, Reply};
+
+const TRIAL_ACCOUNT: u32 = 21608;
+const INVALID_NUMBER: u32 = 21211;
+
+/// A Twilio whose log is down, and which fails this many messages before it accepts the rest.
+async fn failing_at_first(failures: usize) -> Fake {
+    Fake::serve(move |state, request| {
+        if request.method == "GET" {
+            return Reply::text(502, "bad gateway");
+        }
+        let sid = state.accept("", "", json!(null));
+        if state.accepted.len() <= failures {
+            Reply::text(502, "bad gateway")
+        } else {
+            Reply::json(201, json!({ "sid": sid }))
+        }
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_avoided_provider_gets_what_a_trial_account_refuses_and_after_a_run_gets_it_first() {
+    for (code, expected) in [
+        (INVALID_NUMBER, (Failed, "p1", 1)),
+        (TRIAL_ACCOUNT, (Sent, "p0", 2)),
+    ] {
+        let world = World::new().await;
+        let config = config(
+            &world,
+            &[&failing_at_first(0).await, &twilio(code, |_| true).await],
+        );
+        let (ledger, publisher) = (ledger(&world), world.publisher(&config).await);
+        ledger.migrate().await.unwrap();
+        ledger
+            .record_provider_event("p0", ProviderEvent::Failed(2))
+            .await
+            .unwrap();
+        let _worker = world.start(&config).await;
+        let mut recipients = (0..).map(american);
+        let mut send_next = async || {
+            let to = recipients.next().unwrap();
+            send(&world, &publisher, "offers", message(&to, &to)).await
+        };
+        for _ in 0..RUN_LENGTH {
+            let row = send_next().await;
+            assert_eq!((row.phase, &*row.provider, row.generation), expected);
+        }
+        if code == TRIAL_ACCOUNT {
+            wait_until("the spare is skipped", async || {
+                let row = send_next().await;
+                assert_eq!(row.phase, Sent);
+                (row.attempt == 1).then_some(())
+            })
+            .await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_returns_from_a_trial_account_unpinned_and_is_counted_once() {
+    let world = World::new().await;
+    let (first, spare) = (
+        failing_at_first(1).await,
+        twilio(TRIAL_ACCOUNT, |_| true).await,
+    );
+    let mut config = at_least_once(config(&world, &[&first, &spare]));
+    config.whole = Some(
+        config
+            .toml()
+            .replace("resend = { ", "resend = { within = \"1s\", "),
+    );
+    let publisher = world.publisher(&config).await;
+    let _worker = world.start(&config).await;
+    let row = send(&world, &publisher, "codes", message("k", &american(0))).await;
+    assert_eq!(
+        (
+            row.phase,
+            &*row.provider,
+            row.generation,
+            row.possible_duplicates
+        ),
+        (Sent, "p0", 3, 1)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_returned_message_waits_for_an_unavailable_provider_only_until_that_recovers() {
+    let world = World::new().await;
+    let (first, spare) = (
+        failing_at_first(0).await,
+        twilio(TRIAL_ACCOUNT, |_| true).await,
+    );
+    let mut config = config(&world, &[&first, &spare]);
+    config.whole = Some(
+        config
+            .toml()
+            .replace("first = \"200ms\", longest = \"1s\"", "first = \"1h\""),
+    );
+    let publisher = world.publisher(&config).await;
+    ledger(&world).migrate().await.unwrap();
+    make_unavailable(&world, "p0").await;
+    let worker = world.start(&config).await;
+    publisher.send("codes", "k").await;
+    world
+        .wait_for_row("is returned", "codes", "k", |row| {
+            row.phase == Queued && row.generation == 2
+        })
+        .await;
+    worker.stop().await;
+
+    execute(&world, "update closed_provider set opens_at = now()").await;
+    let _worker = world.start(&config).await;
+    publisher.send("offers", "probe").await;
+    world.wait_until_terminal(2).await;
+    assert_eq!(first.state().accepted.len(), 2);
+}
