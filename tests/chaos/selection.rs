@@ -124,7 +124,7 @@ async fn features(fault: Fault, part: usize, expected: &[&str]) -> Tally {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn resends_at_a_spare_are_counted_when_workers_are_killed() {
-    let tally = features(Fault::Kill, 5, &["LeftInDoubt"]).await;
+    let tally = features(Fault::Kill, 5, &["LeftInDoubt", "AccountLimit"]).await;
     assert!(tally.of("moves in doubt") > 0, "{tally}");
 }
 

@@ -40,8 +40,9 @@ const FACTORS: &[&[&str]] = &[
     &["", "resend-failures"],
     &["", "blind-log", "late-log", "forgetful-log"],
     &["", "several-recipients"],
-    &["", "avoided-route", "refused-sender"],
+    &["", "avoided-route", "refused-sender", "limited-spare"],
     &["", "deadline"],
+    &["", "latest-only"],
 ];
 
 /// Combinations of more than two levels that have had bugs, and one of each way to reach several recipients or a spare.
@@ -143,7 +144,7 @@ pub const EVIDENCE_REGRESSIONS: [&[&str]; 10] = [
 ];
 
 /// Doubt beside a spare, with each kind of evidence, and the deadline without a spare.
-pub const OUTAGES: [&[&str]; 9] = [
+pub const OUTAGES: [&[&str]; 11] = [
     &[
         "at-least-once",
         "two-providers",
@@ -192,6 +193,14 @@ pub const OUTAGES: [&[&str]; 9] = [
     &["at-least-once", "deadline", "receipts", "pause-channel"],
     &["at-most-once", "two-providers", "bulk-resend", "incident"],
     &["at-most-once", "two-providers", "replay", "incident"],
+    &[
+        "at-least-once",
+        "two-providers",
+        "deadline",
+        "limited-spare",
+        "pause-provider",
+    ],
+    &["at-least-once", "fuzzy-log", "late-log", "latest-only"],
 ];
 
 /// Shorter than a pause, so that a timeout which runs during the pause is noticed.
@@ -256,10 +265,14 @@ impl Case {
         self.has("latest") || self.has("strict")
     }
 
-    /// Regions, routes and STOP need an SMS channel. SMTP, copies, attachments and the provider with receipts need email.
+    /// Regions, routes, STOP and the limited spare need an SMS channel. SMTP, copies, attachments and the provider with
+    /// receipts need email.
     pub fn is_sms(&self) -> bool {
         let email_only = ["smtp", "several-recipients", "attachments", "receipts"];
-        (self.has("regions") || self.has("stop-start") || self.has("avoided-route"))
+        (self.has("regions")
+            || self.has("stop-start")
+            || self.has("avoided-route")
+            || self.has("limited-spare"))
             && !email_only.iter().any(|level| self.has(level))
     }
 
@@ -392,6 +405,15 @@ impl Case {
         }
         if self.has("two-providers") {
             channel = channel.fallback(&format!("{name}-fallback"), providers[1]);
+        }
+        // With regions, the spare is the first provider of some messages.
+        if self.has("limited-spare") && self.is_sms() && !self.has_regions() {
+            channel.fallback_service = Some(
+                "kind = \"twilio\"\naccount_sid = \"AC0\"\nsecret = \"secret\"\nrequest_timeout = \"6s\"\n\
+                 settle = \"1s\"\ntest_url = \"http://{address}\"".into());
+        }
+        if self.has("latest-only") && deployment != Deployment::PreviousRelease {
+            channel = channel.setting("resend.latest_only = true\nexpires_after = \"2d\"");
         }
         if self.has("attachments") {
             // Only the first provider's request has the field, so files must not fail over.

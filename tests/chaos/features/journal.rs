@@ -34,7 +34,9 @@ pub enum Fact {
     },
     /// The response to the latest request does not say whether it was sent.
     LeftInDoubt,
-    /// Its first resend was minutes away when the round skipped time.
+    /// The spare refused it for its account's limits.
+    AccountLimit,
+    /// Its first resend, or one after a recovery, was minutes away when the round skipped time.
     AwaitsEvidence,
     /// A worker of the previous release shares the ledger.
     PreviousReleaseStarted,

@@ -66,6 +66,10 @@ impl<'a> Judge<'a> {
                     || message.needs_fallback && !timeline.requests(Some(0)).is_empty(),
                 "request outside regions",
             ),
+            (
+                self.is_resent_when_overtaken(),
+                "resend.latest_only ignored",
+            ),
             (self.is_out_of_order(), "sent after a newer message"),
             (
                 message.send_at.is_some_and(is_early),
@@ -188,6 +192,7 @@ impl<'a> Judge<'a> {
             | Fact::RescheduleStored
             | Fact::Request { .. }
             | Fact::LeftInDoubt
+            | Fact::AccountLimit
             | Fact::PreviousReleaseStarted
             | Fact::MayEnd(_)
             | Fact::Undelivered
@@ -343,14 +348,20 @@ impl<'a> Judge<'a> {
             Phase::Parked => self.own.row.is_on_stuck_list,
             Phase::Queued | Phase::Sending => false,
             Phase::Expired => self.own.message.expires_at.is_some(),
-            Phase::Superseded => self.may_be_superseded(),
+            Phase::Superseded => self.may_be_superseded() || self.may_be_overtaken(),
             Phase::Suppressed => {
                 is_requested && !self.has_opted_in()
                     || self.own.message.is_outside_regions
                     || self.may_be_over_quota()
             }
-            // `max_sends` is out of reach.
-            Phase::Cancelled | Phase::Failed => is_requested,
+            Phase::Cancelled => is_requested,
+            // `max_sends` is out of reach. In the previous release, a spare's limits are final.
+            Phase::Failed => {
+                is_requested
+                    || [Fact::AccountLimit, Fact::PreviousReleaseStarted]
+                        .iter()
+                        .all(|fact| self.own.timeline.first(fact).is_some())
+            }
             Phase::Unconfirmed => {
                 is_requested
                     || Phase::ALL

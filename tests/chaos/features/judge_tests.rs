@@ -456,3 +456,25 @@ fn a_message_for_tomorrow_is_not_settled_today() {
         assert_eq!(judge_outcomes(&[], vec![reminder]), expected);
     }
 }
+
+#[test]
+fn a_limited_spare_may_not_end_a_message_and_a_newer_message_must_stop_its_resend() {
+    assert_eq!(
+        judge(&["limited-spare"], &[(Failed, &[(0, Fact::AccountLimit)])]),
+        "dropped without a rule"
+    );
+    let newer = [(1, Fact::Submitting), (2, COPY), (3, Fact::Reported(Sent))];
+    for (level, resent, expected) in [
+        ("latest-only", 5000, "resend.latest_only ignored"),
+        ("latest-only", 1000, ""),
+        ("deadline", 5000, ""),
+    ] {
+        let old = [
+            (0, Fact::Stored),
+            (0, NO_COPY),
+            (0, Fact::LeftInDoubt),
+            (resent, COPY),
+        ];
+        assert_eq!(judge(&[level], &[(Sent, &old), (Sent, &newer)]), expected);
+    }
+}

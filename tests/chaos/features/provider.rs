@@ -1,6 +1,6 @@
 //! A provider that journals every request by notification, whatever its send key.
 //!
-//! It speaks the sandbox's protocol, and Postmark's for cases with receipts.
+//! It speaks the sandbox's protocol, Postmark's for cases with receipts, and Twilio's as a limited spare.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -93,6 +93,11 @@ impl Provider {
             .route("/log", get(look_up))
             .route("/messages", get(list))
             .route("/messages/outbound", get(look_up))
+            .route(
+                "/2010-04-01/Accounts/AC0/Messages.json",
+                post(refuse_as_trial)
+                    .get(async || Json(json!({ "messages": [], "next_page_uri": null }))),
+            )
             .with_state(self.clone())
     }
 
@@ -264,6 +269,18 @@ impl Provider {
 /// The index of the message of which a record is a copy.
 pub fn message_of(record: &Value) -> usize {
     serde_json::from_value(record["message"].clone()).expect("an index")
+}
+
+/// Its requests have no send key, so the journal cannot tell apart two messages with the same text.
+async fn refuse_as_trial(
+    State(provider): State<Arc<Provider>>,
+    form: String,
+) -> (StatusCode, Json<Value>) {
+    let workload = &provider.workload;
+    let messages = workload.select(|message| form.contains(&message.code));
+    workload.journal.record_each(&messages, &Fact::AccountLimit);
+    let error = json!({ "code": 21608, "message": "The number is unverified" });
+    (StatusCode::BAD_REQUEST, Json(error))
 }
 
 async fn send(

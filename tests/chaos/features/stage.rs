@@ -323,11 +323,13 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Journals the rows in doubt that were never resent, and wait for longer than a lease or a pause explains.
+    /// Journals the rows in doubt that were never resent or whose provider has recovered, and that wait for longer than
+    /// a lease or a pause explains.
     async fn record_long_waits(&self) {
         let waiting = sqlx::query_scalar::<_, Uuid>(
-            "select id from notification
-             where phase = 'sending' and possible_duplicates = 0 and due_at > now() + interval '2 minutes'",
+            "select id from notification left join last_acceptance using (provider)
+             where phase = 'sending' and due_at > now() + interval '2 minutes'
+                and (possible_duplicates = 0 or requested_at > last_request_at)",
         );
         let waiting = waiting.fetch_all(&self.world.database.pool).await;
         let waiting = waiting.expect("the ledger can be read");

@@ -51,6 +51,8 @@ pub struct Channel {
     pub provider: Option<SocketAddr>,
     /// Fallback providers of the same kind, in order, by name and address.
     pub fallbacks: Vec<(String, SocketAddr)>,
+    /// Replaces `service` for the fallback providers.
+    pub fallback_service: Option<String>,
     /// `http`, or `https` where the provider's address speaks TLS.
     pub scheme: &'static str,
     /// `quorum` or `classic`.
@@ -96,6 +98,7 @@ impl Channel {
             retention: "1h".into(),
             provider: None,
             fallbacks: Vec::new(),
+            fallback_service: None,
             scheme: "http",
             queue_type: "quorum",
             more: String::new(),
@@ -314,6 +317,10 @@ impl Config {
             write_provider(&mut toml, channel, &channel.name, own);
             self.write_reports(&mut toml, channel, &channel.name, own);
             for (name, address) in &channel.fallbacks {
+                let channel = &Channel {
+                    service: channel.fallback_service.clone().or(channel.service.clone()),
+                    ..channel.clone()
+                };
                 write_provider(&mut toml, channel, name, *address);
                 self.write_reports(&mut toml, channel, name, *address);
             }

@@ -1,6 +1,8 @@
 //! When a message in doubt is resent, and where.
 
-use super::Judge;
+use nuncio::domain::phase::Phase;
+
+use super::{GRACE, Judge};
 use crate::features::journal::{Fact, Millis};
 
 /// Changes of provider after a request that may have had an effect.
@@ -46,6 +48,50 @@ impl Judge<'_> {
             }
         }
         moves
+    }
+
+    /// Any other message to its recipient may be newer, because a skip of time ages only the rows in doubt.
+    pub(super) fn may_be_overtaken(self) -> bool {
+        self.case.has("latest-only")
+            && self.own.row.was_in_doubt
+            && self.stream().any(|other| {
+                other.message.seq != self.own.message.seq && !other.timeline.copies().is_empty()
+            })
+    }
+
+    /// Whether a request followed its doubt long after a message that is certainly newer was reported as sent.
+    pub(super) fn is_resent_when_overtaken(self) -> bool {
+        let timeline = &self.own.timeline;
+        let exceptions = timeline.times(|fact| {
+            matches!(
+                fact,
+                Fact::Restored { .. }
+                    | Fact::PreviousReleaseStarted
+                    | Fact::Resending
+                    | Fact::Reopening
+            )
+        });
+        if !self.case.has("latest-only")
+            || self.case.has("forget")
+            || self.own.message.send_at.is_some()
+            || !exceptions.is_empty()
+        {
+            return false;
+        }
+        let last = timeline.requests(None).pop();
+        let Some(resent) = last.filter(|at| *at > timeline.first_or_never(&Fact::LeftInDoubt))
+        else {
+            return false;
+        };
+        self.stream()
+            .filter(|other| !other.row.was_in_doubt)
+            .map(|other| &other.timeline)
+            .filter(|other| {
+                other.first(&Fact::Submitting) > Some(timeline.first_or_never(&Fact::Stored))
+            })
+            .filter(|newer| newer.first(&Fact::Undelivered).is_none())
+            .filter_map(|newer| newer.first(&Fact::Reported(Phase::Sent)))
+            .any(|sent| timeline.running_time(sent..resent) > GRACE)
     }
 
     /// Whether a message that waited for evidence at `at` was resent only later. There is no deadline in a gap, in the
