@@ -36,6 +36,10 @@ pub(crate) fn status_lines(row: &Row) -> Vec<RichText> {
             settled("Superseded", ": not sent."),
             match row.behind {
                 true => overtaken(row).into(),
+                false if row.stream.is_none() => {
+                    "A provider accepted a newer message to this recipient (`resend.latest_only`)."
+                        .into()
+                }
                 // The stream may have been pruned.
                 false => "A newer notification of its stream came first.".into(),
             },

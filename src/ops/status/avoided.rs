@@ -52,7 +52,9 @@ fn provider(failing: &FailingProvider) -> Option<HealthFinding> {
 
 fn route(AvoidedRoute { route, until, now }: &AvoidedRoute) -> HealthFinding {
     let details = text![
-        "Receipts show that its sender cannot reach this destination, or that only a spare delivers there promptly. The channel prefers its other providers, if it has any, until ",
+        "Receipts show that its sender cannot reach this destination, or that only a spare delivers there promptly. \
+         Or it is a spare whose account may not send there: a trial, or a country that is not enabled. \
+         The channel prefers its other providers, if it has any, until ",
         RichText::ago(*until, *now),
         ".",
     ];

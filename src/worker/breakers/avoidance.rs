@@ -45,7 +45,7 @@ impl AvoidanceCache {
         for route in routes.iter().filter(|route| !known.contains(route)) {
             tracing::warn!(
                 provider = %route.provider, channel = %route.channel, country = %route.country,
-                "receipts show that this route fails or is late: the channel prefers its other providers, if it has any"
+                "receipts or refusals show that this route fails or is late: the channel prefers its other providers, if it has any"
             );
         }
         *known = routes;

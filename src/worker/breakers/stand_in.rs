@@ -1,7 +1,7 @@
 //! A spare that refuses messages for its account's limits, such as a trial or a country that is not enabled.
 
 use super::Breakers;
-use crate::domain::recipient::country;
+use crate::domain::recipient::destination;
 use crate::domain::send::attribution::Hint;
 use crate::domain::send::choice::{Candidate, Candidates};
 use crate::domain::send::route::CountryRoute;
@@ -40,16 +40,14 @@ impl Breakers {
                 Hint::Route,
             )
             .await?;
-        if let Some(country) = country::of(&notification.to) {
-            let route = CountryRoute {
-                channel: notification.channel.to_string(),
-                provider: provider.name.to_string(),
-                country: country.to_owned(),
-            };
-            self.ledger
-                .record_route_failure(&route, &notification.to)
-                .await?;
-        }
+        let route = CountryRoute {
+            channel: notification.channel.to_string(),
+            provider: provider.name.to_string(),
+            country: destination::of_route(&notification.to).to_owned(),
+        };
+        self.ledger
+            .record_route_failure(&route, &notification.to)
+            .await?;
         Ok(is_stand_in(gate, provider, &refused_by))
     }
 }
