@@ -2,7 +2,7 @@
 
 const order = process.argv[2]
 const notification = {
-  channel: 'sms',
+  channel: 'sms-transactional',
   to: '+442079460018',
   text: `Your order ${order} is on its way.`,
   occurred_at: new Date().toISOString(), // the event's time, the same in every retry

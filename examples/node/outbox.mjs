@@ -15,7 +15,7 @@ try {
     [order],
   )
   await client.query(
-    "select nuncio.send('sms', $1, $2)",
+    "select nuncio.send('sms-transactional', $1, $2)",
     [`order/${order}/shipped`, JSON.stringify(notification)],
   )
   await client.query('commit')

@@ -20,7 +20,7 @@ async function publish() {
     channel.on('return', () => { returned = true })
     const options = { persistent: true, contentType: 'application/json', mandatory: true }
     const exchange = process.env.NUNCIO_EXCHANGE ?? 'nuncio'
-    channel.publish(exchange, 'sms', Buffer.from(JSON.stringify(notification)), options)
+    channel.publish(exchange, 'sms-transactional', Buffer.from(JSON.stringify(notification)), options)
     await channel.waitForConfirms()
     // The broker also confirms unroutable messages; `mandatory` makes it return them first.
     return !returned
@@ -32,7 +32,7 @@ async function publish() {
 for (let attempt = 1; ; attempt += 1) {
   try {
     if (!await publish()) {
-      console.error('unroutable: has nuncio been started with a channel `sms`?')
+      console.error('unroutable: has nuncio been started with a channel `sms-transactional`?')
       process.exitCode = 1
     } else {
       console.log(`published ${notification.key}`)

@@ -10,7 +10,7 @@ from urllib.request import Request, urlopen
 
 order = sys.argv[1]
 notification = {
-    "channel": "sms",
+    "channel": "sms-transactional",
     "to": "+442079460018",
     "text": f"Your order {order} is on its way.",
     "occurred_at": datetime.now(timezone.utc).isoformat(),  # the event's time, the same in every retry

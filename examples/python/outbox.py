@@ -18,7 +18,7 @@ with psycopg.connect(os.environ["DATABASE_URL"]) as connection:
             [order],
         )
         connection.execute(
-            "select nuncio.send('sms', %s, %s)",
+            "select nuncio.send('sms-transactional', %s, %s)",
             [f"order/{order}/shipped", json.dumps(notification)],
         )
 print(f"order {order} is shipped")

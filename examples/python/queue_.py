@@ -25,7 +25,7 @@ def publish():
         channel.confirm_delivery()
         channel.basic_publish(
             exchange=os.environ.get("NUNCIO_EXCHANGE", "nuncio"),
-            routing_key="sms",
+            routing_key="sms-transactional",
             body=json.dumps(notification),
             properties=pika.BasicProperties(
                 content_type="application/json",
@@ -42,7 +42,7 @@ for attempt in range(5):
         print(f"published {notification['key']}")
         break
     except UnroutableError:
-        sys.exit("unroutable: has nuncio been started with a channel `sms`?")
+        sys.exit("unroutable: has nuncio been started with a channel `sms-transactional`?")
     except (AMQPError, NackError) as error:
         # The message may have arrived anyway. The key makes a retry safe.
         print(f"retrying after {error!r}", file=sys.stderr)

@@ -25,9 +25,11 @@ fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
 #[tokio::test]
 async fn each_example_sends_one_text_however_often_it_runs() {
     let world = World::new().await;
-    let mut config = world
-        .config()
-        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
+    let mut config = world.config().channel(Channel::new(
+        "sms-transactional",
+        AtMostOnce,
+        Supports::Nothing,
+    ));
     config.end = format!(
         "[intake]\nlisten = \"127.0.0.1:0\"\n[outbox.shop]\nurl = \"{}\"\n",
         world.database.url
